@@ -189,6 +189,13 @@ LOG_MANAGER: Final = (
         default_needs_level=False,
     ),
     broker_setting(
+        "log.stray.retention.ms",
+        _LONG,
+        30 * 86_400_000,
+        "Ours. A stray log is removed when the running broker has seen it for this long; never with -1.",
+        Between(-1, LONG_MAX),
+    ),
+    broker_setting(
         "log.dir.failure.timeout.ms",
         _LONG,
         30_000,

@@ -1,4 +1,4 @@
-"""Logs of topics missing from the metadata are never deleted, and are restored by topic id."""
+"""Logs of topics missing from the metadata are kept for weeks, and are restored by topic id."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ import pytest
 from kafkawire.records import build_batch
 from kraft.process.clock import SystemClock
 from kraft.server.broker.disks.log_directories import LogDirectories
+from kraft.server.broker.disks.stray_expiry import AGES_FILE, StrayExpiry
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import LocalStorage, Storage, StorageError, _storage_error
@@ -328,3 +329,21 @@ def test_a_log_that_lost_records_is_reported_until_the_controllers_know(storage,
         process.end()
     run(process.place.shortened.forget_steps())
     assert Process(storage, root, orders=ORDERS, other=OTHER).place.shortened.take() == ()
+
+
+async def test_a_stray_log_ends_by_its_own_age_across_restarts_unless_it_is_needed(storage, root):
+    process = Process(storage, root, orders=ORDERS, needed=OTHER)
+    process.write("orders", 5)
+    process.write("needed", 5)
+    process.end()
+    left = []
+    for _ in range(3):
+        process = Process(storage, root)
+        await StrayExpiry(process.place, lambda stray: stray.topic == "needed").check(300, retention=600)
+        left.append(sorted(stray.topic for stray in (await process.place.stray_logs())[root]))
+        process.end()
+    assert left == [["needed", "orders"], ["needed", "orders"], ["needed"]]
+    process = Process(storage, root, orders=ORDERS, needed=OTHER)
+    assert [process.logs[name].end_offset for name in ("orders", "needed")] == [0, 5]
+    await StrayExpiry(process.place, lambda _: False).check(300, retention=600)
+    assert not storage.exists(f"{root}/{AGES_FILE}")

@@ -198,7 +198,10 @@ def strays(evidence: Evidence) -> Iterator[Finding]:
         subjects = tuple(
             f"broker {each.broker} {each.path} ({format_size(each.stray_size)})" for each in holders
         )
-        advice = "Remove them, unless the controllers were restored from a copy that lacks these topics."
+        advice = (
+            "Remove them, unless the controllers were restored from a copy that lacks these topics. "
+            "The brokers remove them after log.stray.retention.ms."
+        )
         severity: Severity = "warning" if is_short else "note"
         yield Finding("stray-logs", severity, summary, subjects, advice, "kraft log-dirs remove-strays")
 

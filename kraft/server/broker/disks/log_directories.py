@@ -29,7 +29,7 @@ from kraft.server.broker.disks.built_logs import BuiltLogs
 from kraft.server.broker.disks.closed_logs import CLOSED_LOGS, ClosedLog, read_closed_logs, write_closed_logs
 from kraft.server.broker.disks.cluster_memory import ClusterMemory
 from kraft.server.broker.disks.cut_records import CutRecords
-from kraft.server.broker.disks.deleted_logs import Deleted, DeletedLogs
+from kraft.server.broker.disks.deleted_logs import DeletedLogs
 from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.dirty_ranges import REPORTED_BYTES, DirtyRanges
 from kraft.server.broker.disks.disk_waits import DiskWaits
@@ -49,6 +49,7 @@ from kraft.server.broker.disks.reserve import DiskReserve
 from kraft.server.broker.disks.shortened_logs import ShortenedLogs
 from kraft.server.broker.disks.stray_census import StrayCensus, StrayLog
 from kraft.server.broker.disks.stray_logs import STRAY, StrayLogs, move_directory
+from kraft.server.stepping.disk_threads import in_disk_thread
 from kraft.server.system.expiry_clock import ExpiryClock
 from logstore.checkpoints import (
     CLEANED_OFFSETS,
@@ -513,20 +514,30 @@ class LogDirectories:
         self._events.warning("log.stray", directory=f"{parent}/{name}", now=stray, reason=reason)
         self.placement.remove(f"{parent}/{name}")
 
+    @property
+    def storage(self) -> Storage:
+        """The file system of the directories."""
+        return self._storage
+
     async def stray_logs(self) -> dict[str, list[StrayLog]]:
         """The stray logs on disk, by log directory."""
         return await self._census.take(self.states.online)
 
-    def delete_stray(self, directory: str) -> Deleted | None:
-        """Rename a stray log for `deleted.remove`, so that no part of the log returns. None if it is gone."""
-        if not self._storage.exists(directory):
-            return None
-        self._strays.forget(directory)
+    async def remove_stray(self, stray: StrayLog) -> bool:
+        """Remove a stray log, and free its space. False if the log is gone already. Raises StorageError.
+
+        The log is renamed first, so that no part of it can return to its replica.
+        """
+        if not self._storage.exists(stray.directory):
+            return False
+        self._strays.forget(stray.directory)
         number = 0
-        while self._storage.exists(renamed := f"{directory.removesuffix(STRAY)}{number}{DELETED}"):
+        while self._storage.exists(renamed := f"{stray.directory.removesuffix(STRAY)}{number}{DELETED}"):
             number += 1
-        move_directory(self._storage, directory, renamed)
-        return None, renamed
+        move_directory(self._storage, stray.directory, renamed)
+        await in_disk_thread(partial(self.deleted.remove, [(None, renamed)]))
+        self._events.warning("log.stray_removed", directory=stray.directory, bytes=stray.size)
+        return True
 
     # -- failures ---------------------------------------------------------------------------------
 

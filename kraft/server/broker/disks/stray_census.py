@@ -9,9 +9,11 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 from uuid import UUID
 
+from kafkawire.private.disks import StrayReason
 from kraft.server.broker.disks.stray_logs import STRAY
 from kraft.server.stepping.disk_threads import in_disk_thread
 from logstore.disk.storage import Storage, StorageError
+from metadata.image import TopicsImage
 
 CUT: Final = ".cut"
 ORDERED: Final = "ordered"
@@ -34,6 +36,18 @@ class StrayLog(NamedTuple):
     def is_cut(self) -> bool:
         """Whether the log has the records that a truncation has cut (see `cut_records`)."""
         return self.directory.endswith(CUT + STRAY)
+
+    def reason(self, topics: TopicsImage, node_id: int) -> StrayReason:
+        """Why the log is stray. The metadata assign the partition of a `needed` log to this broker."""
+        if self.is_outdated:
+            return "replaced"
+        if self.topic_id is None:
+            return "unknown"
+        topic = topics.by_id.get(self.topic_id)
+        partition = None if topic is None else topic.partition(self.partition)
+        if partition is None:
+            return "topic deleted"
+        return "needed" if node_id in partition.replicas else "replica moved"
 
 
 class StrayCensus:

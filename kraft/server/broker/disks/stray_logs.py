@@ -1,8 +1,8 @@
 """Keeps the logs that the metadata do not assign to this broker, until an operator removes them.
 
 Metadata may be wrong, for example after controllers were restored from an old copy. A stray log is therefore
-never deleted. The log is renamed `topic-partition.<topic id>-stray`, with a number if that name is taken. Its
-checkpoints move into its directory.
+kept for weeks (`stray_expiry`). The log is renamed `topic-partition.<topic id>-stray`, with a number if that
+name is taken. Its checkpoints move into its directory.
 
 A stray log returns, with its checkpoints, only to a replica whose copy the metadata count on. Once the
 replica goes on with another log, the stray log is renamed `….old-stray`, and never returns.

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Iterable
-from functools import partial
 from itertools import chain, islice
 
 from kafkawire.errors import ErrorCode, KafkaError
@@ -19,14 +18,11 @@ from kafkawire.private.disks import (
     DiskSpace,
     RemoveStrays,
     Stray,
-    StrayReason,
     Strays,
 )
-from kraft.process.events import Events
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.disks.stray_census import StrayLog
 from kraft.server.broker.handlers.topics.describe_log_dirs import absolute_path
-from kraft.server.stepping.disk_threads import in_disk_thread
 from logstore.disk.storage import StorageError
 from replication.damaged_replicas import followers_without
 
@@ -80,13 +76,10 @@ async def remove_strays(context: BrokerContext, wanted: RemoveStrays) -> Strays:
         if described.path not in paths or described.reason == "needed":
             continue
         try:
-            if (deleted := directories.delete_stray(stray.directory)) is None:
-                continue
-            await in_disk_thread(partial(directories.deleted.remove, [deleted]))
+            if await directories.remove_stray(stray):
+                removed.append(described)
         except StorageError as error:
             raise KafkaError(ErrorCode.INVALID_REQUEST, f"a stray log cannot be removed: {error}") from error
-        Events("log").warning("log.stray_removed", directory=stray.directory, bytes=stray.size)
-        removed.append(described)
     return Strays(tuple(removed))
 
 
@@ -96,17 +89,9 @@ async def _all_strays(context: BrokerContext) -> Iterable[StrayLog]:
 
 def _described(context: BrokerContext, stray: StrayLog) -> Stray:
     return Stray(
-        absolute_path(stray.directory), stray.topic, stray.partition, stray.size, _reason(context, stray)
+        absolute_path(stray.directory),
+        stray.topic,
+        stray.partition,
+        stray.size,
+        stray.reason(context.replicas.topics, context.node_id),
     )
-
-
-def _reason(context: BrokerContext, stray: StrayLog) -> StrayReason:
-    if stray.is_outdated:
-        return "replaced"
-    if stray.topic_id is None:
-        return "unknown"
-    topic = context.replicas.topics.by_id.get(stray.topic_id)
-    partition = None if topic is None else topic.partition(stray.partition)
-    if partition is None:
-        return "topic deleted"
-    return "needed" if context.node_id in partition.replicas else "replica moved"

@@ -1,0 +1,88 @@
+"""Removes the stray logs that have been stray for `log.stray.retention.ms`.
+
+A stray log may be the only copy of a topic that the controllers have forgotten, so its end must not depend on
+a clock that may be wrong. Its age is therefore the time for which a running broker has seen it. Each log
+directory keeps these ages in the file `stray-ages`, with a line `SECONDS NAME` for each stray log. If the
+file is lost or unreadable, the ages begin at 0 again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from kraft.process.events import Events
+from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.disks.log_directories import LogDirectories
+from kraft.server.broker.disks.stray_census import StrayLog
+from kraft.server.stepping.disk_threads import in_disk_thread
+from logstore.disk.storage import Storage, StorageError
+from metadata.levels import Level, allows
+
+AGES_FILE: Final = "stray-ages"
+CHECK_INTERVAL: Final = 300
+"""Seconds between two checks."""
+
+
+async def expire_strays(base: BrokerBase) -> None:
+    """Check the stray logs until cancelled."""
+    retention = base.configuration.seconds("log.stray.retention.ms")
+    node_id = base.identity.node_id
+    expiry = StrayExpiry(
+        base.directories, lambda stray: stray.reason(base.replicas.topics, node_id) == "needed"
+    )
+    while retention >= 0:
+        await asyncio.sleep(CHECK_INTERVAL)
+        if allows(base.metadata.image, Level.CHECKED_BACKUPS):
+            await expiry.check(CHECK_INTERVAL, retention)
+
+
+class StrayExpiry:
+    """`is_needed` says whether the metadata count on a stray log. Such a log does not age."""
+
+    def __init__(self, directories: LogDirectories, is_needed: Callable[[StrayLog], bool]) -> None:
+        self._directories = directories
+        self._is_needed = is_needed
+        self._events = Events("log")
+
+    async def check(self, elapsed: int, retention: float) -> None:
+        """Add `elapsed` to each age, and remove the logs that have reached `retention`. Both are seconds."""
+        for path, strays in (await self._directories.stray_logs()).items():
+            try:
+                await self._check_directory(path, strays, elapsed, retention)
+            except StorageError as error:  # the next check tries again
+                self._events.warning("log.stray_kept", directory=path, reason=str(error))
+
+    async def _check_directory(
+        self, path: str, strays: list[StrayLog], elapsed: int, retention: float
+    ) -> None:
+        aging = {stray.directory.rpartition("/")[2]: stray for stray in strays if self._may_expire(stray)}
+        ages = await in_disk_thread(
+            partial(_advance_ages, self._directories.storage, path, list(aging), elapsed)
+        )
+        for name, stray in aging.items():
+            if ages[name] >= retention and self._may_expire(stray):  # the metadata may have changed
+                await self._directories.remove_stray(stray)
+
+    def _may_expire(self, stray: StrayLog) -> bool:
+        """Committed records that a truncation has removed by surprise wait for a person, as a finding."""
+        has_lost_records = stray.is_cut and not stray.is_ordered
+        return not has_lost_records and not self._is_needed(stray)
+
+
+def _advance_ages(storage: Storage, path: str, names: list[str], elapsed: int) -> dict[str, int]:
+    """Store and return the new ages of these stray logs. A log that is seen for the first time has age 0."""
+    file = f"{path}/{AGES_FILE}"
+    if not names:
+        if storage.exists(file):
+            storage.remove(file)
+        return {}
+    lines = (line.partition(" ") for line in (storage.read_text(file) or "").splitlines())
+    known = {name: int(age) + elapsed for age, _, name in lines if age.isdecimal()}
+    ages = {name: known.get(name, 0) for name in names}
+    storage.write_text_atomically(
+        file, "".join(f"{age} {name}\n" for name, age in ages.items()), durable=False
+    )
+    return ages
