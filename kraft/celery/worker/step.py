@@ -8,6 +8,7 @@ from typing import Any
 from weakref import WeakSet
 
 from celery import bootsteps, signals
+from celery.app.defaults import DEFAULTS
 from celery.concurrency import prefork
 from celery.utils.time import maybe_iso8601, maybe_make_aware
 from celery.worker import state
@@ -55,6 +56,7 @@ class Step(bootsteps.StartStopStep):  # type: ignore[misc]
         self._until_shutdown = ExitStack()
         if not isinstance(consumer.pool, prefork.TaskPool):  # that pool sets the signals of its processes
             self._until_shutdown.enter_context(as_worker())
+        _wait_for_the_cluster_without_a_limit(consumer.app.conf)
         consumer.on_task_request = self._admit
         signals.task_received.connect(self._note_arrival, sender=consumer)
         signals.task_rejected.connect(self._note_invalid, sender=consumer)
@@ -189,6 +191,12 @@ class Step(bootsteps.StartStopStep):  # type: ignore[misc]
             else:
                 _log.warning("task %s is cancelled, because it has lost its lock", request.humaninfo())
                 channel.give_back(tag)
+
+
+def _wait_for_the_cluster_without_a_limit(conf: Any) -> None:
+    """A running worker waits through any outage, so a starting worker does too, unless its app says no."""
+    if conf.broker_connection_max_retries == DEFAULTS["broker_connection_max_retries"]:
+        conf.broker_connection_max_retries = None
 
 
 def _is_not_about_prefetch(record: logging.LogRecord) -> bool:

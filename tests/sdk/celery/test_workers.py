@@ -54,6 +54,11 @@ def test_countdowns_and_retries_block_no_queue_and_use_no_attempts(site: Site, p
 
 
 @pytest.mark.long
+def test_a_worker_waits_for_its_cluster_without_a_limit_as_through_an_outage(site: Site) -> None:
+    site.await_ready(site.worker("-Psolo"))
+    assert site.ask("conf")["broker_connection_max_retries"] is None
+
+
 def test_routing_broadcasts_events_and_revocation(site: Site) -> None:
     workers = [site.worker("-Psolo", "-E"), site.worker("-Psolo", "-E")]
     site.await_ready(*workers)
