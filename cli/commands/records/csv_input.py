@@ -134,6 +134,9 @@ class CsvDrafts:
                     "Name the column, quote a cell that has the delimiter, or delete lines above the header."
                 )
                 raise invalid(reason, advice)
+        if self._delimiter == "\t" and self._options.is_guessed and any(map(_may_be_two_rows, row)):
+            reason = "a cell in quotes has a line break and a tab, and so may be several rows"
+            raise invalid(reason, f"If it is one cell, pass --input csv. If not: {QUOTING_ADVICE}")
         if _stripped(row) == names:
             raise invalid("the row repeats the header", f"Delete the row, {_AS_LINES}")
 
@@ -185,6 +188,11 @@ def _check_is_header(names: list[str]) -> None:
 
 def _stripped(row: Sequence[Cell]) -> list[str]:
     return [(cell or "").strip() for cell in row]
+
+
+def _may_be_two_rows(cell: Cell) -> bool:
+    """Many programs write TSV without quoting. A `"` that begins a cell then encloses nothing."""
+    return cell is not None and "\n" in cell and "\t" in cell
 
 
 def _is_blank(cell: Cell) -> bool:

@@ -247,3 +247,10 @@ async def test_files_and_pipes(cli, target, name, tmp_path):
     ]
     missing = await cli.run(f"produce {name}x tea", status=1)
     assert f"Did you mean '{name}'? This command creates no topic" in missing.stderr
+
+
+def test_two_rows_of_a_tsv_without_quoting_are_not_taken_for_one():
+    text = 'id\tsize\n1\t"five\n2\t6"\n'
+    with pytest.raises(OperationError, match="may be several rows"):
+        rows_of(text)
+    assert rows_of(text, is_guessed=False) == [{"id": "1", "size": "five\n2\t6"}]
