@@ -6,6 +6,7 @@ import logging
 import math
 from argparse import SUPPRESS, ArgumentParser, ArgumentTypeError
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any, Literal, NamedTuple
 
 from django.core.management import CommandError
@@ -42,7 +43,7 @@ def add_flags(parser: ArgumentParser) -> None:
     add("--check-interval", type=_seconds, default=15, help="time between looks for unsent and lost tasks")
     add("--until-end", action="store_true", help="exit when the tasks that are due now have finished")
     add("--max-tasks", type=int, help="exit after this many tasks")
-    add("--prune-days", type=float, help="delete the results of the queues after this many days")
+    add("--prune-days", type=days, help="delete the results of the queues after this many days")
     add("--reload", action="store_true", help="start again when the code changes; for development")
     add("--load-only", action="store_true", help=SUPPRESS)  # see `reloading`
 
@@ -53,6 +54,13 @@ def _seconds(text: str) -> float:
         return duration_seconds(text)
     except DurationError as error:
         raise ArgumentTypeError(str(error)) from None
+
+
+def days(text: str) -> float:
+    """Read a duration like `14d` or `12h`. A number without a unit is days."""
+    with suppress(ValueError):
+        return float(text)
+    return _seconds(text) / 86_400
 
 
 def checked_flags(flags: dict[str, Any], of_backend: set[str]) -> WorkerOptions:

@@ -374,6 +374,8 @@ def test_the_check_names_a_wrong_setting(project: Project, options: dict, queues
         ("kraft_worker --check-interval=0ms", "--check-interval 0.0 is wrong"),
         ("kraft_worker --max-tasks=0", "--max-tasks 0 is wrong"),
         ("kraft_worker --prune-days=-1", "--prune-days -1.0 is wrong"),
+        ("kraft_worker --prune-days=soon", "'soon' is not a duration"),
+        ("kraft_prune --days=7000w", "--days 49000.0 is wrong"),
         ("kraft_prune --days=-1", "--days -1.0 is wrong"),
     ],
 )

@@ -7,6 +7,7 @@ from typing import Any
 
 from django.core.management import BaseCommand, CommandError
 
+from kraft.django.flags import days
 from kraft.django.pruning import MOST_DAYS, delete_batch, old_results
 
 
@@ -16,7 +17,7 @@ class Command(BaseCommand):  # type: ignore[misc]
     help = "Deletes the tasks that have finished long ago, with their results."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("--days", type=float, default=14, help="keep younger results; 14 by default")
+        parser.add_argument("--days", type=days, default=14, help="keep younger results; 14 by default")
         parser.add_argument("--dry-run", action="store_true", help="only count the tasks")
 
     def handle(self, *_: object, **flags: Any) -> str:
