@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from cli.terminal.tables import Block, Fields, Heading, Styled, Table, ids, size
+from cli.terminal.tables import Block, Cell, Fields, Heading, Styled, Table, ids, size
 from kraft.admin.operations.reassignment.plans import ReassignmentPlan
 from kraft.admin.operations.reassignment.status import PartitionMove
 from kraft.admin.operations.reassignment.throttling import ActiveThrottles
@@ -15,7 +15,9 @@ from kraft.admin.operations.units import format_size
 def plan_view(plan: ReassignmentPlan) -> Iterator[Block]:
     """The moves, their effect on each broker, and their cost."""
     if plan.moves:
-        moves = ((*each.key, ids(each.before), ids(each.after), size(each.to_copy)) for each in plan.moves)
+        moves = (
+            (*each.key, ids(each.before), ids(each.after), _known(each, each.to_copy)) for each in plan.moves
+        )
         yield from (Table(("topic", "partition", "from", "to", "to copy"), moves), "")
     shares = (
         (
@@ -31,6 +33,8 @@ def plan_view(plan: ReassignmentPlan) -> Iterator[Block]:
     if plan.moves:
         copies = counted(sum(len(each.adding) for each in plan.moves), "new replica")
         total = format_size(sum(each.to_copy for each in plan.moves))
+        if not all(move.is_size_known for move in plan.moves):
+            total = f"at least {total}"
         yield f"{counted(len(plan.moves), 'partition')} to change: {copies}, {total} to copy."
     else:
         yield "Nothing needs to move."
@@ -39,7 +43,7 @@ def plan_view(plan: ReassignmentPlan) -> Iterator[Block]:
 def status_view(moves: Sequence[PartitionMove], throttles: ActiveThrottles) -> Iterator[Block]:
     """The progress of each move, and the throttles."""
     rows = (
-        (*each.key, ids(each.before), ids(each.after), size(each.copied), size(each.to_copy))
+        (*each.key, ids(each.before), ids(each.after), _known(each, each.copied), _known(each, each.to_copy))
         for each in moves
     )
     yield Table(("topic", "partition", "from", "to", "copied", "of"), rows, "No reassignment is in progress.")
@@ -50,6 +54,10 @@ def status_view(moves: Sequence[PartitionMove], throttles: ActiveThrottles) -> I
         }
         yield Heading("Throttles")
         yield Fields({"topics": ", ".join(throttles.topics) or None, **rates})
+
+
+def _known(move: PartitionMove, byte_count: int) -> Cell:
+    return size(byte_count if move.is_size_known else None)
 
 
 def move_names(moves: Iterable[PartitionMove]) -> list[str]:

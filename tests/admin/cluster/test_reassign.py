@@ -13,7 +13,8 @@ from cli.embedded import run
 from kraft.admin.operations.cluster.elections import ElectionPlan, PlannedElection, apply_elections
 from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.reassignment.moving import start_moves
-from kraft.admin.operations.reassignment.status import PartitionMove
+from kraft.admin.operations.reassignment.status import PartitionMove, measure_moves
+from kraft.admin.operations.topics.changes import create_topic
 from tests.admin.frame.screen import seated
 from tests.docs.stage import new_stage
 from tests.sdk.servers.entering import entered
@@ -196,3 +197,9 @@ def test_a_throttle_names_the_lasting_rate_before_replacing_it(cli, name):
     cli("reassign apply - --confirm live", input=plan_for(name, [1]))
     message = cli("reassign apply - --throttle 1GB", input=plan_for(name, [3]), status=7).stderr
     assert "--broker 3 leader.replication.throttled.rate=5000000" in message
+
+
+async def test_the_size_of_a_move_is_unknown_if_no_present_replica_reports_it(target, name):
+    await create_topic(target, name, partitions=1, replication_factor=1)
+    (move,) = (await measure_moves(target, [PartitionMove(name, 0, (99,), (98,))])).moves
+    assert not move.is_size_known

@@ -23,7 +23,8 @@ from kraft.admin.operations.topics.sizes import replica_sizes
 class PartitionMove(msgspec.Struct, frozen=True):
     """A change of a partition's replicas.
 
-    `size` is the bytes of one replica, and `copied` the bytes of all new replicas.
+    `size` is the bytes of one replica, and `copied` the bytes of all new replicas. Without
+    `is_size_known`, no present replica has reported its size, and both figures may be too small.
     """
 
     topic: str
@@ -32,6 +33,7 @@ class PartitionMove(msgspec.Struct, frozen=True):
     after: tuple[int, ...]
     size: int = 0
     copied: int = 0
+    is_size_known: bool = True
 
     @property
     def key(self) -> PartitionKey:
@@ -92,7 +94,10 @@ async def measure_moves(target: Target, moves: Collection[PartitionMove]) -> Mov
     def measured(move: PartitionMove) -> PartitionMove:
         sizes = found.sizes.get(move.key, {})
         return replace(
-            move, size=max(sizes.values(), default=0), copied=sum(sizes.get(each, 0) for each in move.adding)
+            move,
+            size=max(sizes.values(), default=0),
+            copied=sum(sizes.get(broker, 0) for broker in move.adding),
+            is_size_known=any(broker in sizes for broker in move.before),
         )
 
     return MoveList(tuple(map(measured, moves)), found.gaps)

@@ -50,7 +50,8 @@ function moveTable({ moves, gaps }) {
 }
 
 /** @param {Api.PartitionMove} move */
-function progress({ before, after, size: bytes, copied }) {
+function progress({ before, after, size: bytes, copied, is_size_known }) {
+  if (!is_size_known) return "unknown";
   const total = bytes * after.filter((broker) => !before.includes(broker)).length;
   return [`${size(copied)} of ${size(total)}`, bar(copied, total)];
 }
