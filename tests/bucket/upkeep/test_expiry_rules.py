@@ -85,3 +85,10 @@ def test_a_later_time_below_the_expired_numbers_shows_a_clone(higher, is_of_a_cl
 
 def test_a_failed_attempt_with_a_wrong_clock_is_no_clone():
     assert not has_fork([NAMES[5], NAMES[5]._replace(time_ms=9000), after(NAMES[5], 7, 700)], 0)
+
+
+def test_a_refused_expiry_speaks_of_a_restore_only_if_a_topic_is_being_restored():
+    image = rebuild(MetadataImage(), [replace(BUCKET, revivals=(str(NAMES[5]),))], 1)
+    with pytest.raises(KafkaError) as refused:
+        expire_catalogs(image, ExpireCatalogs(BUCKET.url, 2, (), ()))
+    assert "topic" not in str(refused.value)

@@ -70,6 +70,7 @@ async def test_a_topic_is_created_altered_filled_and_deleted(page: Page, name: s
 async def test_configs_that_differ_are_shown_and_edited(page: Page, target: Target, name: str) -> None:
     unique = str(10**15 + int(name[1:], 16))
     await create_topic(target, name, partitions=1, replication_factor=1, configs={"flush.ms": unique})
+    await create_topic(target, f"{name}-plain", partitions=1, replication_factor=1)
     await visit(page, "#/configuration?filter=node.id")
     await expect(rows(page, "Differences").get_by_role("link")).to_have_text(
         ["broker 1", "broker 2", "broker 3"]
@@ -80,6 +81,7 @@ async def test_configs_that_differ_are_shown_and_edited(page: Page, target: Targ
     await link(page.get_by_role("main"), "Topics").click()
     await fill(page, {"Filter keys and values": unique})
     await expect(rows(page, "Differences")).to_have_text([re.compile(rf"flush\.ms.*differs.*{unique}")])
+    await expect(rows(page, "Differences")).to_contain_text([" (the default)"])
     await link(page, name).click()
     dialog = await open_dialog(page, "Edit flush.ms")
     await dialog.get_by_label("Use the brokers' value").check()
