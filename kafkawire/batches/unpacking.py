@@ -11,6 +11,7 @@ import zlib
 
 from kafkawire.aliases import Buffer
 from kafkawire.compression import DEFAULT_LIMIT, GZIP_WINDOW, Compression, corrupt, snappy_blocks, too_large
+from kafkawire.system.memory import discard_pages
 
 _PIECE = 256 * 1024
 _INPUT = 64 * 1024
@@ -29,7 +30,7 @@ def unpack(kind: Compression, data: Buffer, limit: int = DEFAULT_LIMIT) -> memor
         if len(view) > limit:
             raise too_large(limit)
         return view
-    output = memoryview(mmap.mmap(-1, limit, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS))
+    output = memoryview(mmap.mmap(-1, limit, access=mmap.ACCESS_COPY))
     if kind is Compression.GZIP:
         size = _gunzip(view, output)
     elif kind is Compression.SNAPPY:
@@ -46,14 +47,14 @@ def unpack(kind: Compression, data: Buffer, limit: int = DEFAULT_LIMIT) -> memor
 
 
 def give_back(unpacked: memoryview) -> None:
-    """Free a result of `unpack`, which reads as zeros afterwards.
+    """Free a result of `unpack`, whose content is lost.
 
     Freeing 128 MB implicitly would block the interpreter for a tenth of a second.
     """
     memory = unpacked.obj
     if isinstance(memory, mmap.mmap):
         for start in range(0, len(unpacked), _FREED_AT_ONCE):
-            memory.madvise(mmap.MADV_DONTNEED, start, min(_FREED_AT_ONCE, len(memory) - start))
+            discard_pages(memory, start, min(_FREED_AT_ONCE, len(memory) - start))
 
 
 def _gunzip(data: memoryview, output: memoryview) -> int:

@@ -8,7 +8,7 @@ its dirty threshold. A cgroup with a memory limit gets the same share of its own
 from __future__ import annotations
 
 import contextlib
-import os
+import mmap
 import re
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -27,7 +27,7 @@ class DirtyPages(NamedTuple):
 
 def measure_dirty_pages(root: str = "") -> list[DirtyPages]:
     """The dirty pages of the machine, and of each cgroup that limits this process. Empty if unknown."""
-    machine, page = _text(f"{root}/proc/vmstat"), os.sysconf("SC_PAGE_SIZE")
+    machine, page = _text(f"{root}/proc/vmstat"), mmap.PAGESIZE
     throttle = page * _sum(machine, "nr_dirty_threshold|nr_dirty_background_threshold") // 2
     memory = page * _sum(machine, "nr_free_pages|nr_inactive_file|nr_active_file")
     if not throttle or not memory:

@@ -8,16 +8,20 @@ read. A file system with a cache of its own, such as ZFS, always counts as cold.
 from __future__ import annotations
 
 import contextlib
-import ctypes
-import errno
 import mmap
-import os
-import sys
 from typing import Final, Protocol
 
-from logstore.disk.mappings import FileMapping, map_range
+from logstore.system.cached_pages import (
+    CAN_PROBE,
+    advise,
+    are_pages_cached,
+    is_name_cached,
+    read_into,
+    yield_core,
+)
+from logstore.system.mappings import FileMapping, map_range
 
-_PAGE: Final = os.sysconf("SC_PAGE_SIZE")
+_PAGE: Final = mmap.PAGESIZE
 _ADVISED_AT_ONCE: Final = 1 << 20
 """Linux cuts longer advice down to the largest request of the device."""
 _MAPPED_AT_ONCE: Final = 128 << 20
@@ -26,16 +30,6 @@ PIECE: Final = 512 << 10
 """Bytes of one sequential read. The kernel's read-ahead then caches large folios, which cost less CPU."""
 BUFFER: Final = 8 << 20
 """Bytes of a buffer for sequential reads. Only the part that was used takes memory."""
-
-_libc = ctypes.PyDLL(None, use_errno=True)  # the calls do not wait, so they keep the GIL
-_libc.mincore.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_char_p)
-_yield_core = ctypes.CDLL(None).sched_yield  # `os.sched_yield` of Python 3.11 would keep the GIL
-_LOWEST_BIT: Final = bytes(each & 1 for each in range(256))
-
-_OPENAT2: Final = ctypes.c_long(437)
-_AT_FDCWD: Final = ctypes.c_long(-100)
-_RESOLVE_CACHED: Final = 0x20
-_OPEN_HOW: Final = (ctypes.c_uint64 * 3)(getattr(os, "O_PATH", 0) | os.O_CLOEXEC, 0, _RESOLVE_CACHED)
 
 
 class CachedFile(Protocol):
@@ -90,15 +84,8 @@ class SystemCache(PageCache):
         """At most as many buffers as threads have read at the same time."""
 
     def has_name(self, path: str) -> bool:
-        """See `PageCache`. Only Linux 5.12 and later can tell; elsewhere every name counts as cached."""
-        if sys.platform != "linux":
-            return True
-        size = ctypes.c_size_t(ctypes.sizeof(_OPEN_HOW))
-        descriptor = _libc.syscall(_OPENAT2, _AT_FDCWD, os.fsencode(path), _OPEN_HOW, size)
-        if descriptor < 0:
-            return ctypes.get_errno() != errno.EAGAIN
-        os.close(descriptor)
-        return True
+        """See `PageCache`."""
+        return is_name_cached(path)
 
     def has(self, file: CachedFile, position: int, size: int) -> bool:
         """See `PageCache`."""
@@ -112,9 +99,7 @@ class SystemCache(PageCache):
             if len(self._mappings) >= MAX_MAPPINGS:
                 self._mappings.clear()
             self._mappings[file] = mapping
-        pages = (ctypes.c_char * -((start - end) // _PAGE))()
-        has_failed = _libc.mincore(mapping.address + start - mapping.start, end - start, pages)
-        return not has_failed and 0 not in pages.raw.translate(_LOWEST_BIT)
+        return are_pages_cached(mapping.address + start - mapping.start, end - start)
 
     def forget(self, file: CachedFile) -> None:
         """See `PageCache`. A mapping would keep a deleted file's blocks."""
@@ -124,7 +109,9 @@ class SystemCache(PageCache):
         """See `PageCache`."""
         if not is_sequential:  # advice prevents the kernel's read-ahead
             for done in range(0, size, _ADVISED_AT_ONCE):
-                _advise(file, position + done, min(_ADVISED_AT_ONCE, size - done), "POSIX_FADV_WILLNEED")
+                advise(
+                    file.fileno(), position + done, min(_ADVISED_AT_ONCE, size - done), "POSIX_FADV_WILLNEED"
+                )
         elif size <= BUFFER:
             with contextlib.suppress(OSError):  # the file's own read reports the error
                 return self._read_in_pieces(file, position, size)
@@ -137,9 +124,9 @@ class SystemCache(PageCache):
         except IndexError:
             memory = mmap.mmap(-1, BUFFER, access=mmap.ACCESS_COPY)
         buffer, done = memoryview(memory)[:size], 0
-        while count := os.preadv(file.fileno(), [buffer[done : done + PIECE]], position + done):
+        while count := read_into(file.fileno(), buffer[done : done + PIECE], position + done):
             done += count
-            _yield_core()
+            yield_core()
         return buffer[:done]
 
     def release(self, data: bytes | memoryview) -> None:
@@ -150,10 +137,9 @@ class SystemCache(PageCache):
     def drop(self, file: CachedFile, position: int, size: int) -> None:
         """See `PageCache`."""
         if size > 0:  # 0 would mean the rest of the file
-            _advise(file, position - position % _PAGE, size + position % _PAGE, "POSIX_FADV_DONTNEED")
+            advise(file.fileno(), position - position % _PAGE, size + position % _PAGE, "POSIX_FADV_DONTNEED")
 
 
-def _advise(file: CachedFile, position: int, size: int, advice: str) -> None:
-    if hasattr(os, "posix_fadvise"):
-        with contextlib.suppress(OSError):
-            os.posix_fadvise(file.fileno(), position, size, getattr(os, advice))
+def system_cache() -> PageCache:
+    """The page cache of this machine. On Windows, which cannot be asked, every byte counts as cached."""
+    return SystemCache() if CAN_PROBE else PageCache()

@@ -15,8 +15,20 @@ from typing import Final, Protocol, TypeVar
 
 from kafkawire.aliases import Buffer
 from logstore.disk.dirty_pages import DirtyPages, measure_dirty_pages
-from logstore.disk.page_cache import PageCache, SystemCache
-from logstore.disk.write_back import PIECE, begin_write_back, check_written, write_back
+from logstore.disk.page_cache import PageCache, system_cache
+from logstore.system.files import (
+    BINARY,
+    changed_ns,
+    descriptor_limit,
+    pread,
+    preallocate,
+    pwrite,
+    sync_all,
+    sync_data,
+    sync_names,
+    volume_space,
+)
+from logstore.system.write_back import PIECE, begin_write_back, check_written, write_back
 
 T = TypeVar("T")
 
@@ -29,9 +41,6 @@ Stamp = tuple[int, int, int]
 
 MakeRoom = Callable[[str, int], bool]
 """Frees space for that many bytes of the file at a path, and returns whether it did. Any thread may call."""
-
-sync_data: Final[Callable[[int], None]] = getattr(os, "fdatasync", os.fsync)
-"""Syncs a descriptor; raises OSError. macOS has only `fsync`, which leaves data in the drive's cache."""
 
 
 class StorageError(Exception):
@@ -167,12 +176,12 @@ def _failed_sync(error: OSError, path: str) -> StorageError:
 
 def descriptors_are_scarce(newest: int) -> bool:
     """Whether half of the process's descriptors are in use. The system gives out the lowest free number."""
-    return 0 < os.sysconf("SC_OPEN_MAX") <= 2 * newest
+    return 0 < descriptor_limit() <= 2 * newest
 
 
 def logs_have_their_share(newest: int) -> bool:
     """Whether five eighths of the descriptors are in use. Clients are admitted up to six eighths."""
-    return 0 < 5 * os.sysconf("SC_OPEN_MAX") <= 8 * newest
+    return 0 < 5 * descriptor_limit() <= 8 * newest
 
 
 class LocalFile:
@@ -190,7 +199,7 @@ class LocalFile:
 
     def write_at(self, position: int, data: Buffer) -> None:
         try:
-            written = os.pwrite(self._descriptor, data, position)
+            written = pwrite(self._descriptor, data, position)
             if written != len(data):
                 _write_all(self._descriptor, position + written, memoryview(data)[written:])
         except OSError as error:
@@ -199,7 +208,7 @@ class LocalFile:
 
     def read_at(self, position: int, size: int) -> bytes:
         try:
-            return os.pread(self._descriptor, size, position)
+            return pread(self._descriptor, size, position)
         except OSError as error:
             raise _storage_error(error, self._path) from error
 
@@ -260,7 +269,7 @@ def write_paced(file: File, position: int, data: Buffer) -> None:
 class LocalStorage:
     """The disk of this machine; see `Storage`."""
 
-    cache: PageCache = SystemCache()
+    cache: PageCache = system_cache()
     on_full: tuple[MakeRoom, ...] = ()
 
     def repeat(self, operation: Callable[[], T], error: OSError, path: str, size: int = 0) -> T:
@@ -289,7 +298,7 @@ class LocalStorage:
         return False
 
     def open(self, path: str, *, create: bool = False) -> LocalFile:
-        flags = os.O_RDWR | os.O_CLOEXEC | (os.O_CREAT if create else 0)
+        flags = os.O_RDWR | BINARY | (os.O_CREAT if create else 0)
         try:
             return LocalFile(self, path, os.open(path, flags, 0o644))
         except FileNotFoundError:
@@ -305,7 +314,7 @@ class LocalStorage:
             status = os.stat(path)
         except OSError:
             return None
-        return status.st_ino, status.st_size, status.st_ctime_ns
+        return status.st_ino, status.st_size, changed_ns(status)
 
     def modified_ms(self, path: str) -> int | None:
         try:
@@ -345,7 +354,7 @@ class LocalStorage:
 
     def remove_directory(self, directory: str) -> None:
         for name in self.list(directory):
-            path = f"{directory}/{name}"
+            path = os.path.join(directory, name)
             if os.path.isdir(path) and not os.path.islink(path):
                 self.remove_directory(path)
             else:
@@ -383,18 +392,14 @@ class LocalStorage:
 
     def sync_directory(self, directory: str) -> None:
         try:
-            descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-            try:
-                os.fsync(descriptor)
-            finally:
-                os.close(descriptor)
+            sync_names(directory)
         except FileNotFoundError:
             return
         except OSError as error:
             raise _failed_sync(error, directory) from error
 
     def sync_volume(self, directory: str) -> Callable[[File], bool] | None:
-        from logstore.disk.volume_sync import sync_file_system
+        from logstore.system.volume_sync import sync_file_system
 
         device = sync_file_system(directory)
         return None if device is None else partial(_is_written_to, device)
@@ -410,16 +415,14 @@ class LocalStorage:
 
     def space(self, directory: str) -> tuple[int, int]:
         try:
-            status = os.statvfs(directory)
+            total, usable = volume_space(directory)
         except OSError:
             return -1, -1
-        if not status.f_blocks:  # as for a tmpfs without a limit
-            return -1, -1
-        return status.f_blocks * status.f_frsize, status.f_bavail * status.f_frsize
+        return (total, usable) if total else (-1, -1)  # a tmpfs without a limit has no total
 
     def allocate(self, path: str, size: int) -> None:
         try:
-            descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o644)
+            descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | BINARY, 0o644)
             try:
                 _resize(descriptor, size)
             finally:
@@ -438,19 +441,19 @@ def _is_written_to(device: int, file: File) -> bool:
 def _write_all(descriptor: int, position: int, data: Buffer) -> None:
     view, written = memoryview(data), 0
     while written < len(view):
-        written += os.pwrite(descriptor, view[written:], position + written)
+        written += pwrite(descriptor, view[written:], position + written)
 
 
 def _replace_text(path: str, text: str, durable: bool) -> None:
     # Use few system calls: each new log has such a file, and there may be thousands.
     temporary = f"{path}.tmp"
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | BINARY, 0o644)
     try:
         data = memoryview(text.encode())
         while data:
             data = data[os.write(descriptor, data) :]
         if durable:
-            os.fsync(descriptor)
+            sync_all(descriptor)
     finally:
         os.close(descriptor)
     os.replace(temporary, path)
@@ -463,24 +466,11 @@ def _resize(descriptor: int, size: int) -> None:
         os.ftruncate(descriptor, size)
         return
     try:
-        if not _preallocate(descriptor, before, size - before):
+        if not preallocate(descriptor, before, size - before):
             _write_all(descriptor, before, bytes(size - before))
     except OSError:
         os.ftruncate(descriptor, before)
         raise
-
-
-def _preallocate(descriptor: int, position: int, size: int) -> bool:
-    """Allocate blocks without writing them; False where the system cannot."""
-    if not hasattr(os, "posix_fallocate"):
-        return False
-    try:
-        os.posix_fallocate(descriptor, position, size)
-    except OSError as error:
-        if error.errno in (errno.EOPNOTSUPP, errno.EINVAL):
-            return False
-        raise
-    return True
 
 
 class DirectoryNames:

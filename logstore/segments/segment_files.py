@@ -17,7 +17,6 @@ from functools import partial
 from kafkawire.aliases import Buffer
 from logstore.disk.failures import is_disk_failure
 from logstore.disk.files import SyncSoon, sync_files
-from logstore.disk.mappings import FileMapping, pin
 from logstore.disk.storage import (
     File,
     LocalFile,
@@ -29,6 +28,7 @@ from logstore.disk.storage import (
 from logstore.segments.cold_ranges import ColdRanges
 from logstore.segments.loads import Load, Loads, WouldWait
 from logstore.segments.scan import VerifiedRun
+from logstore.system.mappings import FileMapping, pin
 
 OPEN_FOR_READING = 2
 """Limit of a log's closed segments that stay open for their readers."""

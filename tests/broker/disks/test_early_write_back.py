@@ -11,8 +11,8 @@ from kraft.server.broker.disks.dirty_ranges import MOST_BYTES, DirtyRanges
 from kraft.server.broker.disks.disk_waits import LARGEST_SHARE, DiskWaits
 from logstore.disk.dirty_pages import DirtyPages
 from logstore.disk.memory import MemoryStorage
-from logstore.disk.write_back import PIECE
 from logstore.segments.segment_files import SegmentFiles
+from logstore.system.write_back import PIECE
 
 FIRST, SECOND = map(SegmentFiles(MemoryStorage(random.Random(0)), "").open, ("first", "second"))
 

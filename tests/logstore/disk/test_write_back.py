@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from logstore.disk import write_back
 from logstore.disk.storage import LocalStorage, StorageError
-from logstore.disk.write_back import PIECE
+from logstore.system import write_back
+from logstore.system.write_back import PIECE
 
 
 def test_what_was_appended_is_written_once_and_piece_by_piece(tmp_path: Path) -> None:

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from logstore.disk.dirty_pages import DirtyPages
-from logstore.disk.write_back import PIECE
 from logstore.segments.segment_files import SegmentFile
+from logstore.system.write_back import PIECE
 
 REPORTED_BYTES: Final = 64 << 10
 """Bytes that a log collects for one report, so that a small append makes no call."""

@@ -11,7 +11,7 @@ import asyncio
 from collections import Counter
 from typing import Final
 
-from logstore.disk.write_back import PIECE
+from logstore.system.write_back import PIECE
 
 LARGEST_SHARE: Final = 128 << 10
 """Bytes. The shares of many writers are smaller, and add up to a part of a piece."""

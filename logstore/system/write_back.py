@@ -11,6 +11,8 @@ import errno
 import os
 from typing import Final
 
+from logstore.system.libc import c_function
+
 PIECE: Final = 8 << 20
 """Bytes of one range, which an ordinary disk writes in a tenth of a second."""
 
@@ -20,7 +22,7 @@ _WAIT_BEFORE_WRITE_AND_WAIT_AFTER: Final = 7
 _WHOLE_FILE: Final = 0
 _NOT_FOR_THIS_FILE: Final = (errno.ENOSYS, errno.EINVAL, errno.ESPIPE, errno.EOPNOTSUPP)
 
-_sync_file_range = getattr(ctypes.CDLL(None, use_errno=True), "sync_file_range", None)
+_sync_file_range = c_function("sync_file_range")
 
 
 def write_back(descriptor: int, position: int, size: int = PIECE) -> None:

@@ -11,14 +11,17 @@ import ctypes
 import weakref
 from typing import Final
 
+from logstore.system.libc import c_function
+
 MOST_PINS: Final = 50_000
 """Linux allows 65,530 mappings by default, and the interpreter needs some."""
 
-_libc = ctypes.PyDLL(None)  # the calls do not wait, so they keep the GIL
-_libc.mmap.restype = ctypes.c_void_p
-_libc.mmap.argtypes = (ctypes.c_void_p, ctypes.c_size_t, *[ctypes.c_int] * 3, ctypes.c_int64)
-_unmap = ctypes.CDLL(None).munmap  # may free a removed file, which waits for the disk
-_unmap.argtypes = (ctypes.c_void_p, ctypes.c_size_t)
+_map = c_function("mmap", keeps_gil=True)
+_unmap = c_function("munmap")  # may free a removed file, which waits for the disk
+if _map is not None:
+    _map.restype = ctypes.c_void_p
+    _map.argtypes = (ctypes.c_void_p, ctypes.c_size_t, *[ctypes.c_int] * 3, ctypes.c_int64)
+    _unmap.argtypes = (ctypes.c_void_p, ctypes.c_size_t)
 _FAILED: Final = ctypes.c_void_p(-1).value
 _PROT_READ: Final = 1
 _MAP_SHARED: Final = 1
@@ -38,7 +41,9 @@ class FileMapping:
 
 def map_range(descriptor: int, start: int, end: int) -> FileMapping | None:
     """Map a range that starts at a page. None if no further mapping is possible."""
-    address = _libc.mmap(None, end - start, _PROT_READ, _MAP_SHARED, descriptor, start)
+    if _map is None:
+        return None
+    address = _map(None, end - start, _PROT_READ, _MAP_SHARED, descriptor, start)
     return None if address == _FAILED else FileMapping(address, start, end)
 
 
