@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
-from coordinator.work import Work, without_pause
+from coordinator.work import Work
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.steps import run_to_end
 
 LONGEST_PATTERN: Final = 32_767
 """Bytes of an expression: the limit of its record's key. Consumers join all their expressions into one."""
@@ -36,7 +37,7 @@ _kept: Final[dict[str, CompiledPattern | str]] = {}
 
 def compiled(pattern: str) -> CompiledPattern:
     """Like `compiling`, in one step. The step is short if `compiling` has just run."""
-    return without_pause(compiling(pattern))
+    return run_to_end(compiling(pattern))
 
 
 def compiling(pattern: str) -> Work[CompiledPattern]:

@@ -1,9 +1,11 @@
-"""Long computations that count their cost, so that a core without a clock can cut them into steps."""
+"""Long computations that count their cost, so that a core without a clock can split them into steps."""
 
 from __future__ import annotations
 
 from collections.abc import Generator
 from typing import Final, TypeVar
+
+from kafkawire.steps import Done, Steps, advance
 
 T = TypeVar("T")
 
@@ -16,34 +18,16 @@ STEP_COST: Final = 5000
 
 def at_once(work: Work[T]) -> T | None:
     """Return the result if it takes a single step. Otherwise abandon the work and return None."""
-    try:
-        next(in_steps(work))
-    except StopIteration as end:
-        result: T = end.value
-        return result
-    return None
+    done = advance(in_steps(work))
+    return None if done is None else done.result
 
 
-def without_pause(work: Work[T]) -> T:
-    """Compute the result, whatever its cost."""
-    while True:
-        try:
-            next(work)
-        except StopIteration as end:
-            result: T = end.value
-            return result
-
-
-def in_steps(work: Work[T]) -> Generator[None, None, T]:
+def in_steps(work: Work[T]) -> Steps[T]:
     """Compute the result, and yield between steps."""
     spent = 0
-    while True:
-        try:
-            cost = next(work)
-        except StopIteration as end:
-            result: T = end.value
-            return result
+    while not isinstance(cost := advance(work), Done):
         spent += cost
         if spent > STEP_COST:
             spent = cost
             yield
+    return cost.result

@@ -6,7 +6,6 @@ and its codec compiled, on first use.
 
 from __future__ import annotations
 
-from collections.abc import Generator
 from functools import cache
 from importlib import import_module
 from struct import Struct
@@ -21,6 +20,7 @@ from kafkawire.codec.layouts import Layout, layout_of
 from kafkawire.codec.primitives import invalid, skip_tags
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.headers import encode_request_header
+from kafkawire.steps import Steps
 
 MAX_REQUEST_ITEMS = 100_000
 """Limit of the array items and tagged fields in a request. A decoded item takes up to 100 times its bytes."""
@@ -61,7 +61,7 @@ def decode_request(key: int, version: int, body: Buffer) -> Any:
     return request
 
 
-def decode_request_in_steps(key: int, version: int, body: memoryview) -> Generator[None, None, Message]:
+def decode_request_in_steps(key: int, version: int, body: memoryview) -> Steps[Message]:
     """Decode like `decode_request`, and yield after every few items."""
     request = yield from decode_in_steps(_served_layout(key, version), body, MAX_REQUEST_ITEMS)
     request.after_decoding(version)
@@ -75,16 +75,14 @@ def encode_response(key: int, version: int, correlation_id: int, response: Messa
     return _response_head(key, version, correlation_id, len(body)) + body
 
 
-def encode_response_in_steps(
-    key: int, version: int, correlation_id: int, response: Message
-) -> Generator[None, None, bytes]:
+def encode_response_in_steps(key: int, version: int, correlation_id: int, response: Message) -> Steps[bytes]:
     """Encode like `encode_response`, and yield after every few items."""
     return b"".join((yield from encode_response_in_pieces(key, version, correlation_id, response)))
 
 
 def encode_response_in_pieces(
     key: int, version: int, correlation_id: int, response: Message
-) -> Generator[None, None, list[bytes]]:
+) -> Steps[list[bytes]]:
     """Encode like `encode_response_in_steps`, but leave a long frame in pieces."""
     response.before_encoding(version)
     pieces, out = [], bytearray()

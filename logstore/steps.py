@@ -1,18 +1,27 @@
-"""Long work as a generator of short steps, which a shell spreads over time.
+"""The closed set of steps that work on a log may take (see `kafkawire.steps` for stepped work as such).
 
-`LogSteps` yields None after each step, or a `BlockingCall` for slow work that touches no shared state. The
-shell runs a `BlockingCall` in a thread. The log may change between steps, and the generator may be closed at
-any step.
+    step            before the work goes on, its runner ...
+    --------------  ------------------------------------------------------------------------------
+    None            may pause, and serve others
+    `BlockingCall`  runs slow work in a thread, and waits for its end even when the node stops
+    `BlockingRead`  runs a read of the disk in a thread, and may abandon that read
+    `RemoteLoad`    waits for a request to the bucket, which needs no thread
+
+The work of a thread touches no shared state. The log may change between two steps, and the generator may be
+closed at any step. A node takes these steps with `run_steps` (`kraft/server/stepping/runner.py`). Recovery
+and tests, which may wait for the disk, use `run`.
 """
 
 from __future__ import annotations
 
-import contextlib
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Sequence
 from typing import Any, Generic, TypeVar
 
 from kafkawire.errors import KafkaError
+from kafkawire.steps import Done, advance, run_to_end, take_while
 from logstore.disk.storage import StorageError
+from logstore.invariants import violated
 
 T = TypeVar("T")
 
@@ -20,8 +29,8 @@ RECORDS_PER_STEP = 64
 """Records that one step decodes."""
 
 
-class BlockingCall(Generic[T]):
-    """Work to call once, before reading `result`.
+class ThreadWork(Generic[T]):
+    """Work for a thread to call once, before reading `result`.
 
     `size` is its disk traffic in bytes. `is_short` means that the work is quick on a healthy disk.
     """
@@ -54,26 +63,51 @@ class BlockingCall(Generic[T]):
         return self._result[0]
 
 
-class BlockingRead(BlockingCall[T]):
+class BlockingCall(ThreadWork[T]):
+    """Work that changes files, or that uses a file or buffer which its caller frees afterwards."""
+
+    __slots__ = ()
+
+
+class BlockingRead(ThreadWork[T]):
     """Work that only reads, and keeps its file open itself. A shell that stops need not wait for the work."""
 
     __slots__ = ()
 
 
-LogStep = BlockingCall[Any] | None
+class RemoteLoad(ABC):
+    """A request to the bucket. Its result arrives in the cache of remote reads, where the reader finds it."""
+
+    is_done = False
+    """Whether the request has ended, with or without success."""
+
+    @abstractmethod
+    def request(self) -> None:
+        """Begin the request without waiting for it."""
+
+    @abstractmethod
+    def join(self, waiter: Callable[[], None]) -> None:
+        """Begin the request unless it is under way, and have `waiter` called at its end."""
+
+    @abstractmethod
+    def leave(self, waiter: Callable[[], None]) -> None:
+        """Undo `join`. The request goes on, and may take minutes."""
+
+
+LogStep = BlockingCall[Any] | BlockingRead[Any] | RemoteLoad | None
 LogSteps = Generator[LogStep, None, T]
 
 
 def run(steps: LogSteps[T]) -> T:
-    """Take all steps at once."""
-    while True:
-        try:
-            step = next(steps)
-        except StopIteration as end:
-            result: T = end.value
-            return result
-        if step is not None:
-            step()
+    """Take all steps at once, in this thread."""
+    return run_to_end(steps, _take_here)
+
+
+def _take_here(step: LogStep) -> None:
+    if isinstance(step, RemoteLoad):
+        violated("no thread waits for the bucket")
+    elif step is not None:
+        step()
 
 
 def in_thread(work: Callable[[], T], size: int = 0) -> LogSteps[T]:
@@ -85,19 +119,18 @@ def in_thread(work: Callable[[], T], size: int = 0) -> LogSteps[T]:
 
 def guarded(steps: LogSteps[T], check: Callable[[], object]) -> LogSteps[T]:
     """Call `check` before each step. If it raises, the steps are closed."""
-    with contextlib.closing(steps):
-        while True:
-            check()
-            try:
-                step = next(steps)
-            except StopIteration as end:
-                result: T = end.value
-                return result
-            yield step
+
+    def passes() -> bool:
+        check()
+        return True
+
+    done = yield from take_while(steps, passes)
+    assert done is not None, "only an exception ends the steps early"
+    return done.result
 
 
 def together(works: Sequence[LogSteps[T]]) -> LogSteps[list[T]]:
-    """Run several generators in lockstep, merging their `BlockingCall` work; return their results.
+    """Run several generators in lockstep, with one step for all their work in threads; return their results.
 
     Closing this generator closes all of them.
     """
@@ -105,16 +138,16 @@ def together(works: Sequence[LogSteps[T]]) -> LogSteps[list[T]]:
     under_way = dict(enumerate(works))
     try:
         while under_way:
-            calls: list[BlockingCall[Any]] = []
+            calls: list[ThreadWork[Any]] = []
             for number, steps in tuple(under_way.items()):
-                try:
-                    step = next(steps)
-                except StopIteration as end:
-                    results[number] = end.value
+                step = advance(steps)
+                if isinstance(step, Done):
+                    results[number] = step.result
                     del under_way[number]
-                else:
-                    if step is not None:
-                        calls.append(step)
+                elif isinstance(step, RemoteLoad):
+                    yield step
+                elif step is not None:
+                    calls.append(step)
             if under_way:
                 yield _as_one(calls) if calls else None
     finally:
@@ -123,7 +156,7 @@ def together(works: Sequence[LogSteps[T]]) -> LogSteps[list[T]]:
     return [results[number] for number in range(len(works))]
 
 
-def _as_one(calls: Sequence[BlockingCall[Any]]) -> BlockingCall[None]:
+def _as_one(calls: Sequence[ThreadWork[Any]]) -> BlockingCall[None]:
     def work() -> None:
         for call in calls:
             call()

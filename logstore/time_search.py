@@ -8,13 +8,13 @@ Source: `UnifiedLog.fetchOffsetByTimestamp`, `LogSegment.findOffsetByTimestamp`.
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, RawRecord
+from kafkawire.steps import take_while
 from logstore.content import LogContent
 from logstore.segments.indexes import NO_TIMESTAMP
 from logstore.segments.segment import Segment
@@ -60,16 +60,14 @@ def _restarting(content: LogContent, search: Callable[[], TimeSearch]) -> TimeSe
     def layout() -> tuple[int, int, int]:
         return content.truncations, content.replacements, content.segments.first_offset
 
+    def is_unchanged() -> bool:
+        return layout() == before
+
     while True:
         before = layout()
-        with contextlib.closing(search()) as steps:
-            while layout() == before:
-                try:
-                    step = next(steps)
-                except StopIteration as end:
-                    found: TimestampOffset | None = end.value
-                    return found
-                yield step
+        done = yield from take_while(search(), is_unchanged)
+        if done is not None:
+            return done.result
 
 
 def _first_at_or_after(segments: Segments, timestamp: int, *, start: int, up_to: int) -> TimeSearch:

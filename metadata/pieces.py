@@ -9,7 +9,7 @@ The transport copies the pieces without decoding them.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Mapping
+from collections.abc import Mapping
 from functools import cache
 from types import NoneType
 from typing import Any, Final, TypeAlias, TypeVar, cast, get_args, get_origin, get_type_hints
@@ -18,6 +18,7 @@ import cbor2
 import msgspec
 from msgspec.structs import astuple
 
+from kafkawire.steps import Steps
 from metadata.serde import MalformedError, from_wire, load_cbor, to_wire
 
 T = TypeVar("T")
@@ -33,12 +34,12 @@ def is_long(value: object) -> bool:
     return _count_values(value) > VALUES_PER_PIECE
 
 
-def to_pieces(value: msgspec.Struct) -> Generator[None, None, PieceTree]:
+def to_pieces(value: msgspec.Struct) -> Steps[PieceTree]:
     """Encode a struct, one piece in each step."""
     return _cut(type(value), value)
 
 
-def from_pieces(cls: type[T], tree: object) -> Generator[None, None, T]:
+def from_pieces(cls: type[T], tree: object) -> Steps[T]:
     """Decode a struct, one piece in each step. Ignores unknown fields. Raises MalformedError."""
     return cast(T, (yield from _join(cls, tree)))
 
@@ -55,7 +56,7 @@ def _count_values(value: object) -> int:
     return count
 
 
-def _cut(declared: Any, value: Any) -> Generator[None, None, PieceTree]:
+def _cut(declared: Any, value: Any) -> Steps[PieceTree]:
     yield
     if not is_long(value):
         return cbor2.dumps(to_wire(value, declared))
@@ -67,7 +68,7 @@ def _cut(declared: Any, value: Any) -> Generator[None, None, PieceTree]:
     return fields
 
 
-def _cut_items(declared: Any, items: tuple[object, ...]) -> Generator[None, None, PieceTree]:
+def _cut_items(declared: Any, items: tuple[object, ...]) -> Steps[PieceTree]:
     entries: list[PieceTree] = []
     short: list[object] = []
     filled = 0
@@ -85,7 +86,7 @@ def _cut_items(declared: Any, items: tuple[object, ...]) -> Generator[None, None
     return [*entries, cbor2.dumps(to_wire(short, declared))]
 
 
-def _join(declared: Any, tree: object) -> Generator[None, None, Any]:
+def _join(declared: Any, tree: object) -> Steps[Any]:
     yield
     if isinstance(tree, bytes):
         return from_wire(declared, load_cbor(tree))
@@ -103,7 +104,7 @@ def _join(declared: Any, tree: object) -> Generator[None, None, Any]:
     raise MalformedError(f"expected pieces of {declared}, got {type(tree).__name__}")
 
 
-def _join_fields(cls: type, tree: Mapping[object, object]) -> Generator[None, None, object]:
+def _join_fields(cls: type, tree: Mapping[object, object]) -> Steps[object]:
     fields = {}
     for name, field_type in _field_types(cls).items():
         if name in tree:

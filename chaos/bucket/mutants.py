@@ -192,7 +192,7 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "clients-spin-without-catalog": Mutant(
         "a fetch fails at once while the catalog loads (KAFKA-19599)",
-        ((client_reads, "_PAUSED", EMPTY_SLICE),),
+        ((client_reads, "AFTER_REMOTE_ERROR", EMPTY_SLICE),),
         _OUTAGE,
     ),
     "slow-read-cancelled": Mutant(

@@ -6,7 +6,7 @@ A tag is a zero byte and an id of 4 bytes, or the byte 1 and a GUID. The header 
 
 from __future__ import annotations
 
-from collections.abc import Container, Generator
+from collections.abc import Container
 from mmap import mmap
 from typing import Final, cast
 from uuid import UUID
@@ -14,6 +14,7 @@ from uuid import UUID
 from kafkawire.batches.reader import read_headers
 from kafkawire.codec.varints import read_varint, read_varlong
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.steps import Steps
 
 WORK_PER_STEP: Final = 1000
 """Records and decoded headers of one step. A record with more headers has no valid tag in them."""
@@ -25,7 +26,6 @@ _SHORT: Final = [(code >> 1) ^ -(code & 1) for code in range(1 << 14)]
 
 FoundTags = list[tuple[int, bytes]]
 """Indexes of records in their batch, each with the bytes in the place of its tag."""
-TagSteps = Generator[None, None, FoundTags]
 
 
 def schema_of(tag: bytes) -> int | str | None:
@@ -35,7 +35,9 @@ def schema_of(tag: bytes) -> int | str | None:
     return str(UUID(bytes=tag[1:])) if len(tag) == _GUID_BYTES and tag[0] == 1 else None
 
 
-def other_tags(section: bytes | mmap, size: int, count: int, field: str, known: Container[bytes]) -> TagSteps:
+def other_tags(
+    section: bytes | mmap, size: int, count: int, field: str, known: Container[bytes]
+) -> Steps[FoundTags]:
     """The first records whose `key` or `value` is not null, and has no `known` tag.
 
     The first `size` bytes of `section` are `count` records. Raises KafkaError(INVALID_RECORD) otherwise.
@@ -46,7 +48,7 @@ def other_tags(section: bytes | mmap, size: int, count: int, field: str, known: 
         raise KafkaError(ErrorCode.INVALID_RECORD, "the lengths of a record do not fit its batch") from None
 
 
-def _scan(data: bytes, size: int, count: int, field: str, known: Container[bytes]) -> TagSteps:
+def _scan(data: bytes, size: int, count: int, field: str, known: Container[bytes]) -> Steps[FoundTags]:
     """Short varints are read in place, since a call for each would double the cost."""
     found: FoundTags = []
     of_keys, name = field == "key", f"__{field}_schema_id".encode()

@@ -7,7 +7,7 @@ position.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Generator
+from collections.abc import Callable
 from functools import cache
 from typing import Any
 
@@ -16,6 +16,7 @@ from kafkawire.codec.declarations import Fixed, Message
 from kafkawire.codec.layouts import Array, Layout, Nested, Scalar, WireType
 from kafkawire.codec.primitives import MALFORMED, invalid, malformed, read_unsigned
 from kafkawire.codec.source import FunctionSource
+from kafkawire.steps import Steps
 
 
 def decode(layout: Layout, data: memoryview, most_items: int) -> Message:
@@ -27,7 +28,7 @@ def decode(layout: Layout, data: memoryview, most_items: int) -> Message:
     return message
 
 
-def decode_in_steps(layout: Layout, data: memoryview, most_items: int) -> Generator[None, None, Message]:
+def decode_in_steps(layout: Layout, data: memoryview, most_items: int) -> Steps[Message]:
     """Decode like `decode`, and yield after every few items."""
     try:
         message: Message = (yield from _decoder(layout, True)(data, 0, values.ItemBudget(most_items)))[0]

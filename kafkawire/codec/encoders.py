@@ -6,7 +6,7 @@ A compiled encoder takes the struct as `message`, and appends its bytes to the b
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Generator
+from collections.abc import Callable
 from functools import cache
 from typing import Any
 
@@ -15,6 +15,7 @@ from kafkawire.codec.declarations import Fixed, Message
 from kafkawire.codec.layouts import Array, Layout, Nested, Scalar, WireType
 from kafkawire.codec.source import FunctionSource
 from kafkawire.codec.varints import unsigned
+from kafkawire.steps import Steps
 
 
 def encode(layout: Layout, message: Message) -> bytearray:
@@ -24,9 +25,7 @@ def encode(layout: Layout, message: Message) -> bytearray:
     return out
 
 
-def encode_in_steps(
-    layout: Layout, message: Message, out: bytearray | None = None
-) -> Generator[None, None, bytearray]:
+def encode_in_steps(layout: Layout, message: Message, out: bytearray | None = None) -> Steps[bytearray]:
     """Encode like `encode`, and yield after every few items. The caller may empty `out` between steps."""
     out = bytearray() if out is None else out
     yield from _encoder(layout, True)(message, out)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby
 from operator import itemgetter
 from struct import Struct
@@ -18,6 +18,7 @@ from kafkawire.codec.primitives import (
 )
 from kafkawire.codec.values import MAX_STRING_BYTES
 from kafkawire.codec.varints import unsigned
+from kafkawire.steps import Steps
 
 T = TypeVar("T")
 Result = TypeVar("Result", bound=tuple[object, ...])
@@ -55,7 +56,7 @@ class TopicsReader(Generic[T]):
                 position = skip_tags(body, position) if body[position] else position + 1
         return position
 
-    def read_in_steps(self, body: memoryview, position: int, into: list[T]) -> Generator[None, None, int]:
+    def read_in_steps(self, body: memoryview, position: int, into: list[T]) -> Steps[int]:
         """Read like `read`, and yield between topics and after every few partitions."""
         topics, position = self._count(body, position)
         for number in range(topics):

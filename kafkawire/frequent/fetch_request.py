@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
 from functools import partial
 from struct import Struct
 from typing import NamedTuple, TypeVar
@@ -13,6 +12,7 @@ from kafkawire.codec.reader import FieldReader
 from kafkawire.codec.topic_arrays import PartitionsReader, TopicsReader
 from kafkawire.codec.values import read_string
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.steps import Steps
 
 T = TypeVar("T")
 
@@ -89,7 +89,7 @@ def decode_fetch_request(version: int, body: memoryview) -> FetchRequest:
         raise malformed(error) from None
 
 
-def decode_fetch_request_in_steps(version: int, body: memoryview) -> Generator[None, None, FetchRequest]:
+def decode_fetch_request_in_steps(version: int, body: memoryview) -> Steps[FetchRequest]:
     """Decode like `decode_fetch_request`, and yield after every few partitions."""
     partitions: list[FetchPartition] = []
     forgotten: list[tuple[TopicRef, int]] = []

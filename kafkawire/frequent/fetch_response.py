@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from struct import Struct
 from typing import NamedTuple, Protocol
 
@@ -10,6 +10,7 @@ from kafkawire.codec.primitives import TopicRef, compact_string
 from kafkawire.codec.topic_arrays import write_topics
 from kafkawire.codec.varints import unsigned
 from kafkawire.frequent.endpoints import NodeEndpoint, encode_endpoints
+from kafkawire.steps import Steps
 
 _SESSIONS = 7
 _FLEXIBLE = 12
@@ -118,7 +119,7 @@ def encode_fetch_response_in_steps(
     error_code: int = 0,
     session_id: int = 0,
     endpoints: Sequence[NodeEndpoint] = (),
-) -> Generator[None, None, list[bytes | Payload]]:
+) -> Steps[list[bytes | Payload]]:
     """Encode like `encode_fetch_response`, and yield after every few partitions."""
     parts = _FrameParts(version)
     for topics in parts.write(results):

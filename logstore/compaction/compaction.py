@@ -18,6 +18,7 @@ from functools import partial
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, RawRecord
+from kafkawire.steps import take_while
 from logstore.compaction.batch_cleaning import BatchCleaner, KeepReason
 from logstore.compaction.cleanable import CleanableRange, find_cleanable, groups
 from logstore.compaction.cleaned_segment import BatchReader
@@ -196,14 +197,8 @@ class _Cleaning:
 
         Returns None once retention has deleted the segment, whose file may then be closed.
         """
-        with contextlib.closing(steps):
-            while not self._content.segments.has_deleted(segment):
-                try:
-                    step = next(steps)
-                except StopIteration as end:
-                    return bool(end.value)
-                yield step
-        return None
+        done = yield from take_while(steps, lambda: not self._content.segments.has_deleted(segment))
+        return None if done is None else bool(done.result)
 
     def _transactions(self, start: int) -> CleanedTransactions:
         """The aborted transactions between `start` and the end of the dirty range."""

@@ -19,11 +19,11 @@ import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
+from kafkawire.steps import take_while
 from logstore.compaction.cleaned_segment import BatchReader
 from logstore.content import LogContent
 from logstore.disk.storage import File, StorageFullError
 from logstore.recovery.epoch_evidence import (
-    EpochEvidence,
     contradicts,
     correct_epoch,
     neighbours,
@@ -462,16 +462,11 @@ class Integrity:
             return self._changes, content.segments.first_offset, content.epochs.entries
 
         before = state()
-        with contextlib.closing(observe_in_steps(content.segments.all, content.epochs)) as steps:
-            while True:
-                try:
-                    step = next(steps)
-                except StopIteration as end:
-                    evidence: EpochEvidence = end.value
-                    break
-                yield step
-                if state() != before:
-                    return  # the next scan restarts
+        observing = observe_in_steps(content.segments.all, content.epochs)
+        done = yield from take_while(observing, lambda: state() == before)
+        if done is None:
+            return  # the next scan restarts
+        evidence = done.result
         self._epochs_refuted = False
         if evidence.refutes_known:
             content.replace_epochs(evidence.epochs())

@@ -12,6 +12,7 @@ import msgspec
 from crc32c import crc32c
 
 from kafkawire.aliases import Buffer
+from kafkawire.steps import run_to_end
 
 T = TypeVar("T")
 
@@ -59,10 +60,4 @@ AddExtent: TypeAlias = Callable[[bytes], Extent]
 
 def read_with(read: Callable[[Extent], Buffer], reading: Reading[T]) -> T:
     """Finish a reading in this thread. Raises as `read` does."""
-    try:
-        extent = next(reading)
-        while True:
-            extent = reading.send(read(extent))
-    except StopIteration as stop:
-        result: T = stop.value
-        return result
+    return run_to_end(reading, read)

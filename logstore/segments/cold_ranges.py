@@ -18,7 +18,7 @@ import msgspec
 
 from logstore.disk.page_cache import PageCache
 from logstore.disk.storage import File, StorageError
-from logstore.segments.loads import Load, Loads, WouldWait
+from logstore.segments.loads import DiskLoad, Loads, WouldWait
 from logstore.segments.scan import VerifiedRun, verify_run
 
 SMALLEST_LOAD: Final = 128 << 10
@@ -72,7 +72,7 @@ class _Loaded(NamedTuple):
     error: StorageError | None = None
 
 
-class _RangeLoad(Load):
+class _RangeLoad(DiskLoad):
     """Reads a range. Its verification serves one read of each batch: those from `taken_to` on are left."""
 
     def __init__(self, ranges: ColdRanges, path: str, wanted: _Range, work: Callable[[], _Loaded]) -> None:
@@ -141,7 +141,7 @@ class ColdRanges:
                 self._new_load(source, self._widened(source, position, size), keeps=bool(earlier))
             )
 
-    def ahead(self, source: _Source, position: int, size: int) -> Load | None:
+    def ahead(self, source: _Source, position: int, size: int) -> DiskLoad | None:
         """The load that a read on a trail needs, even if the kernel has read ahead by itself."""
         trail, end = self.trail_at(position), position + size
         if trail is None or self._is_uncached or (size < SMALLEST_LOAD and end <= trail.end):
@@ -200,7 +200,7 @@ class ColdRanges:
             source.version, position, position + max(size, READ_AHEAD if reads_ahead else SMALLEST_LOAD)
         )
 
-    def _new_load(self, source: _Source, wanted: _Range, *, keeps: bool) -> Load:
+    def _new_load(self, source: _Source, wanted: _Range, *, keeps: bool) -> DiskLoad:
         trail = self.trail_at(wanted.start)
         copied = None if trail is None else _Trail(trail.start, trail.end)
         work = partial(_load, self._cache, source, wanted, copied, keeps or self.loads.was_loaded(wanted))

@@ -1,15 +1,13 @@
 """Lets a read of a log say that it would wait, and for what.
 
 1. `Loads.attempt` runs a read. The read ends at the first name, index or bytes that are not at hand.
-2. The attempt returns a `Load` in place of the result.
-3. The shell runs the load in a thread, and calls `Load.finish`.
+2. The attempt returns a `Load` in place of the result: a `DiskLoad`, or a `RemoteLoad` for the bucket.
+3. The shell runs a `DiskLoad` in a thread, and calls `DiskLoad.finish`. For a `RemoteLoad` it only waits.
 4. The reader attempts again from the start, since the log and its replica's role may have changed.
 
 A load changes nothing in the log. Its result waits among the finished loads until the shell discards the
 result. A read whose loads keep being in vain waits for the disk at last, so every read makes progress.
-Outside an attempt every read waits, as recovery does.
-
-A `RemoteLoad` is a request to the bucket. No thread runs such a load, and no read ever waits in its place.
+Outside an attempt every read waits, as recovery does. But no read ever blocks its thread for the bucket.
 """
 
 from __future__ import annotations
@@ -19,7 +17,7 @@ from typing import Any, Final, TypeVar
 
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.disk.page_cache import CachedFile, PageCache
-from logstore.steps import BlockingCall, LogSteps
+from logstore.steps import BlockingRead, LogSteps, RemoteLoad
 
 T = TypeVar("T")
 
@@ -30,8 +28,8 @@ MAX_READS: Final = 256
 """Limit of a log's unfinished reads whose loads are counted."""
 
 
-class Load(BlockingCall[Any]):
-    """The value "not at hand": the work for a thread after which a read gets further.
+class DiskLoad(BlockingRead[Any]):
+    """The work of a thread that brings a file's name, index or bytes into memory, so that a read can go on.
 
     Loads with an equal `subject` do the same work. `path` is the file's path.
     """
@@ -54,12 +52,6 @@ class Load(BlockingCall[Any]):
         running.waiters[waiter] = None
         running.reads |= self.reads
         return is_new
-
-    def request(self) -> None:
-        """Begin a remote load without waiting for it."""
-
-    def leave(self, waiter: Callable[[], None]) -> None:
-        """Undo `join` of a remote load, which may take minutes. A load from a disk still calls `waiter`."""
 
     def announce(self) -> list[Callable[[], None]]:
         """Tell the log's observers that this load begins. Returns the calls for its end."""
@@ -85,19 +77,8 @@ class Load(BlockingCall[Any]):
         return self._result[0] if self._result else None
 
 
-class RemoteLoad(Load):
-    """A load that `join` begins, and whose result stays in the cache of remote reads.
-
-    A load of this very class never ends: it stands for the pause before a RemoteReadError is reported.
-    """
-
-    def __init__(self) -> None:
-        super().__init__(Loads(), "", None, tuple)
-
-    def join(self, waiter: Callable[[], None]) -> bool:
-        """See `Load`."""
-        del waiter
-        return False
+Load = DiskLoad | RemoteLoad
+"""The answer of a read whose records are not in memory."""
 
 
 class RemoteReadError(KafkaError):
@@ -109,7 +90,7 @@ def catalog_not_loaded() -> RemoteReadError:
     return RemoteReadError(ErrorCode.REPLICA_NOT_AVAILABLE, "the bucket's catalog is not loaded")
 
 
-LoadObserver = Callable[[Load], Callable[[], None]]
+LoadObserver = Callable[[DiskLoad], Callable[[], None]]
 """Takes a load that begins, and returns the call for its end."""
 
 
@@ -130,8 +111,8 @@ class Loads:
         self.read: Hashable | None = None
         self._cached: tuple[object, int, int] | None = None
         """A file, and the start and end of a range that the present attempt has found in the page cache."""
-        self.running: dict[Hashable, Load] = {}
-        self.finished: dict[Hashable, Load] = {}
+        self.running: dict[Hashable, DiskLoad] = {}
+        self.finished: dict[Hashable, DiskLoad] = {}
         self._spent: dict[Hashable, list[Hashable]] = {}
         """The subjects that were loaded for each unfinished read."""
 
@@ -155,16 +136,18 @@ class Loads:
 
     def in_steps(self, read: Callable[[], T]) -> LogSteps[T]:
         """Attempt `read` until it has a result, with a step for each load."""
-        name, own = object(), []
+        name = object()
+        finished: list[DiskLoad] = []
         try:
             while isinstance(result := self.attempt(name, read), Load):
-                own.append(result)
                 yield result
-                result.finish()
+                if isinstance(result, DiskLoad):
+                    result.finish()
+                    finished.append(result)
             return result
         finally:
             self._spent.pop(name, None)
-            for load in own:
+            for load in finished:
                 load.discard()
 
     def waiting(self, read: Callable[[], T]) -> T:
@@ -189,8 +172,8 @@ class Loads:
         """Whether the present read has had this load before."""
         return subject in self._spent.get(self.read, ())
 
-    def add_finished(self, load: Load) -> None:
-        """See `Load.finish`."""
+    def add_finished(self, load: DiskLoad) -> None:
+        """See `DiskLoad.finish`."""
         if self.running.get(load.subject) is load:
             del self.running[load.subject]
         self.finished[load.subject] = load

@@ -20,7 +20,7 @@ from logstore.disk.storage import StorageError
 from logstore.segments.aborted import AbortedTransactions
 from logstore.segments.index import CorruptIndexError, IndexEntry
 from logstore.segments.indexes import NO_TIMESTAMP, Indexes, are_at_hand, peek_largest_timestamp
-from logstore.segments.loads import Load, WouldWait
+from logstore.segments.loads import DiskLoad, WouldWait
 from logstore.segments.scan import NEAR, in_order, scan_headers
 from logstore.segments.segment_files import SegmentFile, SegmentFiles
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
@@ -363,7 +363,7 @@ class Segment:
                 return self._load_indexes(self.next_offset)
             return None
 
-        raise WouldWait(Load(loads, self.file.path, subject, work))
+        raise WouldWait(DiskLoad(loads, self.file.path, subject, work))
 
     def rebuild_indexes(self) -> Indexes:
         """Rebuild the indexes from the batches in the file; raises StorageError, KafkaError."""

@@ -26,7 +26,7 @@ from logstore.disk.storage import (
     logs_have_their_share,
 )
 from logstore.segments.cold_ranges import ColdRanges
-from logstore.segments.loads import Load, Loads, WouldWait
+from logstore.segments.loads import DiskLoad, Load, Loads, WouldWait
 from logstore.segments.scan import VerifiedRun
 from logstore.system.mappings import FileMapping, pin
 
@@ -232,7 +232,7 @@ class SegmentFile:
         if self.held is None and self._unlinked is None and loads.read is not None:
             subject = self.version
             if not (loads.was_loaded(subject) or storage.cache.has_name(self.path)):
-                raise WouldWait(Load(loads, self.path, subject, partial(storage.stamp, self.path)))
+                raise WouldWait(DiskLoad(loads, self.path, subject, partial(storage.stamp, self.path)))
         return self.descriptor()
 
     def _ranges(self) -> ColdRanges:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import builtins
 import contextlib
 from functools import partial
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
@@ -145,3 +145,8 @@ class VirtualFile:
 
 
 EMPTY_SLICE = LogSlice(VirtualFile(), 0, 0, -1)
+AFTER_REMOTE_ERROR: Final = EMPTY_SLICE._replace()
+"""The empty records of a failed read of the bucket, which callers recognise by their identity.
+
+Other errors end a fetch's wait at once. This error must not: clients would retry without a pause.
+"""

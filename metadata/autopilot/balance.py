@@ -17,12 +17,13 @@ to ROOMY, and a replica does not return to a broker that it has lately left.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
+from kafkawire.steps import Steps
 from metadata.autopilot.obstacles import ObstacleKind
 from metadata.autopilot.repairs import CROWDED
-from metadata.autopilot.survey import SMALLEST_WEIGHT, Entry, Load, Pauses, ReplicaCounts, in_steps, swapped
+from metadata.autopilot.survey import SMALLEST_WEIGHT, Entry, Load, ReplicaCounts, in_steps, swapped
 from metadata.records import MoveReason
 
 ROOMY: Final = 0.75
@@ -70,7 +71,7 @@ class BalancePlanner:
         self._all_are_tight = all(load.used_share() > ROOMY for load in survey.targets)
         """Brokers that share one volume look alike. A move between them changes nothing on the disk."""
 
-    def plan(self) -> Pauses:
+    def plan(self) -> Steps[None]:
         """Plan the first kind of move that is needed."""
         survey = self._survey
         for stage in (self._spread_racks, self._relieve_disks, self._even_replicas, self._even_leaders):
@@ -116,7 +117,7 @@ class BalancePlanner:
 
     # -- racks and disks --------------------------------------------------------------------------
 
-    def _spread_racks(self) -> Pauses:
+    def _spread_racks(self) -> Steps[None]:
         survey = self._survey
         if len({load.rack for load in survey.loads.values()}) < 2:
             return
@@ -142,7 +143,7 @@ class BalancePlanner:
         targets = [load for load in survey.targets if survey.in_rack(load, replicas) <= most - 2]
         return (source, targets) if source is not None and targets else None
 
-    def _relieve_disks(self) -> Pauses:
+    def _relieve_disks(self) -> Steps[None]:
         survey = self._survey
         for source in sorted(self._members, key=Load.used_share, reverse=True):
             if not _is_crowded(source):
@@ -158,7 +159,7 @@ class BalancePlanner:
 
     # -- replicas and leaders ---------------------------------------------------------------------
 
-    def _even_replicas(self) -> Pauses:
+    def _even_replicas(self) -> Steps[None]:
         survey = self._survey
         is_calm = survey.situation.standing.is_calm
 
@@ -173,7 +174,7 @@ class BalancePlanner:
             _Measure(survey.weight, weight, _holds, may_move, swapped, MoveReason.BALANCE, survey.unit)
         )
 
-    def _even_leaders(self) -> Pauses:
+    def _even_leaders(self) -> Steps[None]:
         def may_move(entry: Entry, _: Load, target: Load) -> bool:
             partition, leader = entry.image, target.broker_id
             is_free = (
@@ -187,7 +188,7 @@ class BalancePlanner:
             )
             yield from self._even_out(measure)
 
-    def _even_out(self, measure: _Measure) -> Pauses:
+    def _even_out(self, measure: _Measure) -> Steps[None]:
         """Move from heavy to light brokers, first only from above the mean to below the mean."""
         survey, amount = self._survey, measure.of_broker
         mean = sum(map(amount, self._members)) / max(1, len(self._members))
@@ -205,7 +206,7 @@ class BalancePlanner:
             if survey.moves:
                 return
 
-    def _offered(self, measure: _Measure, source: Load, target: Load) -> Generator[None, None, list[Entry]]:
+    def _offered(self, measure: _Measure, source: Load, target: Load) -> Steps[list[Entry]]:
         """The partitions that `source` could give to any broker in the rack of `target`.
 
         With racks of different sizes, most pairs of brokers are uneven for good, and are soon dismissed here.
@@ -220,7 +221,7 @@ class BalancePlanner:
             self._offers[key] = yield from _select(source.held, is_offered)
         return self._offers[key]
 
-    def _hand_over(self, measure: _Measure, source: Load, target: Load, mean: float) -> Pauses:
+    def _hand_over(self, measure: _Measure, source: Load, target: Load, mean: float) -> Steps[None]:
         """Move partitions of one broker to another, until one of the two reaches the mean."""
         survey, amount = self._survey, measure.of_broker
 
@@ -260,7 +261,7 @@ class BalancePlanner:
         is_large = len(entry.topic.partitions) >= len(self._members)
         return entry.topic.name if is_large else "", (entry.size // SMALLEST_WEIGHT).bit_length()
 
-    def _kinds(self, measure: _Measure, load: Load) -> Generator[None, None, Counter[_Kind]]:
+    def _kinds(self, measure: _Measure, load: Load) -> Steps[Counter[_Kind]]:
         counts = Counter[_Kind]()
         for entries in in_steps([*load.held, *load.gained]):
             counts.update(self._kind(each) for each in entries if measure.held(each, load))
@@ -268,7 +269,7 @@ class BalancePlanner:
         return counts
 
 
-def _select(entries: Sequence[Entry], test: Callable[[Entry], bool]) -> Generator[None, None, list[Entry]]:
+def _select(entries: Sequence[Entry], test: Callable[[Entry], bool]) -> Steps[list[Entry]]:
     selected: list[Entry] = []
     for some in in_steps(entries):
         selected += filter(test, some)

@@ -10,11 +10,11 @@ With the autopilot off, the plan serves only drains.
 
 from __future__ import annotations
 
-from collections.abc import Generator
 from typing import Final
 
 import msgspec
 
+from kafkawire.steps import Steps
 from metadata.autopilot.balance import BalancePlanner
 from metadata.autopilot.obstacles import Obstacle
 from metadata.autopilot.repairs import find_grown, plan_repairs, withdrawals
@@ -46,7 +46,7 @@ class Plan(msgspec.Struct, frozen=True):
         return bool(self.moves or self.withdrawals or self.grown or self.vote)
 
 
-def decide(situation: Situation) -> Generator[None, None, tuple[Plan, ReplicaCounts]]:
+def decide(situation: Situation) -> Steps[tuple[Plan, ReplicaCounts]]:
     """Decide in short steps. The survey has the brokers' loads after the plan."""
     survey = ReplicaCounts(situation)
     yield from survey.take()

@@ -6,20 +6,13 @@ So the repairs end. The partitions with the fewest in-sync replicas go first.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator
+from collections.abc import Iterator
 from typing import Final
 
+from kafkawire.steps import Steps
 from metadata.autopilot.obstacles import ObstacleKind
 from metadata.autopilot.settings import GROWN_REPLICAS, grows, is_grown, wanted_factor
-from metadata.autopilot.survey import (
-    PARTITIONS_PER_STEP,
-    Entry,
-    Load,
-    Pauses,
-    ReplicaCounts,
-    in_steps,
-    swapped,
-)
+from metadata.autopilot.survey import PARTITIONS_PER_STEP, Entry, Load, ReplicaCounts, in_steps, swapped
 from metadata.controller.commands.autopilot_commands import Withdrawal
 from metadata.controller.partitions.replica_moves import assignment_of
 from metadata.image import TopicImage
@@ -72,7 +65,7 @@ def _is_lost(survey: ReplicaCounts, entry: Entry, broker_id: int) -> bool:
     )
 
 
-def plan_repairs(survey: ReplicaCounts) -> Generator[None, None, bool]:
+def plan_repairs(survey: ReplicaCounts) -> Steps[bool]:
     """Plan as many repairs as may run. Returns whether a repair only waits for its turn."""
     situation = survey.situation
     staying = survey.loads.keys() - situation.standing.lost - situation.standing.lost_directories
@@ -216,7 +209,7 @@ def _has_space(load: Load, size: int) -> bool:
     return load.fits(size) and (load.used_share(size) <= BRIMFUL or size < NEGLIGIBLE * load.free)
 
 
-def find_grown(survey: ReplicaCounts, found: list[TopicImage]) -> Pauses:
+def find_grown(survey: ReplicaCounts, found: list[TopicImage]) -> Steps[None]:
     """Collect the topics that have three replicas in sync for the first time."""
     lowered = {each.topic_id for each in survey.image.autopilot.lowered}
     seen = 0

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -16,6 +16,7 @@ from kafkawire.private.autopilot import (
     PilotedNode,
     PilotedNodeState,
 )
+from kafkawire.steps import Steps
 from metadata.autopilot.decide import Plan, decide, unsettled_brokers
 from metadata.autopilot.settings import is_true
 from metadata.autopilot.situation import Situation
@@ -62,7 +63,7 @@ def some_of(names: Sequence[object]) -> str:
 
 def describe(
     situation: Situation, down_for: Mapping[int, float], controller_id: int, silent_for: Mapping[int, float]
-) -> Generator[None, None, AutopilotStatus]:
+) -> Steps[AutopilotStatus]:
     """Decide as if nothing had to be waited for, and describe the result.
 
     `down_for` has the seconds of brokers, and `silent_for` those of controllers.
@@ -197,7 +198,7 @@ def _shown(move: Move, situation: Situation, survey: ReplicaCounts, entry: Entry
     )
 
 
-def _nodes(situation: Situation, survey: ReplicaCounts) -> Generator[None, None, tuple[PilotedNode, ...]]:
+def _nodes(situation: Situation, survey: ReplicaCounts) -> Steps[tuple[PilotedNode, ...]]:
     """The nodes as they are now. The survey's own counts are those after the plan."""
     held, led, size = Counter[int](), Counter[int](), Counter[int]()
     for entries in in_steps(survey.entries):

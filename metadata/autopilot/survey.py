@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterable, Sequence
-from typing import Final, TypeAlias
+from collections.abc import Iterable, Sequence
+from typing import Final
 
 import msgspec
 
+from kafkawire.steps import Steps
 from metadata.autopilot.obstacles import Obstacle, ObstacleKind
 from metadata.autopilot.settings import wanted_factor
 from metadata.autopilot.situation import Situation
@@ -17,9 +18,6 @@ from metadata.image import BrokerImage, PartitionImage, TopicImage
 from metadata.machines import count_machines
 from metadata.new_replicas import takes_new_replicas
 from metadata.records import MoveReason
-
-Pauses: TypeAlias = Generator[None, None, None]
-"""Work that yields after each step of about a millisecond."""
 
 PARTITIONS_PER_STEP: Final = 200
 MAX_MOVES: Final = 50
@@ -127,7 +125,7 @@ class ReplicaCounts:
             if broker_id in self.loads:
                 self.loads[broker_id].leaving = size
 
-    def take(self) -> Pauses:
+    def take(self) -> Steps[None]:
         """Count all partitions."""
         sizes, total = self.situation.sizes, 0
         for topic in self.image.topics:

@@ -16,6 +16,7 @@ from uuid import UUID
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.steps import Done, advance
 from metadata.controller import brokers
 from metadata.controller.bucket.bucket import decide_bucket
 from metadata.controller.bucket.restores import decide_restore
@@ -139,15 +140,13 @@ class Deciding:
 
         Raises KafkaError if the command is rejected. Earlier steps stay in effect.
         """
-        try:
-            if self._begun:
-                return self._steps.send(self._view(image))
-            self._begun = True
-            return next(self._steps)
-        except StopIteration as end:
-            decision: Decision[Reply] = end.value
-            self.reply = decision.reply
-            return decision.records
+        view = self._view(image) if self._begun else None  # the first step has its view as an argument
+        self._begun = True
+        step = advance(self._steps, view)
+        if isinstance(step, Done):
+            self.reply = step.result.reply
+            return step.result.records
+        return step
 
     def stop(self) -> None:
         """Abandon the remaining steps."""

@@ -10,6 +10,7 @@ import msgspec
 from msgspec.structs import astuple, replace
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.steps import Steps
 from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigLayers, ConfigValue, value_of
 from metadata.image import BrokerImage, BrokerState, MetadataImage
 from metadata.levels import ELR_VERSION, Level, allows, level_of
@@ -76,7 +77,7 @@ def check_items(command: msgspec.Struct | tuple[object, ...]) -> None:
             )
 
 
-def check_nested_items(command: msgspec.Struct) -> Generator[None, None, None]:
+def check_nested_items(command: msgspec.Struct) -> Steps[None]:
     """Apply `check_items` to each item of a command, in steps. An item is decided within one step."""
     for value in astuple(command):
         for item in value if isinstance(value, tuple) else ():

@@ -14,6 +14,7 @@ from kafkawire.private.mirrors import RangeComparison
 from kafkawire.records import BatchHeader, headers
 from logstore.log import Log
 from logstore.segments.loads import Load, RemoteReadError
+from logstore.steps import RemoteLoad
 from logstore.validation import comparable_checksum
 from replication.partition import LocalReplica
 from replication.whole_log import source_of
@@ -50,7 +51,8 @@ def batch_before(replica: LocalReplica, offset: int) -> BatchHeader | None:
     if isinstance(source := source_of(replica, offset - 1), Log):
         return next(iter(read_headers(source, offset - 1, offset, 1)), None)
     if isinstance(found := replica.log.loads.attempt(offset, partial(source.header_at, offset - 1)), Load):
-        found.request()
+        if isinstance(found, RemoteLoad):
+            found.request()
         raise RemoteReadError(ErrorCode.OFFSET_NOT_AVAILABLE, "the last batch is being read from the bucket")
     return found if found is not None and found.base_offset < offset else None
 

@@ -16,7 +16,7 @@ from chaos.cluster.scenarios import small_cluster
 from chaos.simulation.layers import _set_up_worker, run_plan
 from logstore.disk.memory import MemoryFile
 from logstore.log import Log
-from logstore.segments.loads import Load
+from logstore.segments.loads import DiskLoad
 
 pytestmark = pytest.mark.cluster
 
@@ -70,7 +70,7 @@ class Witness:
         self._fresh: set[tuple[str, int]] = set()
         observe(MemoryFile, "read_at", self._read)
         observe(Log, "read", self._found)
-        observe(Load, "__init__", lambda *_: self.loading.update([name for _, name in callers()]))
+        observe(DiskLoad, "__init__", lambda *_: self.loading.update([name for _, name in callers()]))
 
     def _found(self, found: Any, log: Log, offset: int, _size: int) -> None:
         if log.integrity.is_fresh(offset):

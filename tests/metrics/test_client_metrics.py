@@ -14,12 +14,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
 
-from coordinator.work import without_pause
 from interop.jvm import SHORT_LIVED, java
 from kafkawire.apis import ApiKey
 from kafkawire.compression import Compression, compress
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.messages import decode_response, encode_request, request_class
+from kafkawire.steps import run_to_end
 from kraft.launch.local_cluster import HOST
 from kraft.server.broker.monitoring.client_instances import MAX_POINTS, ClientInstances
 from kraft.server.broker.monitoring.otlp import (
@@ -192,17 +192,15 @@ def test_instances_and_their_points_are_bounded() -> None:
 
 
 def test_a_stored_pattern_that_is_invalid_matches_no_client() -> None:
-    assert not without_pause(
-        wanted_of({"client_id": "("}, [{"metrics": "*", "match": "client_id=("}])
-    ).prefixes
+    assert not run_to_end(wanted_of({"client_id": "("}, [{"metrics": "*", "match": "client_id=("}])).prefixes
 
 
 def test_a_payload_is_read_within_bounds() -> None:
     wide = gauge("n" * 1000, 1, {str(number): "v" for number in range(100)})
-    (point,) = without_pause(read_points(payload(wide, wide), 1))
+    (point,) = run_to_end(read_points(payload(wide, wide), 1))
     assert (len(point.name), len(point.attributes)) == (LONGEST_TEXT, 1 + MAX_ATTRIBUTES)
     with pytest.raises(KafkaError, match="fields in one message"):
-        without_pause(read_points(b"\x0a\x00" * (MAX_FIELDS + 1), 1))
+        run_to_end(read_points(b"\x0a\x00" * (MAX_FIELDS + 1), 1))
 
 
 @given(st.integers(0, 60), st.binary(max_size=12))
@@ -210,4 +208,4 @@ def test_a_damaged_payload_is_read_or_refused(position: int, damage: bytes) -> N
     data = bytearray(payload(gauge("name", 1, {"node": 1})))
     data[position : position + len(damage)] = damage
     with contextlib.suppress(KafkaError):
-        without_pause(read_points(bytes(data), 10))
+        run_to_end(read_points(bytes(data), 10))

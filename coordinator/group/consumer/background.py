@@ -30,6 +30,7 @@ from coordinator.group.events import GroupAssigned
 from coordinator.group.outcome import Effects
 from coordinator.group.topics import KnownTopics
 from coordinator.work import Work, in_steps
+from kafkawire.steps import Done, advance
 from logstore.timers import Timers
 
 DELAY: Final = 0.25
@@ -37,8 +38,6 @@ DELAY: Final = 0.25
 
 WAITING_HEARTBEAT_MS: Final = 500
 """Longest heartbeat interval of a new member that waits for a round."""
-
-_Round = Iterator[ShardDecision[None] | None]
 
 
 class BackgroundAssignments:
@@ -57,7 +56,7 @@ class BackgroundAssignments:
         self._timing = timing
         self._assigned_at: dict[str, float] = {}
         self._requested: Timers[str] = Timers()
-        self._rounds: dict[str, _Round] = {}
+        self._rounds: dict[str, Iterator[ShardDecision[None] | None]] = {}
 
     def __contains__(self, group_id: str) -> bool:
         return group_id in self._requested or group_id in self._rounds
@@ -89,7 +88,7 @@ class BackgroundAssignments:
         """When to call `tick` (monotonic seconds)."""
         return -inf if self._rounds else self._requested.earliest
 
-    def tick(self, now: float, now_ms: int) -> _Round:
+    def tick(self, now: float, now_ms: int) -> Iterator[ShardDecision[None] | None]:
         """Take the steps that are due. The caller may stop after any step; the next call continues."""
         for group_id in self._requested.due(now):
             group = self._groups.get(group_id)
@@ -102,16 +101,15 @@ class BackgroundAssignments:
         while self._rounds:
             group_id = next(iter(self._rounds))
             steps = self._rounds.pop(group_id)
-            try:
-                step = next(steps)
-            except StopIteration:
+            step = advance(steps)
+            if isinstance(step, Done):
                 continue
             self._rounds[group_id] = steps
             if step is not None and any(isinstance(each, GroupAssigned) for each in step.events):
                 self._assigned_at[group_id] = now
             yield step
 
-    def _round(self, group: ConsumerGroup, now_ms: int) -> _Round:
+    def _round(self, group: ConsumerGroup, now_ms: int) -> Iterator[ShardDecision[None] | None]:
         version = self._topics.version
         matches = yield from in_steps(group.matches(self._topics))
         draft = Draft(group, self._topics, Effects())
@@ -123,7 +121,7 @@ class BackgroundAssignments:
         if group.epoch > group.target_epoch:
             yield from self._assign(group)
 
-    def _assign(self, group: ConsumerGroup) -> _Round:
+    def _assign(self, group: ConsumerGroup) -> Iterator[ShardDecision[None] | None]:
         epoch = group.epoch
         targets = yield from in_steps(changed_targets(group, self._topics, self._default_assignor))
         for member_id, target in targets.items():

@@ -9,16 +9,16 @@ ordinary producers do not wait behind recompression.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Generator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from kafkawire.aliases import Buffer
-from kraft.server.stepping.loading import in_read_thread, loaded
+from kafkawire.steps import Done, Steps, advance
+from kraft.server.stepping.runner import StepPolicy, run_steps
 from kraft.server.stepping.turns import Turns
 from logstore.preparation import MAX_DECOMPRESSED_BYTES, LongPreparation
-from logstore.segments.loads import Load, RemoteLoad
-from logstore.steps import BlockingCall, LogSteps
+from logstore.steps import BlockingCall, LogStep, LogSteps, RemoteLoad
 
 T = TypeVar("T")
 
@@ -66,40 +66,56 @@ class RecordWork:
         if optional and lane.permits.locked():
             return batch.records
         async with lane.permits:
-            steps = batch.steps(lane.limit)
-            return await self._finish(steps, await self._turns.finish(_until_aside(steps)))
+            return await run_steps(batch.steps(lane.limit), _InTurns(self._turns))
 
     async def search(self, steps: LogSteps[T]) -> T:
         """Run a search of a log. Searches that decompress large batches run one at a time."""
-        step = await self._turns.finish(_until_aside(steps))
-        while isinstance(step, BlockingCall):
-            if isinstance(step, Load):
-                await (loaded(step) if isinstance(step, RemoteLoad) else in_read_thread(step))
-                step = await self._turns.finish(_until_aside(steps))
-            else:
-                async with self._large.permits:
-                    while isinstance(step, BlockingCall) and not isinstance(step, RemoteLoad):
-                        step = await self._step_after(steps, step)
-        return step
-
-    async def _finish(self, steps: LogSteps[T], step: BlockingCall[object] | T) -> T:
-        while isinstance(step, BlockingCall):
-            step = await self._step_after(steps, step)
-        return step
-
-    async def _step_after(self, steps: LogSteps[T], call: BlockingCall[object]) -> BlockingCall[object] | T:
-        await asyncio.get_running_loop().run_in_executor(_THREADS, call)
-        return await self._turns.finish(_until_aside(steps))
-
-
-def _until_aside(steps: LogSteps[T]) -> Generator[None, None, BlockingCall[object] | T]:
-    """Take steps until a step needs a thread, or to the end."""
-    while True:
+        policy = _Search(self._turns, self._large.permits)
         try:
-            step = next(steps)
-        except StopIteration as end:
-            result: T = end.value
-            return result
-        if step is not None:
-            return step
+            return await run_steps(steps, policy)
+        finally:
+            policy.leave_lane()
+
+
+class _InTurns(StepPolicy):
+    """Shares the event loop with the long requests, and runs codecs in the threads for records."""
+
+    def __init__(self, turns: Turns) -> None:
+        self._turns = turns
+
+    async def next_step(self, steps: Iterator[LogStep]) -> LogStep | Done[Any]:
+        return await self._turns.finish(_until_waiting(steps))
+
+    async def call(self, step: BlockingCall[Any]) -> None:
+        await asyncio.get_running_loop().run_in_executor(_THREADS, step)
+
+
+class _Search(_InTurns):
+    """Occupies the lane from the first decompression on, but not while the search waits for the bucket."""
+
+    def __init__(self, turns: Turns, lane: asyncio.Semaphore) -> None:
+        super().__init__(turns)
+        self._lane = lane
+        self._is_in_lane = False
+
+    async def call(self, step: BlockingCall[Any]) -> None:
+        if not self._is_in_lane:
+            await self._lane.acquire()
+            self._is_in_lane = True
+        await super().call(step)
+
+    async def load_remote(self, step: RemoteLoad) -> None:
+        self.leave_lane()
+        await super().load_remote(step)
+
+    def leave_lane(self) -> None:
+        if self._is_in_lane:
+            self._is_in_lane = False
+            self._lane.release()
+
+
+def _until_waiting(steps: Iterator[LogStep]) -> Steps[LogStep | Done[Any]]:
+    """Pass on the pauses. Returns the first step that waits, or the end."""
+    while (step := advance(steps)) is None:
         yield
+    return step

@@ -11,13 +11,13 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.autopilot import AutopilotStatus
+from kafkawire.steps import Steps
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.controller.autopilot_journal import Journal
 from kraft.server.controller.service import ControllerService
 from kraft.server.controller.voter_manager import VoterManager
 from kraft.server.stepping.spread import spread
-from kraft.server.stepping.steps import Steps
 from kraft.server.transport.bug_log import BugLog
 from metadata.autopilot.decide import Plan, decide
 from metadata.autopilot.memory import AutopilotMemory

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 from kafkawire.aliases import Buffer
+from kafkawire.steps import Done, advance
 from kraft.server.object_store.store import ObjectStore
 from logstore.remote.extents import Extent, MissingObjectError, Reading
 from replication.backups.catalog import Catalog, decode_catalog
@@ -40,10 +41,7 @@ async def read_extent(stores: Sequence[ObjectStore], extent: Extent) -> Buffer:
 
 async def finish_reading(read: ReadExtent, reading: Reading[T]) -> T:
     """The result of a reading."""
-    try:
-        extent = next(reading)
-        while True:
-            extent = reading.send(await read(extent))
-    except StopIteration as stop:
-        result: T = stop.value
-        return result
+    step = advance(reading)
+    while not isinstance(step, Done):
+        step = advance(reading, await read(step))
+    return step.result

@@ -1,7 +1,9 @@
-"""Cuts long work into steps, so that the event loop serves heartbeats and other clients in between.
+"""Splits long work into steps, so that the event loop serves heartbeats and other clients in between.
 
-Work is a generator that yields after each step (`steps`). All times and step sizes are in `budgets`. The kind
-of work selects the scheduler:
+Work is a generator that yields after each step (`kafkawire.steps`). Steps that wait for a disk or for the
+bucket (`logstore.steps`) are taken by the one `runner`. All times and step sizes are in `budgets`.
+
+A scheduler decides only whose step comes next. The kind of work selects the scheduler:
 
     work                                 scheduler     order
     -----------------------------------  ------------  ----------------------------------------------------

@@ -14,7 +14,8 @@ from typing import Final, TypeVar
 from weakref import WeakKeyDictionary
 
 from kraft.server.stepping.read_threads import ReadThreads
-from logstore.segments.loads import Load
+from logstore.segments.loads import DiskLoad, Load
+from logstore.steps import RemoteLoad
 
 T = TypeVar("T")
 
@@ -25,7 +26,7 @@ KEPT_FOR: Final = 1.0
 MAX_KEPT_BYTES: Final = 64 << 20
 """Limit of the memory that a process's finished loads take. The newest load may exceed the limit."""
 
-_kept: WeakKeyDictionary[Load, int] = WeakKeyDictionary()
+_kept: WeakKeyDictionary[DiskLoad, int] = WeakKeyDictionary()
 
 
 def give_way() -> None:
@@ -40,12 +41,12 @@ def _threads(log_directory: str) -> ReadThreads:
     return ReadThreads(THREADS_PER_DISK, f"read {log_directory}", give_way)
 
 
-def log_directory_of(load: Load) -> str:
+def log_directory_of(load: DiskLoad) -> str:
     """The entry of `log.dirs` from which a load reads."""
     return os.path.dirname(os.path.dirname(load.path))
 
 
-def in_read_thread(load: Load) -> asyncio.Future[None]:
+def in_read_thread(load: DiskLoad) -> asyncio.Future[None]:
     """Run a load that is a step of `Loads.in_steps`."""
     work = asyncio.get_running_loop().run_in_executor(_threads(log_directory_of(load)), load)
     work.add_done_callback(partial(_call_all, load.announce()))
@@ -59,7 +60,9 @@ def _call_all(calls: list[Callable[[], None]], _: asyncio.Future[None]) -> None:
 
 def start_load(load: Load, waiter: Callable[[], None]) -> None:
     """Run a load, unless an equal load is running. Then call `waiter`, which must not raise."""
-    if load.join(waiter):
+    if isinstance(load, RemoteLoad):
+        load.join(waiter)
+    elif load.join(waiter):
         in_read_thread(load).add_done_callback(partial(_finish, load))
 
 
@@ -70,7 +73,8 @@ async def loaded(load: Load) -> None:
     try:
         await is_over.wait()
     finally:
-        load.leave(is_over.set)
+        if isinstance(load, RemoteLoad):
+            load.leave(is_over.set)
 
 
 async def when_at_hand(attempt: Callable[[], T | Load]) -> T:
@@ -80,7 +84,7 @@ async def when_at_hand(attempt: Callable[[], T | Load]) -> T:
     return result
 
 
-def _finish(load: Load, work: asyncio.Future[None]) -> None:
+def _finish(load: DiskLoad, work: asyncio.Future[None]) -> None:
     work.get_loop().call_later(KEPT_FOR, _discard, load)
     load.finish()
     if load.kept_bytes:
@@ -90,6 +94,6 @@ def _finish(load: Load, work: asyncio.Future[None]) -> None:
     work.result()  # a bug goes to the event loop's handler
 
 
-def _discard(load: Load) -> None:
+def _discard(load: DiskLoad) -> None:
     _kept.pop(load, None)
     load.discard()

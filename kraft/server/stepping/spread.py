@@ -9,15 +9,13 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable, Iterable
-from typing import TypeVar
+from typing import Any
 
 from kraft.process.clock import Clock
 from kraft.server.stepping.budgets import BACKGROUND_PAUSE, BACKGROUND_TURN
-from kraft.server.stepping.disk_threads import in_disk_thread, read_in_background
-from logstore.segments.loads import Load
-from logstore.steps import BlockingCall, BlockingRead, LogStep
-
-T = TypeVar("T")
+from kraft.server.stepping.disk_threads import read_in_background
+from kraft.server.stepping.runner import StepPolicy, run_steps
+from logstore.steps import BlockingCall, BlockingRead, LogStep, RemoteLoad
 
 RECHECK = 0.25
 """Seconds after which throttled work looks at its rate and its check again."""
@@ -33,18 +31,48 @@ async def spread(
 
     `check` runs after each pause and may raise to abort the work. Exceptions of the steps propagate.
     """
-    paid_at = resumed = clock.monotonic()
-    for step in steps:
-        if step is not None:
-            await (read_in_background(step) if isinstance(step, BlockingRead | Load) else run_blocking(step))
-            if step.size:
-                paid_at = await _pay(step.size, paid_at, clock, bytes_per_second, check)
-        elif clock.monotonic() - resumed < BACKGROUND_TURN:
-            continue
-        else:
+    await run_steps(iter(steps), _Background(clock, bytes_per_second, check))
+
+
+class _Background(StepPolicy):
+    """Rests after each turn, and after disk traffic for as long as the rate demands."""
+
+    def __init__(
+        self, clock: Clock, bytes_per_second: Callable[[], float], check: Callable[[], object]
+    ) -> None:
+        self._clock = clock
+        self._bytes_per_second = bytes_per_second
+        self._check = check
+        self._turn_began = clock.monotonic()
+        self._paid_until = self._turn_began
+
+    async def pause(self) -> None:
+        if self._clock.monotonic() - self._turn_began >= BACKGROUND_TURN:
             await asyncio.sleep(BACKGROUND_PAUSE)
-        resumed = clock.monotonic()
-        check()
+            self._begin_turn()
+
+    async def call(self, step: BlockingCall[Any]) -> None:
+        await super().call(step)
+        await self._throttle(step.size)
+
+    async def read(self, step: BlockingRead[Any]) -> None:
+        await read_in_background(step)  # even a load: upkeep must not occupy the threads of consumers
+        await self._throttle(step.size)
+
+    async def load_remote(self, step: RemoteLoad) -> None:
+        await super().load_remote(step)
+        self._begin_turn()
+
+    async def _throttle(self, size: int) -> None:
+        if size:
+            self._paid_until = await _pay(
+                size, self._paid_until, self._clock, self._bytes_per_second, self._check
+            )
+        self._begin_turn()
+
+    def _begin_turn(self) -> None:
+        self._turn_began = self._clock.monotonic()
+        self._check()
 
 
 async def _pay(
@@ -62,13 +90,3 @@ async def _pay(
     if owed > 0:
         await asyncio.sleep(owed)
     return max(now + owed, now - RECHECK)  # little unused time is saved, so a lowered rate applies at once
-
-
-async def run_blocking(step: BlockingCall[object]) -> None:
-    """Run work in a thread. Waits for its end even when cancelled, so that its file stays open."""
-    work = in_disk_thread(step)
-    try:
-        await asyncio.shield(work)
-    finally:
-        if not work.done():
-            await asyncio.wait((work,))

@@ -11,8 +11,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import TypeVar
 
+from kafkawire.steps import Steps, advance
 from kraft.server.stepping.budgets import PASS_BUDGET
-from kraft.server.stepping.steps import Steps
 
 T = TypeVar("T")
 
@@ -46,11 +46,12 @@ class StepQueue:
         if result.cancelled():
             return
         try:
-            next(steps)
-        except StopIteration as end:
-            result.set_result(end.value)
+            done = advance(steps)
         except Exception as error:  # noqa: BLE001 - passed to the caller of `finish`
             result.set_exception(error)
+            return
+        if done is not None:
+            result.set_result(done.result)
         else:
             result.get_loop().call_soon(self.run, partial(self._advance, steps, result))
 

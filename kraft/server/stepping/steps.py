@@ -1,16 +1,16 @@
-"""Work as a generator that yields after each short step, and the common loops of such work."""
+"""The common loops of work that pauses after each short step (see `kafkawire.steps`)."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import TypeVar
 
+from kafkawire.steps import Steps
 from kraft.server.stepping.budgets import ITEMS_PER_STEP
 
 T = TypeVar("T")
 Item = TypeVar("Item")
-Steps = Generator[None, None, T]
 
 
 def collect(items: Iterable[T]) -> Steps[list[T]]:

@@ -18,6 +18,7 @@ from typing import Any, Final, Protocol, TypeVar
 
 import msgspec
 
+from kafkawire.steps import Done, Steps, advance
 from kraft.server.stepping.budgets import (
     CROWDED_FIRST_TURN,
     FIRST_TURN,
@@ -25,7 +26,7 @@ from kraft.server.stepping.budgets import (
     PASS_BUDGET,
     YOUNG_FOR,
 )
-from kraft.server.stepping.steps import Steps, collect
+from kraft.server.stepping.steps import collect
 
 T = TypeVar("T")
 Item = TypeVar("Item")
@@ -132,10 +133,9 @@ class Turns:
         payer = client or payer
         began, is_crowded = self._now(), self._spent >= PASS_BUDGET
         try:
-            self._advance(steps, began + (CROWDED_FIRST_TURN if is_crowded else FIRST_TURN))
-        except StopIteration as end:
-            value: T = end.value
-            return value
+            done = self._advance(steps, began + (CROWDED_FIRST_TURN if is_crowded else FIRST_TURN))
+            if done is not None:
+                return done.result
         finally:
             if (took := self._now() - began) > NEGLIGIBLE:
                 self._spent += took
@@ -166,12 +166,13 @@ class Turns:
         """List a lazy iterable in steps. The work continues if the client disconnects."""
         return await self.finish(collect(items))
 
-    def _advance(self, steps: Steps[Any], until: float) -> None:
-        """Take steps until the given time. Raises StopIteration with the result at the end."""
+    def _advance(self, steps: Steps[T], until: float) -> Done[T] | None:
+        """Take at least one step, and more until the given time. Returns None if steps remain."""
         now = self._now
-        next(steps)
-        while now() < until:
-            next(steps)
+        done = advance(steps)
+        while done is None and now() < until:
+            done = advance(steps)
+        return done
 
     def _schedule(self) -> None:
         if self._next_pass is None:
@@ -200,19 +201,20 @@ class Turns:
     def _take_turn(self, work: _Job, queue: _Queue, until: float) -> None:
         began = self._now()
         try:
-            self._advance(work.steps, began + FIRST_TURN if queue is self._postponed else until)
-        except StopIteration as end:
-            work.result.set_result(end.value)
+            done = self._advance(work.steps, began + FIRST_TURN if queue is self._postponed else until)
         except Exception as error:  # noqa: BLE001 - the caller gets the error through the future
             work.result.set_exception(error)
             del work.result  # avoids a cycle, as in `finish`
         else:
-            work.used += self._now() - began
-            following = self._young if work.used < YOUNG_FOR else self._old
-            if following is queue:
-                queue.add_again(work)
-                return
-            following.add(work)
+            if done is not None:
+                work.result.set_result(done.result)
+            else:
+                work.used += self._now() - began
+                following = self._young if work.used < YOUNG_FOR else self._old
+                if following is queue:
+                    queue.add_again(work)
+                    return
+                following.add(work)
         finally:
             if work.payer is not None:
                 for observer in self.observers:

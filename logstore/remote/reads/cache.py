@@ -21,7 +21,8 @@ import msgspec
 
 from kafkawire.errors import ErrorCode
 from logstore.remote.extents import BucketError, DamagedObjectError, Extent, MissingObjectError
-from logstore.segments.loads import Load, RemoteLoad, RemoteReadError, WouldWait
+from logstore.segments.loads import RemoteReadError, WouldWait
+from logstore.steps import RemoteLoad
 
 V = TypeVar("V", bound=Sized)
 Waiter = Callable[[], None]
@@ -49,7 +50,7 @@ class ExtentRequest(msgspec.Struct, eq=False):
     since: float
     asked_at: float
     waited: float = 0.0
-    waiters: dict[Waiter, Load] = {}
+    waiters: dict[Waiter, RemoteLoad] = {}
 
 
 class _Entry(msgspec.Struct, Generic[V]):
@@ -217,7 +218,6 @@ class ExtentCache(Generic[V]):
 
 class _ExtentLoad(RemoteLoad, Generic[V]):
     def __init__(self, cache: ExtentCache[V], extent: Extent, topic_id: bytes) -> None:
-        super().__init__()
         self._cache = cache
         self._extent = extent
         self._topic_id = topic_id
@@ -225,13 +225,12 @@ class _ExtentLoad(RemoteLoad, Generic[V]):
     def request(self) -> None:
         self._cache.want(self._extent, self._topic_id)
 
-    def join(self, waiter: Waiter) -> bool:
+    def join(self, waiter: Waiter) -> None:
         if (request := self._cache.want(self._extent, self._topic_id)) is None:
             self.is_done = True
             waiter()
         else:
             request.waiters[waiter] = self
-        return False
 
     def leave(self, waiter: Waiter) -> None:
         self._cache.leave(self._extent, waiter)

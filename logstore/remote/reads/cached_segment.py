@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_right
-from collections.abc import Generator
 from struct import Struct
 from typing import Final
 
 from kafkawire.aliases import Buffer
 from kafkawire.batches.header import BATCH_OVERHEAD, LOG_OVERHEAD, MAGIC
+from kafkawire.steps import Steps
 from logstore.remote.extents import DamagedObjectError, Extent
 from logstore.remote.reads.cache import ExtentCache
 from logstore.segments.loads import Load, RemoteReadError, WouldWait
@@ -36,7 +36,7 @@ class CachedSegment:
         return bisect_right(self.nexts, offset)
 
 
-def find_batches(extent: Extent, data: Buffer) -> Generator[None, None, CachedSegment]:
+def find_batches(extent: Extent, data: Buffer) -> Steps[CachedSegment]:
     """Index the bytes of a remote segment, in steps. Raises DamagedObjectError."""
     segment = CachedSegment(data)
     position, next_offset, size = 0, 0, len(data)

@@ -22,6 +22,7 @@ from logstore.remote.spans import Span, children
 from logstore.segments.aborted import stored_from
 from logstore.segments.loads import Load, RemoteReadError, WouldWait, catalog_not_loaded
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
+from logstore.steps import RemoteLoad
 
 
 class RemoteReader:
@@ -97,7 +98,8 @@ class RemoteReader:
                     if with_aborted and each.aborted is not None:
                         cache.indexes.read_ahead(each.aborted, topic_id)
             except WouldWait as wait:
-                wait.load.request()
+                if isinstance(wait.load, RemoteLoad):
+                    wait.load.request()
 
     def header_at(self, offset: int) -> BatchHeader | None:
         """The header of the first batch that ends after `offset`. None if that batch is local."""

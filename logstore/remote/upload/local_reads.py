@@ -13,7 +13,7 @@ from crc32c import crc32c
 
 from logstore.producers.producers import ProducerStates
 from logstore.remote.upload.basis import OvertakenError
-from logstore.segments.loads import Load
+from logstore.segments.loads import DiskLoad
 from logstore.segments.segment import SegmentView
 from logstore.segments.slices import LogSlice
 from logstore.steps import LogSteps, guarded
@@ -47,7 +47,7 @@ def read_range(segment: SegmentView, position: int, size: int) -> LogSteps[tuple
     if size <= _READ_AT_ONCE and segment.file.is_cached(position, size):
         return read()
     # The few threads for loads give way to the event loop, and reuse the memory of their heaps.
-    load = Load(segment.file.loads, segment.file.path, read, read)
+    load = DiskLoad(segment.file.loads, segment.file.path, read, read)
     yield load
     result: tuple[bytes, int] = load.result
     return result

@@ -61,8 +61,6 @@ from metadata.records import (
 from metadata.serde import decode_record
 
 _Records = Sequence[MetadataRecord]
-_Steps = Generator[_Records, View, tuple[View, _Records]]
-"""Returns the latest view, and the records of the last step."""
 
 
 def decide_restore(view: View, command: RestoreCommand, topics: Topics) -> DecisionSteps[BucketReply]:
@@ -106,7 +104,9 @@ def _begin(image: MetadataImage, command: BeginRestore) -> _Records:
     return [RestoreRecord(source.urls[0], source.catalog), bucket, *map(decode_record, command.records)]
 
 
-def _import(view: View, command: ImportMetadata, topics: Topics) -> _Steps:
+def _import(
+    view: View, command: ImportMetadata, topics: Topics
+) -> Generator[_Records, View, tuple[View, _Records]]:
     view, placements = yield from topics.place(view, [_size(view, each) for each in command.topics])
     image = view.image
     if not image.restore.is_pending or image.restore.catalog != command.source.catalog:
@@ -127,7 +127,9 @@ def _has_own(image: MetadataImage, record: MetadataRecord) -> bool:
     return is_switch and ENABLE.name in image.configs.cluster_defaults
 
 
-def _restore_one(view: View, command: RestoreOneTopic, topics: Topics) -> _Steps:
+def _restore_one(
+    view: View, command: RestoreOneTopic, topics: Topics
+) -> Generator[_Records, View, tuple[View, _Records]]:
     source, topic = command.source, command.topic
     view, (replicas,) = yield from topics.place(view, [_size(view, topic)])
     image = view.image

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
 from kafkawire.private.mirrors import MirrorProblem, MirrorState, ProblemKind
+from kafkawire.steps import Done, advance
 from metadata.controller.commands.config_commands import (
     AlterConfigOp,
     AlterConfigsResource,
@@ -124,13 +125,11 @@ class _TopicSync:
     ) -> Generator[_Records, View, _R]:
         """Take the steps of another command. A promotion may come between them, so `amend` sees each."""
         with closing(steps):
-            try:
-                records = next(steps)
-                while True:
-                    self.view = yield amend(records)
-                    records = steps.send(self.view)
-            except StopIteration as end:
-                decision: Decision[_R] = end.value
+            step = advance(steps)
+            while not isinstance(step, Done):
+                self.view = yield amend(step)
+                step = advance(steps, self.view)
+        decision = step.result
         self.view = yield amend(decision.records)
         return decision.reply
 

@@ -36,7 +36,6 @@ from metadata.records import (
 
 _DIGEST_BYTES: Final = 8
 
-_Steps = Generator[Sequence[MetadataRecord], View, View]
 _Revise = Callable[[TopicImage, int, FormerMember | None], PartitionImage]
 """Returns a topic's partition as it must be with regard to the broker, which may be a former member."""
 
@@ -55,7 +54,7 @@ def offline_directories(previous: BrokerImage | None, command: RegisterBroker) -
 
 def note_missing_logs(
     view: View, previous: BrokerImage | None, command: RegisterBroker, *, unclean: bool
-) -> _Steps:
+) -> Generator[Sequence[MetadataRecord], View, View]:
     """Mark each copy that the registration does not list as offline or lost.
 
     If a directory is missing, each copy is tied to the directory that shows the log, or else to the missing
@@ -102,7 +101,9 @@ def note_missing_logs(
     return (yield from _revise_all(view, broker_id, selected, revise))
 
 
-def note_shortened_logs(view: View, command: BrokerHeartbeat) -> _Steps:
+def note_shortened_logs(
+    view: View, command: BrokerHeartbeat
+) -> Generator[Sequence[MetadataRecord], View, View]:
     """Rank each shortened log behind the other copies with all committed records. An emptied log is lost."""
     by_id = view.image.topics.by_id
     is_empty = {(each.topic_id, each.partition): each.is_empty for each in command.shortened_logs}
@@ -146,7 +147,9 @@ def _behind_complete_copies(partition: PartitionImage, broker_id: int) -> Partit
     return replace(partition, former_isr=tuple(former))
 
 
-def _revise_all(view: View, broker_id: int, selected: Iterable[tuple[int, str]], revise: _Revise) -> _Steps:
+def _revise_all(
+    view: View, broker_id: int, selected: Iterable[tuple[int, str]], revise: _Revise
+) -> Generator[Sequence[MetadataRecord], View, View]:
     records: list[PartitionChangeRecord] = []
     for done, (number, name) in enumerate(selected):
         if step_is_full(done):

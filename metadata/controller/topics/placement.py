@@ -16,9 +16,10 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Generator, Iterable, Sequence
-from typing import Final, cast
+from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.steps import run_to_end
 from metadata.image import BrokerImage
 from metadata.machines import count_machines
 
@@ -63,12 +64,7 @@ def place(
     `rotation` breaks ties. `existing` holds the topic's current partitions. Raises like
     `check_replication_factor`.
     """
-    steps = place_in_steps(brokers, count, factor, rotation, existing)
-    while True:
-        try:
-            next(steps)
-        except StopIteration as placed:
-            return cast(list[ReplicaIds], placed.value)
+    return run_to_end(place_in_steps(brokers, count, factor, rotation, existing))
 
 
 def place_in_steps(

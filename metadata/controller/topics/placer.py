@@ -6,6 +6,7 @@ from collections.abc import Generator, Iterable, Sequence
 from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.steps import Done, advance
 from metadata.controller.decision import View
 from metadata.controller.topics.placement import ReplicaIds, place, place_in_steps
 from metadata.new_replicas import why_no_new_replicas
@@ -50,18 +51,15 @@ class Placer:
             alike = count, factor, self._rotation % cycle
             if alike not in known:
                 steps = place_in_steps(brokers, count, factor, self._rotation, existing)
-                while True:
-                    try:
-                        worked += next(steps)
-                    except StopIteration as placed:
-                        known[alike] = placed.value
-                        break
-                    except KafkaError:
-                        known[alike] = []
-                        break
-                    if worked > _STEP_MICROSECONDS:
-                        worked = 0
-                        view = yield ()
+                try:
+                    while not isinstance(cost := advance(steps), Done):
+                        worked += cost
+                        if worked > _STEP_MICROSECONDS:
+                            worked = 0
+                            view = yield ()
+                    known[alike] = cost.result
+                except KafkaError:
+                    known[alike] = []
             found.append(known[alike])
             self._rotation += count
         return view, found

@@ -16,7 +16,7 @@ from kraft.server.broker.disks.watched_loads import WatchedLoads
 from kraft.server.stepping.disk_threads import running_jobs
 from kraft.server.stepping.loading import start_load
 from kraft.server.stepping.spread import spread
-from logstore.segments.loads import Load, Loads
+from logstore.segments.loads import DiskLoad, Loads
 from logstore.steps import BlockingCall, BlockingRead
 from tests.waiting import until
 
@@ -125,7 +125,7 @@ async def test_a_load_that_hangs_is_a_stall_until_it_ends() -> None:
     )
     loads = Loads()
     loads.observers = [WatchedLoads(detector).begin]
-    start_load(Load(loads, "data/t-0/0.log", 0, is_free.wait), is_over.set)
+    start_load(DiskLoad(loads, "data/t-0/0.log", 0, is_free.wait), is_over.set)
     for now in range(4):
         detector.tick(now)
     is_free.set()
@@ -171,7 +171,7 @@ async def test_neither_a_stop_nor_the_exit_waits_for_a_hanging_read() -> None:
         threads.append(threading.current_thread())
         is_free.wait()
 
-    start_load(Load(Loads(), "data/t-0/0.log", 0, read), is_loaded.set)
+    start_load(DiskLoad(Loads(), "data/t-0/0.log", 0, read), is_loaded.set)
     task = asyncio.create_task(spread([BlockingRead(read)], SystemClock()))
     try:
         await until(lambda: len(threads) == 2)

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from kafkawire.steps import Steps
 from kraft.server.stepping.budgets import FIRST_TURN, PASS_BUDGET
-from kraft.server.stepping.steps import Steps
 from kraft.server.stepping.turns import Turns
 
 STEP = 0.001

@@ -15,8 +15,7 @@ from logstore.remote.reads.reader import RemoteReader
 from logstore.remote.remote_log import RemoteLog
 from logstore.remote.spans import Span, folded
 from logstore.segments.aborted import AbortedTransactions
-from logstore.segments.loads import RemoteLoad
-from logstore.steps import run
+from logstore.steps import RemoteLoad, run
 from tests.broker.shares.test_stored_batches import Queue
 from tests.replication.conftest import WALL_MS
 
@@ -117,7 +116,8 @@ class TieredLog(Queue):
     def read(self, offset, max_bytes=10**6, **options):
         while (load := (read := self.replica.read(offset, max_bytes, **options)).records.awaited) is not None:
             self.complete(load)
-            load.finish()
+            if not isinstance(load, RemoteLoad):
+                load.finish()
         return read
 
     def offsets_from(self, offset, max_bytes=10**6):

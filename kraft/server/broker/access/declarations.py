@@ -9,9 +9,9 @@ import msgspec
 
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
 from kafkawire.codec.declarations import Message
+from kafkawire.steps import Steps
 from kraft.server.broker.access.screening import Denial, Screening
 from kraft.server.security.audit import AuditedAction
-from kraft.server.stepping.steps import Steps
 
 Need: TypeAlias = Callable[[Screening, Any], AuditedAction | None]
 """Gives the action that a decoded request needs as a whole, or None if this request needs nothing."""

@@ -8,11 +8,11 @@ from typing import Any
 
 from kafkawire.apis import Api, ApiKey
 from kafkawire.codec.declarations import Message
+from kafkawire.steps import Steps
 from kraft.server.broker.access.declarations import EachItem, InHandler, OpenToAll, Permission, WholeRequest
 from kraft.server.broker.access.screening import Denial, Screening
 from kraft.server.broker.context import AdminContext
 from kraft.server.broker.network.dispatch import Eventually, MessageHandler, Request
-from kraft.server.stepping.steps import Steps
 
 
 class UndeclaredPermissionError(Exception):

@@ -35,9 +35,10 @@ from kafkawire.protocol.topics.list_partition_reassignments import (
     ListPartitionReassignmentsResponse,
 )
 from kafkawire.protocol.transactions.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
+from kafkawire.steps import Steps
 from kafkawire.versions.groups import names_protocol
 from kraft.server.broker.access.screening import Denial, Screening, partition_indexes, refuse_partitions
-from kraft.server.stepping.steps import Steps, collect, in_chunks
+from kraft.server.stepping.steps import collect, in_chunks
 
 
 def plain(call: Screening, _: Message, denial: Denial, **fields: Any) -> Message:

@@ -10,9 +10,9 @@ from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
 from kafkawire.authorized_operations import ON_CLUSTER, ON_GROUP, ON_TOPIC
 from kafkawire.codec.declarations import Message
 from kafkawire.errors import ErrorCode
+from kafkawire.steps import Steps
 from kraft.server.broker.context import AdminContext, BrokerContext
 from kraft.server.broker.network.dispatch import MessageHandler, Request
-from kraft.server.stepping.steps import Steps
 
 T = TypeVar("T")
 

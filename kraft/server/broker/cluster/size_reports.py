@@ -8,10 +8,11 @@ from collections.abc import Iterable
 from typing import Final
 
 from kafkawire.errors import KafkaError
+from kafkawire.steps import Steps
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.metadata.cache import MetadataCache
-from kraft.server.stepping.steps import Steps, in_chunks
+from kraft.server.stepping.steps import in_chunks
 from kraft.server.stepping.turns import Turns
 from metadata.autopilot.settings import is_engaged
 from metadata.calls import REPLICA_SIZES, SizeReport

@@ -2,19 +2,40 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from coordinator.decision import NO_PRODUCER_ID, LogRecord, Shard, TransactionMarker
 from kafkawire.records import headers, parse_control_record, records
+from kafkawire.steps import Done, advance
 from kraft.server.stepping.budgets import REPLAYED_BYTES_PER_STEP
+from kraft.server.stepping.runner import StepPolicy
 from logstore.log import Log
-from logstore.steps import LogSteps
+from logstore.steps import LogStep, LogSteps
 from replication.partition import LocalReplica
 
 REPLAYED_AT_ONCE: Final = 500
 """Records of one batch that are replayed in one step."""
+
+
+class OneStepInEachPass(StepPolicy):
+    """All replays that share `lock` take one step in each pass of the event loop, however many they are."""
+
+    def __init__(self, lock: asyncio.Lock) -> None:
+        self._lock = lock
+
+    async def next_step(self, steps: Iterator[LogStep]) -> LogStep | Done[Any]:
+        """See `StepPolicy`."""
+        async with self._lock:
+            step = advance(steps)
+            if not isinstance(step, Done):
+                await asyncio.sleep(0)
+        return step
+
+    async def pause(self) -> None:
+        """Do nothing: `next_step` has paused already."""
 
 
 def replay_log(partition: LocalReplica, shard: Shard) -> LogSteps[None]:

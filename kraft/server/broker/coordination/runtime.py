@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, Final, Generic, Protocol, TypeVar
 
@@ -37,16 +37,16 @@ from coordinator.decision import (
     TransactionOwner,
 )
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.steps import take_while
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.coordination.host import ShardHost, as_coordinator, resolve, room_in
-from kraft.server.broker.coordination.replaying import replay_log
+from kraft.server.broker.coordination.replaying import OneStepInEachPass, replay_log
 from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.budgets import PASS_BUDGET
-from kraft.server.stepping.loading import in_read_thread
+from kraft.server.stepping.runner import run_steps
 from logstore.disk.storage import StorageError, StorageFullError
-from logstore.segments.loads import Load
-from logstore.steps import LogStep
+from logstore.steps import LogSteps
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
@@ -416,23 +416,14 @@ class CoordinatorRuntime(Generic[S]):
         self._activate(loading, shard)
         return False
 
-    async def _take_steps(self, loading: _Loading, steps: Iterator[LogStep]) -> bool:
-        """Take one step in each pass of the event loop, however many partitions are being loaded.
-
-        Returns False if the leadership changed meanwhile: the log may have been truncated or closed.
-        """
+    async def _take_steps(self, loading: _Loading, steps: LogSteps[None]) -> bool:
+        """Returns False if the leadership changed meanwhile: the log may have been truncated or closed."""
         partition = loading.partition
-        while True:
-            async with self._step:
-                if self._states.get(partition.index) is not loading or not _leads(partition, loading.epoch):
-                    return False
-                try:
-                    step = next(steps)
-                except StopIteration:
-                    return True
-                await asyncio.sleep(0)
-            if isinstance(step, Load):
-                await in_read_thread(step)
+
+        def is_wanted() -> bool:
+            return self._states.get(partition.index) is loading and _leads(partition, loading.epoch)
+
+        return await run_steps(take_while(steps, is_wanted), OneStepInEachPass(self._step)) is not None
 
     def close(self) -> None:
         """Unload all shards at shutdown."""

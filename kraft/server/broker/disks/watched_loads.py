@@ -7,7 +7,7 @@ from functools import partial
 
 from kraft.server.broker.disks.stalls import DiskWork, StallDetector
 from kraft.server.stepping.loading import log_directory_of
-from logstore.segments.loads import Load
+from logstore.segments.loads import DiskLoad
 
 
 class WatchedLoads:
@@ -17,7 +17,7 @@ class WatchedLoads:
         self._stalls = stalls
         self._running: dict[str, tuple[DiskWork, int]] = {}
 
-    def begin(self, load: Load) -> Callable[[], None]:
+    def begin(self, load: DiskLoad) -> Callable[[], None]:
         """See `LoadObserver`."""
         directory = log_directory_of(load)
         work, count = self._running.get(directory) or (self._stalls.begin(directory), 0)

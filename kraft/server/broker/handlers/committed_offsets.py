@@ -9,8 +9,8 @@ from coordinator.group.commands import NewOffset
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.groups.offset_commit import OffsetCommitRequest
 from kafkawire.protocol.transactions.txn_offset_commit import TxnOffsetCommitRequest
+from kafkawire.steps import Steps
 from kraft.server.broker.handlers.topic_names import find_topic, why_unknown
-from kraft.server.stepping.steps import Steps
 from metadata.image import TopicImage, TopicsImage
 
 T = TypeVar("T")

@@ -8,7 +8,8 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
 from coordinator.group.parts import first_part
-from kraft.server.stepping.steps import Steps, in_chunks
+from kafkawire.steps import Steps
+from kraft.server.stepping.steps import in_chunks
 from kraft.server.stepping.turns import RequestOrigin
 
 T = TypeVar("T")

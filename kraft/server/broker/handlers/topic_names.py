@@ -7,7 +7,8 @@ from typing import TypeVar
 from uuid import UUID
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.stepping.steps import Steps, collect
+from kafkawire.steps import Steps
+from kraft.server.stepping.steps import collect
 from metadata.controller.topics.topic_names import MAX_NAME_LENGTH, check_name
 from metadata.image import TopicImage, TopicsImage
 

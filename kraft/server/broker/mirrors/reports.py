@@ -9,11 +9,11 @@ from uuid import UUID
 
 from kafkawire.errors import KafkaError
 from kafkawire.private.mirrors import MirrorProblem, MirrorState, ProblemKind
+from kafkawire.steps import Steps
 from kraft.server.broker.metadata.barrier import MetadataBarrier
 from kraft.server.broker.mirrors.context import MirrorContext
 from kraft.server.broker.mirrors.copies import Copies
 from kraft.server.stepping.backoff import Backoff
-from kraft.server.stepping.steps import Steps
 from logstore.disk.storage import StorageError, StorageFullError
 from metadata.controller.commands.mirror_commands import PartitionReport, ReportMirrorPartitions
 from metadata.first_ids import counts_producers_from_zero

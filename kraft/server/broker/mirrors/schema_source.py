@@ -13,12 +13,12 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.mirrors import ProblemKind
 from kafkawire.private.registry_import import PutVersion
 from kafkawire.records import check_crc, records
+from kafkawire.steps import Steps
 from kraft.client.cluster import describe_topics
 from kraft.schemas.moving.schemas_topic import USUAL_TOPIC, SchemasTopic
 from kraft.schemas.moving.snapshot import Snapshot
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.mirrors.source import EARLIEST, LATEST, SourceCluster, SourceError, check, records_of
-from kraft.server.stepping.steps import Steps
 from metadata.image import SCHEMAS
 from replication.mirrors.comparison import source_headers
 

@@ -17,11 +17,11 @@ from coordinator.schemas.errors import RegistryError
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.mirrors import MirrorProblem, MirrorSettings, ProblemKind
 from kafkawire.private.registry_import import Change, Place, PutConfig, PutVersion
+from kafkawire.steps import Steps
 from kraft.schemas.moving.snapshot import Snapshot, targets_first
 from kraft.server.broker.mirrors.context import MirrorContext
 from kraft.server.broker.mirrors.schema_source import SourceRegistry, find_registry_log
 from kraft.server.broker.mirrors.source import SourceCluster, SourceError
-from kraft.server.stepping.steps import Steps
 from metadata.image import SCHEMAS
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.stepping.steps import Steps
+from kafkawire.steps import Steps
 
 MAX_FIELDS: Final = 20_000
 """Fields of one protobuf message, such as the points of a metric."""

@@ -22,6 +22,7 @@ from kafkawire.messages import (
     encode_response_in_pieces,
 )
 from kafkawire.protocol.cluster.api_versions import ApiVersionsResponse
+from kafkawire.steps import Steps
 from kafkawire.streams_groups import STREAMS_GROUP_HEARTBEAT, refused_streams_heartbeat
 from kraft.process.events import Events
 from kraft.server.broker.network.connection import ClientConnection
@@ -31,7 +32,6 @@ from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.broker.network.unsupported_clients import STREAMS_REMEDY, UnsupportedClients
 from kraft.server.stepping.budgets import ITEMS_PER_STEP
 from kraft.server.stepping.owned_tasks import OwnedTasks
-from kraft.server.stepping.steps import Steps
 from kraft.server.stepping.turns import Turns
 from logstore.disk.storage import StorageError
 

@@ -19,6 +19,7 @@ from kafkawire.batches.schema_tags import WORK_PER_STEP, FoundTags, other_tags, 
 from kafkawire.batches.unpacking import give_back, unpack
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
+from kafkawire.steps import Done, advance
 from kraft.process.clock import Clock
 from kraft.server.broker.record_work import RecordWork
 from kraft.server.broker.registry.service import RegistryService
@@ -120,11 +121,8 @@ class SchemaValidation:
 
 
 def _finds_nothing_at_once(steps: LogSteps[FoundTags]) -> bool:
-    try:
-        next(steps)
-    except StopIteration as end:
-        return not end.value
-    return False
+    step = advance(steps)
+    return isinstance(step, Done) and not step.result
 
 
 def _scan(batch: LongPreparation, field: str, known: Container[bytes]) -> LogSteps[FoundTags]:

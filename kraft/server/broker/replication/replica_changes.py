@@ -13,7 +13,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable
-from typing import Final
+from math import inf
+from typing import Any, Final
 
 from kafkawire.aliases import TopicIdPartition
 from kraft.process.clock import Clock
@@ -21,9 +22,9 @@ from kraft.process.events import Events
 from kraft.server.broker.metadata.visible_metadata import without_unopened
 from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import DEADLINES_PER_STEP, PASS_BUDGET
-from kraft.server.stepping.spread import run_blocking
+from kraft.server.stepping.runner import StepPolicy, run_steps
 from kraft.server.system.long_lived import building_long_lived
-from logstore.steps import LogSteps
+from logstore.steps import BlockingCall
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.replicas import Replicas
 
@@ -42,6 +43,34 @@ PUBLISH_SHARE: Final = 0.05
 
 With thousands of topics, publishing costs milliseconds, and much more on a busy processor.
 """
+
+
+class _Opening(StepPolicy):
+    """Opens new and summarized logs on the event loop while the disk is fast, and all others in a thread.
+
+    A thread would release the GIL at each small system call, and regain it only when the loop is idle. So
+    after one call in a thread has shown that the disk answers, short calls run on the loop for TRUST_DISK
+    seconds. One slow call sends the next one to a thread again.
+    """
+
+    def __init__(self, clock: Clock, after_group: Callable[[], None]) -> None:
+        self._now = clock.monotonic
+        self._after_group = after_group
+        self._trusted_until = -inf
+
+    async def pause(self) -> None:
+        self._after_group()
+
+    async def call(self, step: BlockingCall[Any]) -> None:
+        if step.is_short and self._now() < self._trusted_until:
+            began = self._now()
+            step()
+            if self._now() - began > SLOW_DISK:
+                self._trusted_until = -inf
+            await asyncio.sleep(0)
+        else:
+            await super().call(step)
+            self._trusted_until = self._now() + TRUST_DISK
 
 
 class ReplicaChanges(Part):
@@ -143,29 +172,12 @@ class ReplicaChanges(Part):
                 building_long_lived() if is_large_start else contextlib.nullcontext(),
                 contextlib.closing(self._replicas.open_logs()) as steps,
             ):
-                await self._take_steps(steps)
+                await run_steps(steps, _Opening(self._clock, self._publish_if_due))
             self._publish_and_reschedule()
 
-    async def _take_steps(self, steps: LogSteps[None]) -> None:
-        """Take steps; new and summarized logs are opened on the event loop while the disk is fast.
-
-        A thread would release the GIL at each small system call, and regain it only when the loop is idle.
-        """
-        now = self._clock.monotonic
-        trusted_until = float("-inf")
-        for step in steps:
-            if step is None:
-                if now() > self._next_publish_at:
-                    self._publish_and_reschedule()
-            elif step.is_short and now() < trusted_until:
-                began = now()
-                step()
-                if now() - began > SLOW_DISK:
-                    trusted_until = float("-inf")
-                await asyncio.sleep(0)
-            else:
-                await run_blocking(step)
-                trusted_until = now() + TRUST_DISK
+    def _publish_if_due(self) -> None:
+        if self._clock.monotonic() > self._next_publish_at:
+            self._publish_and_reschedule()
 
     def _publish_and_reschedule(self) -> None:
         began = self._clock.monotonic()

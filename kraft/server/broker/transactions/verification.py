@@ -20,11 +20,11 @@ from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.produce import ProduceRequest
 from kafkawire.records import NO_SEQUENCE, read_header
+from kafkawire.steps import Steps
 from kraft.server.broker.cluster.broker_links import BrokerLinks
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.transactions.coordinator import TransactionCoordinator
 from kraft.server.stepping.budgets import PRODUCED_PARTITIONS_PER_STEP
-from kraft.server.stepping.steps import Steps
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.link import Link

@@ -14,10 +14,10 @@ from kafkawire.private.table import PRIVATE_CALLS
 from kafkawire.protocol.cluster.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kafkawire.protocol.cluster.metadata import MetadataRequest, MetadataResponse
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest
+from kafkawire.steps import Steps
 from kafkawire.versions.admin import metadata_by_id
 from kraft.server.broker.access.screening import Screening
 from kraft.server.security.audit import AuditedAction
-from kraft.server.stepping.steps import Steps
 from metadata.image import INTERNAL_TOPICS
 
 _Asked = MetadataRequest.MetadataRequestTopic

@@ -18,9 +18,10 @@ from kafkawire.protocol.configs.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.access.changes import name_of
 from kraft.server.broker.access.screening import Denial, Screening
-from kraft.server.stepping.steps import Steps, collect, in_chunks
+from kraft.server.stepping.steps import collect, in_chunks
 from metadata.configs.bucket_keys import STORE_KEYS
 from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, TOPIC_KEYS
 from metadata.controller.commands.config_commands import AlterConfigOp

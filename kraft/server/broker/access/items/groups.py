@@ -22,9 +22,10 @@ from kafkawire.protocol.groups.delete_groups import DeleteGroupsRequest, DeleteG
 from kafkawire.protocol.groups.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
 from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from kafkawire.protocol.groups.list_groups import ListGroupsRequest, ListGroupsResponse
+from kafkawire.steps import Steps
 from kafkawire.versions.groups import finds_share_coordinators
 from kraft.server.broker.access.screening import Denial, Screening
-from kraft.server.stepping.steps import Steps, collect, collect_nested
+from kraft.server.stepping.steps import collect, collect_nested
 
 _Consumers = ConsumerGroupDescribeResponse.DescribedGroup
 

@@ -16,10 +16,10 @@ from kafkawire.protocol.groups.offset_commit import OffsetCommitRequest, OffsetC
 from kafkawire.protocol.groups.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
 from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from kafkawire.protocol.transactions.txn_offset_commit import TxnOffsetCommitRequest, TxnOffsetCommitResponse
+from kafkawire.steps import Steps
 from kafkawire.versions.groups import has_group_error, names_topics_by_id
 from kafkawire.versions.transactions import offset_commit_has_topic_ids
 from kraft.server.broker.access.screening import Denial, Screening, partition_indexes, refuse_partitions
-from kraft.server.stepping.steps import Steps
 
 _Commit: TypeAlias = OffsetCommitRequest | TxnOffsetCommitRequest
 _AskedGroup = OffsetFetchRequest.OffsetFetchRequestGroup

@@ -19,8 +19,9 @@ from kafkawire.protocol.topics.describe_topic_partitions import (
     DescribeTopicPartitionsRequest,
     DescribeTopicPartitionsResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.access.screening import UNKNOWN_ID, Denial, Screening
-from kraft.server.stepping.steps import Steps, collect, in_chunks
+from kraft.server.stepping.steps import collect, in_chunks
 from metadata.controller.topics.topic_names import METADATA_LOG_NAME
 
 T = TypeVar("T")

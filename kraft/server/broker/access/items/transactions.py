@@ -29,9 +29,10 @@ from kafkawire.protocol.transactions.list_transactions import (
     ListTransactionsRequest,
     ListTransactionsResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.access.screening import Denial, Screening, refuse_partitions
 from kraft.server.security.audit import AuditedAction
-from kraft.server.stepping.steps import Steps, collect
+from kraft.server.stepping.steps import collect
 from metadata.controller.topics.topic_names import check_name
 from metadata.image import INTERNAL_TOPICS
 

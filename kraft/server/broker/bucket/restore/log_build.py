@@ -12,7 +12,7 @@ from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.restore.source import RestoreSource
 from kraft.server.broker.disks.partition_metadata import TopicIds, write_topic_id
-from kraft.server.stepping.spread import run_blocking
+from kraft.server.stepping.runner import run_blocking
 from logstore.config import LogConfig
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.producers.snapshots import CorruptSnapshotError

@@ -11,6 +11,7 @@ import msgspec
 
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.steps import Steps
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import (
     HOLD,
@@ -29,7 +30,6 @@ from kraft.server.broker.bucket.rounds.hold import WatermarkHold
 from kraft.server.broker.bucket.rounds.lost_catalog import remains_of
 from kraft.server.broker.bucket.upload.uploader import PROBLEM, Uploader
 from kraft.server.broker.part import Part
-from kraft.server.stepping.steps import Steps
 from metadata.delta import MetadataDelta
 from replication.backups.cuts import Uploaded
 from replication.backups.moments import Moment, Notes

@@ -12,11 +12,11 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.backups import BackupProblem, BackupStatus, CreatedBackup, RestorePoint, TopicInBucket
+from kafkawire.steps import Steps
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.problems import gather_problems
 from kraft.server.broker.bucket.rounds.calls import CREATE, REPORT, Calls, Outcome
-from kraft.server.stepping.steps import Steps
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION, STORE_URL
 from metadata.controller.commands.bucket_commands import ConfirmMetadata

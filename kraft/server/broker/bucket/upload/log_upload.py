@@ -13,8 +13,8 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.upload.puts import Puts
 from kraft.server.stepping.disk_threads import in_disk_thread
-from kraft.server.stepping.loading import in_read_thread
 from kraft.server.stepping.pace import Pace
+from kraft.server.stepping.runner import StepPolicy, run_steps
 from logstore.producers.producers import ProducerStates
 from logstore.producers.snapshots import decode_snapshot
 from logstore.remote.extents import DamagedObjectError, Extent, MissingObjectError, Reading
@@ -32,8 +32,7 @@ from logstore.remote.upload.basis import (
 from logstore.remote.upload.drafts import Drafts
 from logstore.remote.upload.growth import Growth
 from logstore.remote.upload.local_reads import producers_at
-from logstore.segments.loads import Load
-from logstore.steps import LogSteps
+from logstore.steps import LogSteps, guarded
 from replication.backups.cuts import PartitionCut
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
@@ -153,15 +152,15 @@ class LogUpload:
             raise OvertakenError
 
     async def _run(self, steps: LogSteps[T]) -> T:
-        with contextlib.closing(steps):
-            while True:
-                self._check()
-                try:
-                    step = next(steps)
-                except StopIteration as end:
-                    result: T = end.value
-                    return result
-                if step is None:
-                    await self._round.pace.pause()
-                else:
-                    await (in_read_thread(step) if isinstance(step, Load) else in_disk_thread(step))
+        with contextlib.closing(guarded(steps, self._check)) as checked:
+            return await run_steps(checked, _Paced(self._round.pace))
+
+
+class _Paced(StepPolicy):
+    """All uploads of a round share one turn in each pass of the event loop."""
+
+    def __init__(self, pace: Pace) -> None:
+        self._pace = pace
+
+    async def pause(self) -> None:
+        await self._pace.pause()

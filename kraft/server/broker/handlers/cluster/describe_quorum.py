@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.cluster.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
+from kafkawire.steps import Steps
 from kraft.server.broker.context import AdminContext
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps, collect
+from kraft.server.stepping.steps import collect
 from metadata.calls import QuorumDescription, QuorumReplica
 
 _Partition = DescribeQuorumResponse.TopicData.PartitionData

@@ -17,12 +17,13 @@ from uuid import UUID
 from kafkawire.authorized_operations import ON_CLUSTER, ON_TOPIC
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.cluster.metadata import MetadataRequest, MetadataResponse
+from kafkawire.steps import Steps
 from kafkawire.versions.admin import metadata_by_id, metadata_omits_dead_replicas
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.topic_names import find_topic, why_missing
 from kraft.server.broker.network.dispatch import Eventually, Request
 from kraft.server.stepping.budgets import DESCRIBED_PARTITIONS_PER_STEP
-from kraft.server.stepping.steps import Steps, collect, in_chunks
+from kraft.server.stepping.steps import collect, in_chunks
 from metadata.autopilot.settings import is_enabled
 from metadata.controller.commands.all_commands import CreateTopics, CreateTopicsReply, NewTopic
 from metadata.image import INTERNAL_TOPICS, SCHEMAS, MetadataImage, PartitionImage, TopicImage

@@ -6,10 +6,11 @@ Omitted keys return to their defaults. IncrementalAlterConfigs avoids this (KIP-
 from __future__ import annotations
 
 from kafkawire.protocol.configs.alter_configs import AlterConfigsRequest, AlterConfigsResponse
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.configs.config_changes import change_configs
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps, collect, collect_nested
+from kraft.server.stepping.steps import collect, collect_nested
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
     AlterConfigsResource,

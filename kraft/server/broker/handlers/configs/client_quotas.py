@@ -11,9 +11,10 @@ from kafkawire.protocol.configs.describe_client_quotas import (
     DescribeClientQuotasRequest,
     DescribeClientQuotasResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps, collect, collect_nested
+from kraft.server.stepping.steps import collect, collect_nested
 from metadata.controller.commands.client_commands import (
     AlterClientQuotas,
     AlterClientQuotasReply,

@@ -7,11 +7,11 @@ from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
+from kafkawire.steps import Steps
 from kraft.server.broker.context import AdminContext
 from kraft.server.broker.handlers.configs.broker_loggers import check_broker_id, describe_loggers
 from kraft.server.broker.handlers.topic_names import why_missing
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps
 from metadata.configs.keys import (
     ConfigSource,
     ResolvedConfig,

@@ -6,12 +6,13 @@ from kafkawire.protocol.configs.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.context import AdminContext
 from kraft.server.broker.handlers.configs.broker_loggers import alter_loggers
 from kraft.server.broker.handlers.configs.config_changes import change_configs
 from kraft.server.broker.handlers.long_lists import split_in_steps
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps, collect, collect_nested
+from kraft.server.stepping.steps import collect, collect_nested
 from metadata.controller.commands.all_commands import (
     AlterConfigsResource,
     AlterConfigsResult,

@@ -13,9 +13,9 @@ from kafkawire.protocol.configs.list_config_resources import (
     ListConfigResourcesRequest,
     ListConfigResourcesResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps
 from metadata.image import MetadataImage
 from metadata.records import ConfigResourceType
 

@@ -15,10 +15,10 @@ from kafkawire.protocol.groups.consumer_group_describe import (
     ConsumerGroupDescribeRequest,
     ConsumerGroupDescribeResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.long_lists import process_each_id
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps
 
 _Group = ConsumerGroupDescribeResponse.DescribedGroup
 _Member = _Group.Member

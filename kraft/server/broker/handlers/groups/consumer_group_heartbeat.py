@@ -18,10 +18,10 @@ from kafkawire.protocol.groups.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse,
 )
+from kafkawire.steps import Steps
 from kafkawire.versions.groups import names_itself
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps
 
 _NO_TOPIC = bytes(16)
 

@@ -10,11 +10,11 @@ from coordinator.group.commands import DescribedGroup
 from kafkawire.authorized_operations import ON_GROUP
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
+from kafkawire.steps import Steps
 from kafkawire.versions.groups import describes_missing_group
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.long_lists import process_each_id
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps
 
 _Group = DescribeGroupsResponse.DescribedGroup
 _Member = _Group.DescribedGroupMember

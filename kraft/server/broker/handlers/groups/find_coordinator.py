@@ -11,9 +11,9 @@ from typing import Final
 from coordinator.placement import partition_of
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.network.dispatch import Eventually, Request
-from kraft.server.stepping.steps import Steps
 from metadata.image import CONSUMER_OFFSETS, TRANSACTION_STATE
 from metadata.records import NO_LEADER
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 from coordinator.group.commands import ListedGroup
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.list_groups import ListGroupsRequest, ListGroupsResponse
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps
 
 
 class ListGroupsHandler:

@@ -25,6 +25,7 @@ from kafkawire.frequent.group_traffic import (
 from kafkawire.headers import RequestHeader
 from kafkawire.messages import LONG_REQUEST, decode_request_in_steps, encode_response_in_steps
 from kafkawire.protocol.groups.offset_commit import OffsetCommitRequest, OffsetCommitResponse
+from kafkawire.steps import Steps
 from kafkawire.versions.groups import names_topics_by_id, tells_missing_group
 from kraft.server.broker.access.gate import checked
 from kraft.server.broker.access.permissions import OFFSET_COMMITS
@@ -36,7 +37,6 @@ from kraft.server.broker.handlers.topic_names import are_same, find_topic
 from kraft.server.broker.network.dispatch import Request, close_after
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.stepping.owned_tasks import OwnedTasks
-from kraft.server.stepping.steps import Steps
 from metadata.image import MetadataImage
 
 METADATA_TIMEOUT: Final = 0.5

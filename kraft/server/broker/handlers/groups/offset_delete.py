@@ -9,10 +9,10 @@ from coordinator.group.commands import DeleteOffsets
 from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.long_lists import OFFSETS_AT_ONCE, process_in_parts
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps
 
 
 class OffsetDeleteHandler:

@@ -15,13 +15,13 @@ from coordinator.group.commands import FetchedOffset, FetchOffsets
 from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
+from kafkawire.steps import Steps
 from kafkawire.versions.groups import has_group_error, names_topics_by_id
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.long_lists import process_each
 from kraft.server.broker.handlers.topic_names import find_topic, why_unknown
 from kraft.server.broker.network.dispatch import Request
 from kraft.server.stepping.budgets import COMMITTED_OFFSETS_PER_STEP
-from kraft.server.stepping.steps import Steps
 
 _AskedGroup = OffsetFetchRequest.OffsetFetchRequestGroup
 _AskedTopic = _AskedGroup.OffsetFetchRequestTopics

@@ -8,11 +8,12 @@ from typing import Protocol
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode
 from kafkawire.produce import ProduceResult
+from kafkawire.steps import Steps
 from kraft.server.broker.network.dispatch import Request, continue_in_turns
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.stepping.budgets import PRODUCED_PARTITIONS_PER_STEP
-from kraft.server.stepping.steps import Steps, clear_in_steps
+from kraft.server.stepping.steps import clear_in_steps
 from kraft.server.stepping.turns import Turns
 from replication.leader import ReplicaRole
 from replication.partition import LocalReplica

@@ -8,11 +8,9 @@ from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.leader_hints import leader_hint
 from logstore.disk.storage import StorageError
 from logstore.log import EMPTY_SLICE
-from logstore.segments.loads import RemoteLoad, RemoteReadError
+from logstore.segments.loads import RemoteReadError
+from logstore.segments.slices import AFTER_REMOTE_ERROR
 from replication.partition import LocalReplica
-
-_PAUSED = EMPTY_SLICE._replace(awaited=RemoteLoad())
-"""The records of an error that must not end the fetch's wait, since clients would retry at once."""
 
 
 class ClientReads:
@@ -48,7 +46,7 @@ class ClientReads:
                 leader_only=self._leader_only,
             )
         except RemoteReadError as error:
-            return self._failed(part, error.code)._replace(records=_PAUSED)
+            return self._failed(part, error.code)._replace(records=AFTER_REMOTE_ERROR)
         except KafkaError as error:
             return self._failed(part, self._shown_code(error.code, part, name))
         except StorageError as error:

@@ -26,6 +26,7 @@ from kafkawire.fetch import (
 )
 from kafkawire.headers import RequestHeader
 from kafkawire.messages import LONG_REQUEST
+from kafkawire.steps import Steps
 from kafkawire.versions.follower_reads import knows_storage_errors, may_fetch_from_follower
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.client_reads import ClientReads, EarlyVersionReads, RackAwareReads
@@ -56,7 +57,7 @@ from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.stepping.budgets import FETCHED_PARTITIONS_PER_STEP
 from kraft.server.stepping.read_turns import ReadTurns
-from kraft.server.stepping.steps import Steps, clear_in_steps, in_chunks
+from kraft.server.stepping.steps import clear_in_steps, in_chunks
 from logstore.segments.loads import Load
 from metadata.configs.remote_read_keys import FETCH_WAIT, effective
 from replication.partition import LocalReplica

@@ -12,7 +12,8 @@ from functools import partial
 from typing import Final
 
 from kraft.server.broker.handlers.records.fetched import FetchResults
-from logstore.segments.loads import Load, StartLoad
+from logstore.segments.loads import StartLoad
+from logstore.steps import RemoteLoad
 
 WAIT_WITH_RECORDS: Final = 0.25
 WAIT_WITHOUT_RECORDS: Final = 5.0
@@ -65,13 +66,15 @@ class RemoteFetchLoads:
     def __init__(self, wait: float, on_loaded: Callable[[int], None], on_time: Callable[[], None]) -> None:
         self._on_loaded = on_loaded
         self._on_time = on_time
-        self._joined: dict[int, tuple[Load, Callable[[], None]]] = {}
+        self._joined: dict[int, tuple[RemoteLoad, Callable[[], None]]] = {}
         self._is_over = False
         self._timer = asyncio.get_running_loop().call_later(wait, self._end_wait)
 
     def holds_back(self, fetched: FetchResults) -> bool:
         """Start the awaited loads, and return whether the response must wait for them."""
         for index, load in fetched.awaited_remote.items():
+            if load is None:  # a read has failed, and the response waits only for the timer
+                continue
             before = self._joined.get(index)
             if not load.is_done and (before is None or before[0] is not load):
                 waiter = partial(self._end_load, index)

@@ -11,13 +11,14 @@ from typing import Final
 
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
+from kafkawire.steps import Steps
 from kraft.server.broker.handlers.records.client_reads import ClientReads
 from kraft.server.broker.handlers.records.guarded_reads import GuardedReads
 from kraft.server.stepping.budgets import BACKLOG_BYTES_PER_STEP, FETCHED_PARTITIONS_PER_STEP
-from kraft.server.stepping.steps import Steps
 from logstore.log import LogSlice
-from logstore.segments.loads import Load, RemoteLoad
-from logstore.segments.slices import VirtualFile
+from logstore.segments.loads import Load
+from logstore.segments.slices import AFTER_REMOTE_ERROR, VirtualFile
+from logstore.steps import RemoteLoad
 
 READ_COMMITTED: Final = 1
 MAX_LOADS: Final = 64
@@ -83,8 +84,11 @@ class FetchResults:
         """Bytes of all records in `results`."""
         self.awaited: dict[int, Load] = {}
         """The loads of the partitions whose records are not at hand, by index."""
-        self.awaited_remote: dict[int, Load] = {}
-        """The same for the bucket. A store that hangs must not use up the limits of the disks' loads."""
+        self.awaited_remote: dict[int, RemoteLoad | None] = {}
+        """The same for the bucket, with None for a read that has failed (see `AFTER_REMOTE_ERROR`).
+
+        A store that hangs must not use up the limits of the disks' loads.
+        """
         self._loaded: tuple[int, ...] = ()
         """The indexes of all partitions that have needed a load."""
 
@@ -167,12 +171,15 @@ class FetchResults:
         if records.awaited is not None:
             if not isinstance(records.awaited, RemoteLoad):
                 self._await(index, records.awaited)
-            elif len(self.awaited_remote) < (1 if result.error_code else MAX_LOADS):  # errors share one pause
+            elif len(self.awaited_remote) < MAX_LOADS:
                 self.awaited_remote[index] = records.awaited
+        elif records is AFTER_REMOTE_ERROR:
+            if not self.awaited_remote:  # all errors share one pause
+                self.awaited_remote[index] = None
         elif self._leaves_records(part, result):
             # Batches are not split, so a partition with more data counts as filled up to its limit.
             found = max(size, min(part.max_bytes, room))
-        if not size and is_urgent(result) and records.awaited is None:
+        if not size and is_urgent(result) and records.awaited is None and records is not AFTER_REMOTE_ERROR:
             self.is_urgent = True
         self.size += size
         self._total_found += found

@@ -9,8 +9,9 @@ from kafkawire.errors import ErrorCode
 from kafkawire.fetch import FetchResult
 from kafkawire.frequent.endpoints import NodeEndpoint
 from kafkawire.produce import ProduceResult
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
-from kraft.server.stepping.steps import Steps, in_chunks
+from kraft.server.stepping.steps import in_chunks
 from metadata.image import MetadataImage
 
 _HINTED = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})

@@ -18,6 +18,7 @@ from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.messages import LONG_REQUEST
 from kafkawire.protocol.records.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from kafkawire.steps import Steps
 from kafkawire.versions.follower_reads import ANY_REPLICA
 from kafkawire.versions.offset_positions import (
     EARLIEST,
@@ -34,7 +35,7 @@ from kraft.server.broker.handlers.records.fetched import READ_COMMITTED
 from kraft.server.broker.handlers.request_timeouts import MAX_TIMEOUT
 from kraft.server.broker.network.dispatch import Eventually, Request
 from kraft.server.broker.record_work import RecordWork
-from kraft.server.stepping.steps import Steps, collect
+from kraft.server.stepping.steps import collect
 from logstore.disk.storage import StorageError
 from logstore.log import TimestampOffset
 from logstore.steps import guarded

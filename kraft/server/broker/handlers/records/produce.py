@@ -35,6 +35,7 @@ from kafkawire.produce import (
     encode_produce_response,
     encode_produce_response_in_steps,
 )
+from kafkawire.steps import Steps
 from kafkawire.versions.transactions import produce_adds_partitions
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.awaited_produce import AwaitedProduce
@@ -49,7 +50,7 @@ from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.broker.transactions.verification import PartitionCheck, TransactionVerification
 from kraft.server.stepping.budgets import PASS_BUDGET, PRODUCED_PARTITIONS_PER_STEP
 from kraft.server.stepping.owned_tasks import OwnedTasks
-from kraft.server.stepping.steps import Steps, clear_in_steps, in_chunks
+from kraft.server.stepping.steps import clear_in_steps, in_chunks
 from logstore.preparation import LongPreparation
 from replication.leader import ReplicaRole
 from replication.partition import LocalReplica

@@ -16,9 +16,10 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.security.create_acls import CreateAclsRequest, CreateAclsResponse
 from kafkawire.protocol.security.delete_acls import DeleteAclsRequest, DeleteAclsResponse
 from kafkawire.protocol.security.describe_acls import DescribeAclsRequest, DescribeAclsResponse
+from kafkawire.steps import Steps
 from kraft.server.broker.context import AdminContext
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps, collect, collect_nested
+from kraft.server.stepping.steps import collect, collect_nested
 from metadata.controller.commands.acl_commands import (
     AclCreation,
     AclResult,

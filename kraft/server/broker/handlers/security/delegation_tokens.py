@@ -27,12 +27,12 @@ from kafkawire.protocol.security.renew_delegation_token import (
     RenewDelegationTokenRequest,
     RenewDelegationTokenResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.access.rights import caller_of
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.network.dispatch import Request
 from kraft.server.config.values import Secret
 from kraft.server.security.sasl.delegation import fingerprint, stored_hmac, token_hmac
-from kraft.server.stepping.steps import Steps
 from metadata.controller.commands.token_commands import (
     CreateDelegationToken,
     DelegationTokenReply,

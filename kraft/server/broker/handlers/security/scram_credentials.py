@@ -14,10 +14,11 @@ from kafkawire.protocol.security.describe_user_scram_credentials import (
     DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.long_lists import count_in_steps
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps, collect
+from kraft.server.stepping.steps import collect
 from metadata.controller.commands.client_commands import (
     AlterUserScramCredentials,
     AlterUserScramCredentialsReply,

@@ -14,9 +14,9 @@ from kafkawire.protocol.share_groups.alter_share_group_offsets import (
     AlterShareGroupOffsetsRequest,
     AlterShareGroupOffsetsResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps
 from metadata.levels import require_share_groups
 
 _Topic = AlterShareGroupOffsetsResponse.AlterShareGroupOffsetsResponseTopic

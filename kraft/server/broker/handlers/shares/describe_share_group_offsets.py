@@ -15,11 +15,11 @@ from kafkawire.protocol.share_groups.describe_share_group_offsets import (
     DescribeShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.long_lists import process_each
 from kraft.server.broker.network.dispatch import Request
 from kraft.server.broker.shares.groups.service import ShareOffset
-from kraft.server.stepping.steps import Steps
 from metadata.levels import require_share_groups
 
 _Asked = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup

@@ -15,10 +15,10 @@ from kafkawire.protocol.telemetry.get_telemetry_subscriptions import (
     GetTelemetrySubscriptionsRequest,
     GetTelemetrySubscriptionsResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.telemetry.senders import sender_of
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps
 
 _BY_PREFERENCE: Final = (Compression.ZSTD, Compression.LZ4, Compression.GZIP, Compression.SNAPPY)
 

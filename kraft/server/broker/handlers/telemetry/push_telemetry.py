@@ -9,12 +9,12 @@ from uuid import UUID
 from kafkawire.compression import Compression, decompress
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.telemetry.push_telemetry import PushTelemetryRequest, PushTelemetryResponse
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.telemetry.senders import sender_of
 from kraft.server.broker.monitoring.client_instances import MAX_POINTS, ClientInstance, size_of_point
 from kraft.server.broker.monitoring.otlp import read_points
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps
 
 _RESERVED_ID: Final = UUID(int=1)
 

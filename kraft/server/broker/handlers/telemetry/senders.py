@@ -5,13 +5,13 @@ from __future__ import annotations
 from uuid import UUID
 
 from coordinator.work import in_steps
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.monitoring.client_instances import ClientInstance
 from kraft.server.broker.monitoring.otlp import LONGEST_TEXT
 from kraft.server.broker.monitoring.subscriptions import wanted_of
 from kraft.server.broker.network.dispatch import Request
 from kraft.server.data_directories import id_text
-from kraft.server.stepping.steps import Steps
 
 
 def sender_of(context: BrokerContext, request: Request, instance_id: UUID) -> Steps[ClientInstance]:

@@ -10,11 +10,11 @@ from kafkawire.protocol.topics.alter_partition_reassignments import (
     AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.context import AdminContext
 from kraft.server.broker.handlers.request_timeouts import request_timeout
 from kraft.server.broker.handlers.topic_names import by_topic, check_name_lengths
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps
 from metadata.controller.commands.partition_commands import (
     AlterPartitionReassignments,
     AlterPartitionReassignmentsReply,

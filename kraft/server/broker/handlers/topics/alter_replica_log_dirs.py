@@ -12,10 +12,11 @@ from kafkawire.protocol.topics.alter_replica_log_dirs import (
     AlterReplicaLogDirsRequest,
     AlterReplicaLogDirsResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.disks.log_names import parent_of
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps, collect
+from kraft.server.stepping.steps import collect
 from logstore.disk.storage import StorageError, StorageFullError
 from metadata.controller.topics.topic_names import MAX_NAME_LENGTH
 

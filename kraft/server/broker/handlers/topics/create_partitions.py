@@ -6,11 +6,12 @@ from itertools import chain
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.topics.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.long_lists import count_in_steps
 from kraft.server.broker.handlers.request_timeouts import request_timeout
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps, collect, collect_nested
+from kraft.server.stepping.steps import collect, collect_nested
 from metadata.controller.commands.all_commands import (
     CreatePartitions,
     CreatePartitionsReply,

@@ -8,12 +8,12 @@ from uuid import UUID
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
+from kafkawire.steps import Steps
 from kafkawire.versions.admin import delete_topics_error
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.long_lists import count_in_steps
 from kraft.server.broker.handlers.request_timeouts import request_timeout
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps
 from metadata.controller.commands.all_commands import DeleteTopicResult, DeleteTopics, DeleteTopicsReply
 from metadata.controller.commands.topic_commands import MutationQuota
 

@@ -9,10 +9,11 @@ from pathlib import Path
 
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.topics.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.disks.log_names import parent_of
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps, collect, in_chunks
+from kraft.server.stepping.steps import collect, in_chunks
 
 _Directory = DescribeLogDirsResponse.DescribeLogDirsResult
 _Topic = DescribeLogDirsResponse.DescribeLogDirsResult.DescribeLogDirsTopic

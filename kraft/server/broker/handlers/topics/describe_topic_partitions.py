@@ -17,11 +17,12 @@ from kafkawire.protocol.topics.describe_topic_partitions import (
     DescribeTopicPartitionsRequest,
     DescribeTopicPartitionsResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.cluster.metadata import offline_replicas
 from kraft.server.broker.handlers.topic_names import why_missing
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps, collect, in_chunks
+from kraft.server.stepping.steps import collect, in_chunks
 from metadata.image import MetadataImage, PartitionImage
 from metadata.levels import ELR_VERSION, level_of
 

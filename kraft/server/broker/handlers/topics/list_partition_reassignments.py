@@ -11,9 +11,9 @@ from kafkawire.protocol.topics.list_partition_reassignments import (
     ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.context import AdminContext
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps
 from metadata.image import MetadataImage, TopicImage
 
 _Topic = ListPartitionReassignmentsResponse.OngoingTopicReassignment

@@ -10,9 +10,9 @@ from kafkawire.protocol.transactions.describe_producers import (
     DescribeProducersRequest,
     DescribeProducersResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps
 from metadata.controller.topics.topic_names import check_name
 from replication.partition import LocalReplica
 

@@ -17,9 +17,9 @@ from kafkawire.protocol.transactions.list_transactions import (
     ListTransactionsRequest,
     ListTransactionsResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.steps import Steps
 
 _BY_NAME: Final = {status.title: status for status in TransactionStatus}
 

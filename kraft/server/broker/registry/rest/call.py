@@ -19,10 +19,10 @@ from coordinator.schemas.settings import unaliased
 from coordinator.schemas.shard import RegistryShard
 from coordinator.schemas.values import LATEST, MAX_NUMBER, Version
 from kafkawire.access.acls import AclOperation
+from kafkawire.steps import Steps
 from kraft.server.broker.registry.parser import Parser
 from kraft.server.broker.registry.rest.rights import Rights
 from kraft.server.broker.registry.visit import Visit
-from kraft.server.stepping.steps import Steps
 
 _T = TypeVar("_T")
 

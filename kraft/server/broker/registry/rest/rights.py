@@ -12,9 +12,9 @@ from coordinator.schemas.references import users_of
 from coordinator.schemas.shard import RegistryShard
 from coordinator.schemas.values import Version
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
+from kafkawire.steps import Steps
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditedAction, AuditedCaller
-from kraft.server.stepping.steps import Steps
 
 _SUFFIX: Final = re.compile(r"(?<=.)-(key|value)\Z")
 

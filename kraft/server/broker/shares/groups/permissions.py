@@ -30,9 +30,10 @@ from kafkawire.protocol.share_groups.share_group_heartbeat import (
     ShareGroupHeartbeatRequest,
     ShareGroupHeartbeatResponse,
 )
+from kafkawire.steps import Steps
 from kraft.server.broker.access.items.groups import first_hidden
 from kraft.server.broker.access.screening import Denial, Screening, partition_indexes, refuse_partitions
-from kraft.server.stepping.steps import Steps, collect, collect_nested
+from kraft.server.stepping.steps import collect, collect_nested
 
 _Described = ShareGroupDescribeResponse.DescribedGroup
 _Offsets = DescribeShareGroupOffsetsResponse.DescribeShareGroupOffsetsResponseGroup

@@ -32,7 +32,8 @@ from kraft.server.broker.shares.state.persister import StatePersister
 from kraft.server.stepping.loading import loaded, when_at_hand
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
-from logstore.segments.loads import Load, RemoteLoad
+from logstore.segments.loads import Load
+from logstore.steps import RemoteLoad
 from metadata.configs.share_settings import ShareSettings, share_settings
 from replication.partition import LocalReplica
 
