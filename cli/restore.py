@@ -41,7 +41,7 @@ from metadata.configs.restore_keys import (
     WITHOUT_SECURITY,
 )
 from metadata.image import EMPTY_IMAGE, MetadataImage
-from replication.backups.choice import choose_catalog, number_in, time_of
+from replication.backups.choice import choose_catalog, means_newest, number_in, time_of
 from replication.backups.names import CatalogName
 
 CHOICE_FILE: Final = "restore.json"
@@ -147,7 +147,8 @@ def _answer(pipe: Connection, parent: int, config: NodeConfig, url: str, at: str
 
 async def _choose(config: NodeConfig, url: str, at: str) -> _Choice:
     named, number = CatalogName.parse(at), number_in(at)
-    at_ms = _time_ms(at) if at and named is None and number is None else None
+    is_time = named is None and number is None and not means_newest(at)
+    at_ms = _time_ms(at) if is_time else None
     configuration = BrokerConfiguration(config.node_id, config.static, secrets=config.secrets)
     settings = configuration.store_settings(EMPTY_IMAGE)
     store = await open_store(url, settings)
@@ -159,17 +160,12 @@ async def _choose(config: NodeConfig, url: str, at: str) -> _Choice:
         raise BucketError(f"the restore point {name.number} has expired. Use --at {kept} or later")
     if not config.settings[WITHOUT_SECURITY]:
         _check_security(config, point.image)
-    return _Choice(url, at, str(name), tuple(_warnings(name, name if at else names[-1])))
+    return _Choice(url, at, str(name), tuple(_warnings(name)))
 
 
-def _warnings(name: CatalogName, wanted: CatalogName) -> Iterator[str]:
+def _warnings(name: CatalogName) -> Iterator[str]:
     if not name.is_whole:
         yield f"the restore point {name.number} is partial, and may split transactions"
-    elif wanted.number > name.number:
-        yield (
-            f"the newest whole restore point is of {time_of(name)}. "
-            f"--at {wanted.number} takes the partial point of {time_of(wanted)}"
-        )
     if SystemClock().wall_ms() - name.time_ms > OLD_POINT_MS:
         yield (
             f"the restore point is of {time_of(name)}. Records that are older than their retention.ms stay "

@@ -18,6 +18,17 @@ class RestorePoint(msgspec.Struct, frozen=True):
     is_whole: bool = True
 
 
+class NewerData(msgspec.Struct, frozen=True):
+    """The data in the bucket beyond a chosen point, up to the point `newest`. `records` counts offsets."""
+
+    newest: RestorePoint
+    records: int
+    is_lower_bound: bool = False
+    """Whether some of the later catalogs were not read."""
+    catalog: str | None = None
+    """The object's name, if the number of `newest` would choose an earlier attempt at that number."""
+
+
 class BackupProblem(msgspec.Struct, frozen=True):
     """One line that names a cause, and the broker that has met the problem."""
 
@@ -71,7 +82,8 @@ class CreatedBackup(msgspec.Struct, frozen=True):
 class RestoreTopic(msgspec.Struct, frozen=True):
     """Restores `topic` as `name`, from the catalog `number` or the last one up to `at_ms`.
 
-    Without both, the newest catalog that has the topic counts.
+    Without both, the newest catalog that has the topic counts. If several topics have had the name, the
+    latest one counts, or the one with `topic_id`.
     """
 
     topic: str
@@ -79,6 +91,15 @@ class RestoreTopic(msgspec.Struct, frozen=True):
     at_ms: int | None = None
     number: int | None = None
     validate_only: bool = False
+    topic_id: str | None = None
+
+
+class TopicInBackup(msgspec.Struct, frozen=True):
+    """One of several topics that have had the same name, with its records in its last restore point."""
+
+    topic_id: str
+    last_point: RestorePoint
+    records: int
 
 
 class RestoredTopic(msgspec.Struct, frozen=True):
@@ -92,6 +113,17 @@ class RestoredTopic(msgspec.Struct, frozen=True):
     """The time after the restore from which records expire by their old times; negative for never."""
     was_mirrored: bool = False
     has_tasks: bool = False
+    topic_id: str | None = None
+    """The topic's id in the backup. 0.10.0 sends neither this field nor the following ones."""
+    records: int | None = None
+    behind: int = 0
+    """The topic's partitions that are from an earlier moment than the restore point."""
+    may_split_transactions: bool = False
+    newer: NewerData | None = None
+    """The topic's records in later points."""
+    other_topics: tuple[TopicInBackup, ...] = ()
+    """The latest of the `other_topic_count` other topics in the backup that have had the name."""
+    other_topic_count: int = 0
 
 
 DESCRIBE_BACKUPS: Final = PrivateCall(

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 
 from kafkawire.access.acls import AclOperation
-from kafkawire.private.backups import RestorePoint
+from kafkawire.private.backups import NewerData, RestorePoint
 from kafkawire.private.call import PrivateCall
 
 MAX_LISTED_POINTS: Final = 50_000
@@ -22,6 +22,13 @@ class PointQuery(msgspec.Struct, frozen=True):
     before_ms: int | None = None
 
 
+class DeletedTopic(msgspec.Struct, frozen=True):
+    """A deleted topic, and the last restore point that has the topic. The name may be in use again."""
+
+    name: str
+    last_point: RestorePoint
+
+
 class PointList(msgspec.Struct, frozen=True):
     """The chosen `points`, the newest first. The other fields are about all restore points."""
 
@@ -29,6 +36,12 @@ class PointList(msgspec.Struct, frozen=True):
     total: int
     oldest: RestorePoint | None
     points: tuple[RestorePoint, ...]
+    last_whole: RestorePoint | None = None
+    """The point that a cluster's restore takes by default, if partial points follow that point."""
+    newer: NewerData | None = None
+    """The data beyond `last_whole`."""
+    deleted_topics: tuple[DeletedTopic, ...] = ()
+    """The latest deletions, the newest first. Only the topics that the caller may describe."""
 
 
 class PointChoice(msgspec.Struct, frozen=True):
@@ -58,6 +71,7 @@ class PointContent(msgspec.Struct, frozen=True):
     secrets: Literal["none", "encrypted", "left out"]
     origins: tuple[str, ...]
     topics: tuple[PointTopic, ...]
+    newer: NewerData | None = None
 
 
 class Damage(msgspec.Struct, frozen=True):

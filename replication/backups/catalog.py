@@ -9,7 +9,7 @@ topic that is being restored. So an older object that a catalog lacks is not nee
 from __future__ import annotations
 
 import zlib
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from struct import Struct
 from typing import Final
 
@@ -23,8 +23,6 @@ from replication.backups.names import CatalogName
 
 BUCKET_FORMAT: Final = 1
 MAX_CATALOG_BYTES: Final = 1 << 30
-MAX_DELETED_TOPICS: Final = 10_000
-"""Topics that were deleted earlier are found only by a time or a number."""
 
 _MAGIC: Final = b"KRFTCTLG"
 _HEAD: Final = Struct(">8sII")
@@ -53,7 +51,7 @@ class Catalog(msgspec.Struct, frozen=True):
     origins: tuple[str, ...] = ()
     """The URLs of the backups that have the objects which this prefix lacks after a restore."""
     deleted: Mapping[str, int] = {}
-    """The number of the last catalog with each deleted topic, by name, the oldest first."""
+    """The number of the last catalog with each deleted topic. `deleted_topics.py` explains the keys."""
     defaults: Mapping[str, str] = {}
     """The topics' defaults from the static keys of the broker that has written the catalog."""
 
@@ -65,16 +63,6 @@ class Catalog(msgspec.Struct, frozen=True):
     def remote_logs(self) -> Iterator[RemoteLog]:
         """The remote logs of all topics."""
         return (each for topic in self.topics.values() for each in topic.partitions)
-
-
-def deleted_topics(previous: Catalog | None, names: Container[str], expired_below: int) -> dict[str, int]:
-    """`Catalog.deleted` for the successor of `previous`, which has the topics `names`."""
-    if previous is None:
-        return {}
-    saved = (each.name for each in previous.topics.values() if not each.is_pending)
-    last = {**previous.deleted, **dict.fromkeys(saved, previous.name.number)}
-    kept = [(name, number) for name, number in last.items() if name not in names and number >= expired_below]
-    return dict(kept[-MAX_DELETED_TOPICS:])
 
 
 def encode_catalog(catalog: Catalog) -> bytes:

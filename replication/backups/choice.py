@@ -8,6 +8,8 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from logstore.remote.extents import BucketError
+from metadata.records import BucketRecord
+from replication.backups.lineage import successor_mark
 from replication.backups.names import CatalogName
 
 _LAST_MS: Final = 253_402_300_799_999
@@ -17,6 +19,11 @@ _LAST_MS: Final = 253_402_300_799_999
 def number_in(text: str) -> int | None:
     """The catalog's number in the text of `--at`. None for a time: ten digits are seconds since 1970."""
     return int(text) if re.fullmatch("0{0,11}[0-9]{1,9}", text.strip()) else None
+
+
+def means_newest(text: str) -> bool:
+    """Whether the text of `--at` asks for the newest point, however wrong the local clock may be."""
+    return text.strip().lower() in ("", "now")
 
 
 def time_of(name: CatalogName) -> str:
@@ -33,21 +40,50 @@ def choose_catalog(
     Of several attempts at one number, the last whole attempt counts.
     """
     if not names:
-        raise BucketError(f"{url} has no backup: check the bucket and the prefix")
+        raise _no_backup(url)
     if number is not None:
-        if attempts := [each for each in names if each.number == number]:
-            return max(attempts, key=lambda each: (each.is_whole, each))
-        raise BucketError(
-            f"{url} has no restore point {number}: choose from {min(names).number} to {max(names).number}"
-        )
-    whole = [each for each in names if each.is_whole]
+        attempts = [name for name in names if name.number == number]
+        if not attempts:
+            raise BucketError(
+                f"{url} has no restore point {number}: choose from {min(names).number} to {max(names).number}"
+            )
+        return max(attempts, key=lambda name: (name.is_whole, name))
+    whole = [name for name in names if name.is_whole]
     if not whole:
         raise BucketError(
             f"{url} has only partial restore points: choose one by its number, as in --at {max(names).number}"
         )
-    if earlier := [each for each in whole if at_ms is None or each.time_ms <= at_ms]:
-        return max(earlier)
-    oldest = min(whole)
-    raise BucketError(
-        f"{url} does not reach back so far: the oldest restore point is {oldest.number}, of {time_of(oldest)}"
-    )
+    return newest_up_to(url, whole, at_ms)
+
+
+def newest_up_to(url: str, names: Sequence[CatalogName], at_ms: int | None) -> CatalogName:
+    """The newest catalog up to `at_ms`, whole or partial. Raises BucketError."""
+    if not names:
+        raise _no_backup(url)
+    early_enough = [name for name in names if at_ms is None or name.time_ms <= at_ms]
+    if not early_enough:
+        oldest = min(names)
+        raise BucketError(
+            f"{url} does not reach back so far: "
+            f"the oldest restore point is {oldest.number}, of {time_of(oldest)}"
+        )
+    return max(early_enough)
+
+
+def attempts_at(names: Sequence[CatalogName], number: int) -> list[CatalogName]:
+    """The catalogs with this number. The committed one is first, if a successor shows which that is.
+
+    A coordinator that fails between its put and its commit leaves a catalog, and the number is used again.
+    """
+    successors = [name.token for name in names if name.number == number + 1]
+
+    def has_successor(name: CatalogName) -> bool:
+        mark = successor_mark(BucketRecord(catalog=str(name)))
+        return any(token.startswith(mark) for token in successors)
+
+    attempts = [name for name in names if name.number == number]
+    return sorted(attempts, key=lambda name: (has_successor(name), name), reverse=True)
+
+
+def _no_backup(url: str) -> BucketError:
+    return BucketError(f"{url} has no backup: check the bucket and the prefix")

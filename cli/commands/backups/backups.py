@@ -136,7 +136,8 @@ async def list_all(
 ) -> None:
     """List the newest restore points. Without a URL, a broker reads its cluster's bucket.
 
-    In a partial point, some partitions are from an earlier moment. Only its number chooses such a point.
+    In a partial point, some partitions are from an earlier moment. For a whole cluster, only its number
+    chooses such a point. The deleted topics follow, each with its last point.
     """
     query = PointQuery(last, options.time_ms(before))
     found = await (await _reader(session, url, config, assignments)).list_points(query)
@@ -239,22 +240,30 @@ async def restore(
     topic: options.Topic,
     name: options.NewName = None,
     at: options.At = None,
+    topic_id: options.TopicId = None,
     wait: options.Wait = "2m",
 ) -> None:
     """Create a topic from the backup, with the same offsets. Shows a preview without --execute.
 
-    Without --at, the newest point that has the topic counts, so a deleted topic comes back.
+    Without --at, the newest point that has the topic counts, so a deleted topic comes back. Warnings name the
+    topic's newer records in the bucket, and other topics that have had the name.
     `kraft-node run --init --restore URL` restores a whole cluster.
     """
     patience, choice, target = parse_duration_ms(wait) / 1000, options.point_choice(at), session.target
-    asked = RestoreTopic(topic, topic if name is None else name, choice.at_ms, choice.number)
+    asked = RestoreTopic(
+        topic, topic if name is None else name, choice.at_ms, choice.number, topic_id=topic_id
+    )
     await require_bucket(target)
     if any(each.name == asked.name for each in await fetch_topics(target)):
         raise OperationError(
             FailureKind.CONFLICT, f"topic {asked.name!r} exists", "Choose a new name with --as."
         )
     plan = session.previewed(await ask(target, RESTORE_TOPIC, replace(asked, validate_only=True)))
-    session.warn(*views.restore_warnings(asked.name, plan))
+    if topic_id is not None and plan.topic_id is None:
+        raise OperationError(
+            FailureKind.UNSUPPORTED, "--id needs kraft-node 0.11.0", "Upgrade the nodes, or use --at."
+        )
+    session.warn(*views.omissions(topic, plan), *views.restore_warnings(asked.name, plan))
     if is_done := session.proceeds(f"restore topic {asked.name}", Impact.ADDS):
         plan = await ask(target, RESTORE_TOPIC, replace(asked, at_ms=None, number=plan.restore_point.number))
         session.done(f"created {asked.name}, whose restore goes on")

@@ -9,7 +9,7 @@ import typer
 from kafkawire.private.restore_points import MAX_LISTED_POINTS, PointChoice
 from kraft.admin.operations.units import parse_time_ms
 from kraft.process.clock import SystemClock
-from replication.backups.choice import number_in
+from replication.backups.choice import means_newest, number_in
 
 Url = Annotated[
     str | None, typer.Argument(metavar="[URL]", help="Read this bucket from here, without a cluster")
@@ -45,6 +45,12 @@ Topics = Annotated[
     typer.Option("--topic", metavar="TOPIC", help="Only this topic, or a pattern; can be repeated"),
 ]
 Topic = Annotated[str, typer.Argument(metavar="TOPIC", help="The topic's name in the backup")]
+TopicId = Annotated[
+    str | None,
+    typer.Option(
+        "--id", metavar="ID", help="The topic's id, if several topics have had the name (default: the latest)"
+    ),
+]
 NewName = Annotated[
     str | None, typer.Option("--as", metavar="NAME", help="The name of the new topic (default: the same)")
 ]
@@ -61,5 +67,7 @@ def time_ms(text: str | None) -> int | None:
 
 def point_choice(at: str | None) -> PointChoice:
     """The meaning of --at."""
-    number = number_in(at or "")
+    if at is None or (at.strip() and means_newest(at)):
+        return PointChoice()
+    number = number_in(at)
     return PointChoice(at_ms=time_ms(at)) if number is None else PointChoice(number)

@@ -15,6 +15,7 @@ from kraft.admin.operations.backups.repair import RepairReport
 from kraft.admin.operations.backups.status import TURN_ON, problem_lines, summary_of
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_duration, format_size, format_time
+from replication.backups.newer_data import newer_data_line
 
 _SHOWN_DAMAGES: Final = 100
 
@@ -80,6 +81,25 @@ def listing(found: PointList, now_ms: int) -> Iterator[Block]:
     )
     if len(rows) < found.total:
         yield Remark("--before TIME and --last N show others.")
+    yield from _choices(found)
+
+
+def _choices(found: PointList) -> Iterator[Block]:
+    """The choice between the last whole point and the newest point, and the deleted topics."""
+    if found.last_whole is not None and found.newer is not None:
+        yield Heading("The restore of a cluster")
+        yield f"The default is the last whole point, {point_text(found.last_whole)}."
+        yield Styled(_sentence(newer_data_line(found.last_whole, found.newer)), "yellow")
+    if found.deleted_topics:
+        rows = [
+            (topic.name, topic.last_point.number, format_time(topic.last_point.time_ms))
+            for topic in found.deleted_topics
+        ]
+        yield from ("", Table(("deleted topic", "last point", "time"), rows))
+
+
+def _sentence(line: str) -> str:
+    return f"{line[0].upper()}{line[1:]}."
 
 
 def description(content: PointContent) -> Iterator[Block]:
@@ -98,6 +118,8 @@ def description(content: PointContent) -> Iterator[Block]:
     ]
     header = ("topic", "partitions", "records", "size", "partitions behind")
     yield from (Fields(fields), "", Table(header, rows, "No topics."))
+    if content.newer is not None:
+        yield Remark(_sentence(newer_data_line(content.restore_point, content.newer)))
 
 
 def verification(found: Verification) -> Iterator[Block]:
@@ -155,11 +177,35 @@ def restored(topic: str, name: str, plan: RestoredTopic, *, is_done: bool) -> It
     yield Fields(
         {
             "restore point": point_text(plan.restore_point),
+            "id in the backup": plan.topic_id,
+            "records": None if plan.records is None else records_cell(plan.records),
             "partitions": plan.partitions,
             "replicas": plan.replication_factor,
             "size": size(plan.size),
         }
     )
+
+
+def omissions(topic: str, plan: RestoredTopic) -> Iterator[str]:
+    """The data under this name that the restore leaves out, each with the flag that chooses them."""
+    if plan.newer is not None:
+        yield f"{newer_data_line(plan.restore_point, plan.newer)}."
+    if plan.behind:
+        yield (
+            f"{plan.behind} of {counted(plan.partitions, 'partition')} had no leader or an unfinished upload "
+            "at this point, and may lack records that never reached the bucket."
+        )
+    if plan.may_split_transactions:
+        yield "the point is partial, so the topic's last transactions may be split between partitions."
+    for other in plan.other_topics:
+        is_earlier = other.last_point.number < plan.restore_point.number
+        yield (
+            f"the backup also has {'an earlier, deleted' if is_earlier else 'a later'} topic {topic} with "
+            f"{counted(other.records, 'record')}, up to point {point_text(other.last_point)}. "
+            f"--at {other.last_point.number} or --id={other.topic_id} restores that topic."
+        )
+    if unnamed := plan.other_topic_count - len(plan.other_topics):
+        yield f"the backup has {counted(unnamed, 'further topic')} named {topic}. See `kraft backups list`."
 
 
 def restore_warnings(name: str, plan: RestoredTopic) -> Iterator[str]:

@@ -20,6 +20,7 @@ from kafkawire.private.restore_points import (
     VerifyStep,
 )
 from kraft.server.object_store.counting import CountedStore, StoreCounters
+from kraft.server.object_store.newer_data import find_newer_data, with_choices
 from kraft.server.object_store.reading import list_catalogs, read_catalog, read_extent
 from kraft.server.object_store.secrets import metadata_of
 from kraft.server.object_store.store import ObjectStore
@@ -48,11 +49,13 @@ class Inspection:
     async def list_points(self, query: PointQuery) -> PointList:
         """A point for each number: the attempt that a restore would choose."""
         store = await self._open(self.url)
-        whole_last = sorted(await list_catalogs(store), key=lambda each: each.is_whole)
+        listing = await list_catalogs(store)
+        whole_last = sorted(listing, key=lambda each: each.is_whole)
         names = sorted({each.number: each for each in whole_last}.values(), reverse=True)
         chosen = [it for it in names if query.before_ms is None or it.time_ms <= query.before_ms]
         oldest = _point(names[-1]) if names else None
-        return PointList(store.url, len(names), oldest, tuple(map(_point, chosen[: query.last])))
+        listed = PointList(store.url, len(names), oldest, tuple(map(_point, chosen[: query.last])))
+        return await with_choices(store, listing, listed)
 
     async def describe(self, choice: PointChoice, expected: CatalogName | None = None) -> PointContent:
         """The topics of the catalog that a restore would choose, if the `expected` catalog were there."""
@@ -70,6 +73,7 @@ class Inspection:
             "none" if catalog.secrets is None else "encrypted" if catalog.secrets else "left out",
             catalog.origins,
             tuple(topics),
+            newer=await find_newer_data(store, sorted(set(names)), catalog),
         )
 
     async def verify(self, step: VerifyStep) -> VerifiedStep:

@@ -7,6 +7,8 @@ import contextlib
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from kafkawire.private.backups import NewerData
+from kraft.server.object_store.newer_data import find_newer_data
 from kraft.server.object_store.reading import read_catalog
 from kraft.server.object_store.secrets import metadata_of
 from kraft.server.object_store.store import ObjectStore
@@ -23,11 +25,12 @@ TRIED_CATALOGS: Final = 5
 
 
 class OpenedPoint(NamedTuple):
-    """A catalog with its metadata, and the newest readable metadata in the backup."""
+    """A catalog with its metadata, the newest readable metadata in the backup, and the data in between."""
 
     catalog: Catalog
     image: MetadataImage
     newest: MetadataImage
+    newer: NewerData | None
 
 
 async def open_point(
@@ -53,7 +56,7 @@ async def open_point(
         except BucketError as error:
             raise BucketError(f"{error}. To go on without the secrets, set {WITHOUT_SECRETS}=true") from None
     _, newest = await _last_intact(store, [each for each in names if each > name]) or (catalog, image)
-    return OpenedPoint(catalog, image, newest)
+    return OpenedPoint(catalog, image, newest, await find_newer_data(store, names, catalog))
 
 
 async def _read(store: ObjectStore, name: CatalogName) -> tuple[Catalog, MetadataImage]:

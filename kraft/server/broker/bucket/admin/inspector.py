@@ -50,10 +50,14 @@ class Inspector:
             reason = f"{url} has not responded within {timeout:g} s. Raise --timeout, or check the store"
             raise KafkaError(ErrorCode.INVALID_REQUEST, reason) from None
 
-    async def list_points(self, query: PointQuery, timeout: float) -> PointList:
+    async def list_points(
+        self, query: PointQuery, is_visible: Callable[[str], bool], timeout: float
+    ) -> PointList:
         """Answer LIST_POINTS."""
         async with self._inspection(timeout) as inspection:
-            return await inspection.list_points(query)
+            listed = await inspection.list_points(query)
+        visible = tuple(topic for topic in listed.deleted_topics if is_visible(topic.name))
+        return replace(listed, deleted_topics=visible)
 
     async def describe(
         self, choice: PointChoice, is_visible: Callable[[str], bool], timeout: float

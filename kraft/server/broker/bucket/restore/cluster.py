@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.backups import NewerData
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.object_store.reading import list_catalogs
@@ -20,8 +21,10 @@ from metadata.configs.restore_keys import RESTORE_BROKERS, RESTORE_POINT, RESTOR
 from metadata.controller.commands.bucket_commands import BucketReply
 from metadata.controller.commands.restore_commands import CompleteRestore, RestoreCommand
 from metadata.replay import replay
+from replication.backups.catalog import Catalog
 from replication.backups.choice import choose_catalog, number_in, time_of
 from replication.backups.names import CatalogName
+from replication.backups.newer_data import newer_data_line, point_of
 from replication.backups.restored_metadata import first_command, import_commands, source_of
 from replication.backups.topic_defaults import inherited_defaults
 
@@ -67,8 +70,9 @@ class ClusterRestore:
         return None
 
     async def _import(self) -> None:
-        url, (catalog, image, newest) = await self._open()
-        await self._send(first_command(url, catalog, newest, self._base.clock.wall_ms()))
+        url, point = await self._open()
+        catalog, image = point.catalog, point.image
+        await self._send(first_command(url, catalog, point.newest, self._base.clock.wall_ms()))
         if self._base.metadata.image.restore.catalog != str(catalog.name):
             return  # another broker has chosen first
         self._events.info(
@@ -78,6 +82,7 @@ class ClusterRestore:
             point_time=time_of(catalog.name),
             topics=len(catalog.topics),
         )
+        self._report_omissions(catalog, point.newer)
         await self._await_brokers()
         defaults = inherited_defaults(catalog.defaults, self._base.configuration.layers(image).static)
         image = replay(image, defaults, image.next_offset)
@@ -86,6 +91,23 @@ class ClusterRestore:
         await self._send(CompleteRestore())
         for name in (name for name, mirror in image.mirrors.items() if not mirror.is_stopped):
             self._events.warning("restore.mirror_paused", advice=f"Run `kraft mirrors resume {name}`.")
+
+    def _report_omissions(self, catalog: Catalog, newer: NewerData | None) -> None:
+        """Log all that the bucket has, and that the restored cluster will lack."""
+        if newer is not None:
+            self._events.warning(
+                "restore.leaves_out",
+                reason=newer_data_line(point_of(catalog.name), newer),
+                advice="To choose that point, restore again into an empty directory.",
+            )
+        for topic in catalog.topics.values():
+            if topic.is_pending:
+                self._events.warning(
+                    "restore.leaves_out",
+                    topic=topic.name,
+                    reason="the topic was itself being restored at this point",
+                    advice="Choose an earlier or a later point to get the topic's records.",
+                )
 
     async def _open(self) -> tuple[str, OpenedPoint]:
         begun, value = self._base.metadata.image.restore, self._base.configuration.value

@@ -89,14 +89,29 @@ class LogBuild:
                         end=span.next_offset,
                         object=span.content.object_name,
                     )
-        committed: frozenset[int] | None = None
-        if state.topic_id != state.source_topic_id:  # no coordinator knows this topic's producers
-            committed = frozenset()
-            if builder.has_open_transactions and not await self._source.was_mirrored(state.source_topic_id):
-                committed = await self._source.committed_producers(skips=skips)
+        committed = await self._committed_producers(builder, skips=skips)
         checkpoints = await _in_thread(partial(builder.finish, committed))
         self._directories.built.add(state.topic_id, self._index, self._directory, checkpoints)
         self._builder, self._directory = None, ""
+
+    async def _committed_producers(self, builder: LogBuilder, *, skips: bool) -> frozenset[int] | None:
+        """The producers whose open transactions the log commits. The log aborts the other transactions.
+
+        None in the restore of a cluster, whose coordinators end the transactions. A topic that is restored
+        alone has a new id, so no coordinator knows its producers. The backup's transaction log then decides,
+        unless it says nothing about this partition's transactions: a mirror's producers are those of another
+        cluster, and a partition that is behind may end in a transaction that was aborted long ago.
+        """
+        source_id = self._state.source_topic_id
+        if self._state.topic_id == source_id:
+            return None
+        if not builder.has_open_transactions:
+            return frozenset()
+        catalog = await self._source.catalog()
+        is_behind = self._index in catalog.topics[source_id.bytes].behind
+        if is_behind or await self._source.was_mirrored(source_id):
+            return frozenset()
+        return await self._source.committed_producers(skips=skips)
 
     async def _begin(self, remote: RemoteLog, now_ms: int, *, skips: bool) -> LogBuilder:
         snapshot = (

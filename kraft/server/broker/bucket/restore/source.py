@@ -104,29 +104,35 @@ class RestoreSource:
     async def committed_producers(self, *, skips: bool) -> frozenset[int]:
         """The producers whose commits were decided at the catalog's moment, and may lack markers.
 
-        A producer begins no transaction until all its markers are written. So the decision is that of each
-        open transaction of the producer.
+        A producer begins no transaction until all its markers are written. So the decision is that of the
+        producer's open transaction in each partition of the same moment. A partition of the transaction log
+        that is behind may show the decision of an earlier transaction, and is therefore not read.
         """
         async with self._scanning:
             if self._committed is not None:
                 return self._committed
-            prepared: dict[str, int] = {}
-            topics = (
-                each for each in (await self.catalog()).topics.values() if each.name == TRANSACTION_STATE
-            )
-            is_whole = True
-            for remote in (each for topic in topics for each in topic.partitions):
-                of_log: dict[str, int] = {}
-                async with contextlib.aclosing(self.segments(remote.spans, 0, skips=skips)) as segments:
+            catalog = await self.catalog()
+            current_logs = [
+                log
+                for topic in catalog.topics.values()
+                if topic.name == TRANSACTION_STATE
+                for index, log in enumerate(topic.partitions)
+                if index not in topic.behind
+            ]
+            committed: set[int] = set()
+            has_skipped = False
+            for log in current_logs:
+                prepared: dict[str, int] = {}
+                async with contextlib.aclosing(self.segments(log.spans, 0, skips=skips)) as segments:
                     async for span, data in segments:
-                        if data is None:  # the span may have completed any of the commits
-                            of_log, is_whole = {}, False
+                        if data is None:  # the lost segment may have completed any of the commits so far
+                            prepared, has_skipped = {}, True
                         else:
-                            await asyncio.to_thread(_note_commits, of_log, data, span.next_offset)
-                prepared |= of_log
-            committed = frozenset(prepared.values())
-            self._committed = committed if is_whole else None
-            return committed
+                            await asyncio.to_thread(_note_commits, prepared, data, span.next_offset)
+                committed.update(prepared.values())
+            if not has_skipped:  # otherwise an intact copy may give a better result later
+                self._committed = frozenset(committed)
+            return frozenset(committed)
 
 
 def _has_room(reading: Sequence[Span]) -> bool:

@@ -8,9 +8,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.backups import RestoredTopic, RestorePoint, RestoreTopic
+from kafkawire.private.backups import RestoredTopic, RestoreTopic
 from kraft.server.broker.bucket.access import BucketAccess
-from kraft.server.object_store.reading import list_catalogs, read_catalog
+from kraft.server.broker.bucket.restore.topic_choice import TopicChoice, TopicSearch
+from kraft.server.data_directories import id_text
+from kraft.server.object_store.reading import list_catalogs
 from kraft.server.object_store.secrets import metadata_of
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import STORE_URL
@@ -19,8 +21,7 @@ from metadata.controller.commands.bucket_commands import BucketReply
 from metadata.controller.commands.restore_commands import RestoreOneTopic
 from metadata.controller.topics.topic_names import check_name
 from metadata.image import INTERNAL_TOPICS
-from replication.backups.catalog import Catalog
-from replication.backups.choice import choose_catalog, time_of
+from replication.backups.newer_data import point_of
 from replication.backups.restored_metadata import backed_up_topic, source_of
 from replication.restore_grace import grace_ms
 
@@ -51,37 +52,39 @@ class TopicRestores:
         base, url = self._access.base, self._access.image.bucket.url
         if not url:
             raise BucketError(f"the cluster has no bucket. Set {STORE_URL}")
-        catalog = await self._catalog(url, asked)
-        name, image = catalog.name, await asyncio.to_thread(metadata_of, catalog, None)
-        if (source := image.topics.get(asked.topic)) is None:
-            raise BucketError(
-                f"the restore point {name.number}, of {time_of(name)}, has no topic {asked.topic}. "
-                f"`kraft backups describe --at {name.number}` lists its topics"
-            )
-        topic = replace(backed_up_topic(image, source), name=asked.name, mirrored=None)
-        command = RestoreOneTopic(source_of(url, catalog), topic, asked.validate_only)
+        choice = await self._choose(url, asked)
+        chosen = choice.chosen
+        saved_image = await asyncio.to_thread(metadata_of, chosen.catalog, None)
+        saved_topic = saved_image.topics.find(chosen.topic_id)
+        if saved_topic is None:
+            raise BucketError(f"{chosen.catalog.name} is damaged: its metadata lack the topic {asked.topic}")
+        topic = replace(backed_up_topic(saved_image, saved_topic), name=asked.name, mirrored=None)
+        command = RestoreOneTopic(source_of(url, chosen.catalog), topic, asked.validate_only)
         reply = await base.controller.call(command, TIMEOUT)
         assert isinstance(reply, BucketReply)
-        await base.metadata.wait_until(lambda own: own.offset >= reply.offset, TIMEOUT)
+        await base.metadata.wait_until(lambda image: image.offset >= reply.offset, TIMEOUT)
         config = base.configuration.log_config_for(base.metadata.image, topic.configs)
         return RestoredTopic(
-            RestorePoint(name.number, name.time_ms, name.is_whole),
-            topic.partitions,
-            first_factor(base.metadata.image, topic),
-            sum(each.size for each in catalog.topics[source.topic_id.bytes].partitions),
-            grace_ms(config),
-            was_mirrored=source.is_read_only,
+            restore_point=point_of(chosen.catalog.name),
+            partitions=topic.partitions,
+            replication_factor=first_factor(base.metadata.image, topic),
+            size=sum(log.size for log in chosen.topic.partitions),
+            grace_ms=grace_ms(config),
+            was_mirrored=saved_topic.is_read_only,
             has_tasks=config.retention_keep_unfinished_tasks,
+            topic_id=id_text(chosen.topic_id),
+            records=chosen.records,
+            behind=len(chosen.topic.behind),
+            may_split_transactions=chosen.may_split_transactions,
+            newer=choice.newer,
+            other_topics=choice.other_topics,
+            other_topic_count=choice.other_topic_count,
         )
 
-    async def _catalog(self, url: str, asked: RestoreTopic) -> Catalog:
-        store, newest = await self._access.open(url), await self._access.current_catalog()
+    async def _choose(self, url: str, asked: RestoreTopic) -> TopicChoice:
+        store = await self._access.open(url)
+        newest = await self._access.current_catalog()
         bucket = self._access.image.bucket
-        last = bucket.next_number - 1
-        if newest is not None and asked.at_ms is None and asked.number is None:
-            last = newest.deleted.get(asked.topic, last)
-        names = [each for each in await list_catalogs(store) if each.number >= bucket.expired_below]
-        names = [each for each in names if each.number <= last] or names[:1]
-        return await read_catalog(
-            store, str(choose_catalog(url, names, at_ms=asked.at_ms, number=asked.number))
-        )
+        unexpired = [name for name in await list_catalogs(store) if name.number >= bucket.expired_below]
+        committed = [name for name in unexpired if name.number < bucket.next_number]
+        return await TopicSearch(store, committed, newest, asked).choose()

@@ -36,7 +36,8 @@ from metadata.controller.bucket.urls import dependent_topic
 from metadata.controller.commands.bucket_commands import CommitCatalog, ConfirmMetadata
 from metadata.image import MetadataImage
 from replication.backups import rounds
-from replication.backups.catalog import Catalog, CatalogTopic, decode_catalog, deleted_topics, encode_catalog
+from replication.backups.catalog import Catalog, CatalogTopic, decode_catalog, encode_catalog
+from replication.backups.deleted_topics import deleted_topics
 from replication.backups.lineage import successor_mark
 from replication.backups.moments import Cut, Obstacle, judge
 from replication.backups.names import CatalogName

@@ -28,7 +28,7 @@ async def answer_point_call(
     inspector = context.bucket.service.inspector
     match asked:
         case PointQuery():
-            return await inspector.list_points(asked, timeout)
+            return await inspector.list_points(asked, rights.topic_filter(request), timeout)
         case PointChoice():  # a verification covers all topics
             sees_all, may_describe = rights.would_allow(request, *alter), rights.topic_filter(request)
             return await inspector.describe(asked, lambda name: sees_all or may_describe(name), timeout)

@@ -109,13 +109,45 @@ function markedName({ name, behind, is_restoring, needs_origin }) {
 }
 
 /** @param {Api.PointList} listed */
-function pointsPanel({ total, oldest, points }) {
+function pointsPanel({ total, oldest, points, last_whole, newer, deleted_topics }) {
   const label = "Restore points";
-  return panel(
-    label,
-    oldest && muted(`${plural(total, "point")} since ${moment(oldest.time_ms)}`),
-    table(points, { label, columns: POINT_COLUMNS, key: (row) => `${row.number}`, empty: empty("None yet") }),
+  return [
+    last_whole && newer && notice("warn", prose(leftOutText(last_whole, newer))),
+    panel(
+      label,
+      oldest && muted(`${plural(total, "point")} since ${moment(oldest.time_ms)}`),
+      table(points, {
+        label,
+        columns: POINT_COLUMNS,
+        key: (row) => `${row.number}`,
+        empty: empty("None yet"),
+      }),
+    ),
+    deleted_topics.length > 0 && deletedPanel(deleted_topics),
+  ];
+}
+
+/** @type {(lastWhole: Api.RestorePoint, newer: Api.NewerData) => string} */
+function leftOutText(lastWhole, { newest, records, is_lower_bound }) {
+  const amount = `${is_lower_bound ? "at least " : ""}${plural(records, "record")}`;
+  return (
+    `A restore of the cluster takes the last whole point, ${lastWhole.number}, and leaves out ${amount} ` +
+    `up to ${moment(newest.time_ms)}. \`--at ${newest.number}\` takes the newest point, which is partial.`
   );
+}
+
+/** @param {Api.DeletedTopic[]} topics */
+function deletedPanel(topics) {
+  const label = "Deleted topics";
+  /** @type {Column<Api.DeletedTopic>[]} */
+  const columns = [
+    { title: "Topic", class: "name", value: (row) => row.name },
+    { title: "Last point", value: (row) => row.last_point.number },
+    numbers("Time", (row) => row.last_point.time_ms, { format: moment, minor: true }),
+  ];
+  /** @type {(row: Api.DeletedTopic) => string} */
+  const key = (row) => `${row.name}/${row.last_point.number}`;
+  return panel(label, null, table(topics, { label, columns, key, empty: empty("None") }));
 }
 
 function openCreation() {
