@@ -544,6 +544,10 @@ class MirroredTopicRecord(msgspec.Struct, frozen=True):
     """The problems whose evidence the source may delete. Only a truncation ends them."""
     stopped_ms: int | None = None
     stop_offsets: Mapping[int, int] = {}
+    stop_starts: Mapping[int, int] = {}
+    """The log starts above 0 at the promotion. Since level 12."""
+    missed_tombstones: tuple[int, ...] = ()
+    """The partitions that may keep keys which the source has deleted. Since level 12."""
 
 
 class BucketRecord(msgspec.Struct, frozen=True):

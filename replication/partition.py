@@ -35,6 +35,7 @@ from replication.follower import FollowerRole, OfflineRole, agreed_end
 from replication.full_replicas import replicas_to_drop, why_no_room, withholds_records
 from replication.isr import CommittedIsr, IsrChange, PendingExpand, PendingShrink
 from replication.leader import RETRY_ISR_AFTER, BrokerEpochs, LeaderRole, ReplicaRole
+from replication.mirrors.promoted import forget_copied_producers, promoted_start
 from replication.mirrors.rules import due_cut, read_only_error, takes_markers
 from replication.missed_purges import COPY_ANEW, has_missed_purges
 from replication.outbox import PendingWork
@@ -181,6 +182,8 @@ class LocalReplica:
         """Take the role that the metadata gives this replica. A stale image changes nothing."""
         if image.partition_epoch < self.partition_epoch or image.leader_epoch < self.role.epoch:
             return
+        if image.leader == self.local_id:
+            self._begin_at_promoted_start()
         cut = due_cut(self.settings.mirrored, self.index, self.log, image.leader_epoch)
         waits = (cut is not None and not self._cut_for_mirror(cut)) or self._must_wait_to_lead(image)
         self.postponed_image = image if waits else None
@@ -213,6 +216,8 @@ class LocalReplica:
         self._configured = settings
         self.settings = replace(settings, sync_before_acknowledging=True) if self._is_new_copy else settings
         self.forget_deleted_transactions()
+        if settings.promotion is not None and settings.forgets_copied_producers:
+            forget_copied_producers(self.log.producers, settings.promotion, self.index)
         self.outbox.awake[self] = None
         self.sync_if_required()
 
@@ -435,6 +440,13 @@ class LocalReplica:
                 leader.appended(first_offset, now)
                 self._advance_high_watermark(leader, now)
                 self.notify_watchers()
+
+    def _begin_at_promoted_start(self) -> None:
+        """Delete the records that the promoting leader had deleted. See `replication.mirrors.promoted`."""
+        start = min(promoted_start(self.settings, self.index), self.log.end_offset)
+        if start > self.log.requested_start:
+            self._set_high_watermark(max(self.high_watermark, start))
+            self.log.request_start(start)
 
     def forget_deleted_transactions(self) -> None:
         """Close the copied transactions that have no record left.

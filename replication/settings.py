@@ -29,6 +29,10 @@ class ReplicationSettings(msgspec.Struct, frozen=True):
     """The topic's state in its mirror, while the topic is read-only."""
     stop_offsets: Mapping[int, int] | None = None
     """The end of the copied records in each partition, if the topic was mirrored and is promoted."""
+    promotion: MirroredTopicRecord | None = None
+    """The topic's last state in its mirror, if the topic is promoted."""
+    forgets_copied_producers: bool = False
+    """Whether this cluster's producer ids can be those of the promoted mirror's source."""
     schema_rules: tuple[SchemaRule, ...] = ()
     """What the broker validates before it appends a client's batch."""
     has_bucket: bool = False

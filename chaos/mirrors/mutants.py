@@ -81,11 +81,6 @@ def _stop_without_aborts(replica: LocalReplica, *args: Any, **options: Any) -> o
         return append_stop_markers(replica, *args, **options)
 
 
-async def _allocate_no_ids(_self: reports.Reports) -> bool:
-    """Without the unused block of a promotion, the first producers of both clusters have equal ids."""
-    return True
-
-
 def _trust_the_source(self: PartitionCopy, _records: memoryview) -> None:
     assert self._position is not None
     self._position = self._position._replace(offset=self.replica.log.end_offset, compares=False)
@@ -99,10 +94,7 @@ def _story(name: str, *kinds: str) -> Scenario:
 MUTANTS: Mapping[str, Mutant] = {
     "copied-producers-remembered": Mutant(
         "a new producer with a copied id is taken for a duplicate (Redpanda 31659)",
-        (
-            (first_ids, "first_producer_id", lambda _: 2**40),
-            (reports.Reports, "_knows_producer_ids", _allocate_no_ids),
-        ),
+        ((first_ids, "first_producer_id", lambda _: 2**40),),
         _story(PLANNED),
     ),
     "start-jumps-at-failover": Mutant(

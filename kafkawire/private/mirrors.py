@@ -54,7 +54,7 @@ class ProblemKind(Enum):
     PASSED = "passed"
     """The source has deleted records before they were copied. Only earlier releases stop for that."""
     MISSED_TOMBSTONES = "missed-tombstones"
-    """The copy stood still for longer than `delete.retention.ms`, and the source has compacted meanwhile."""
+    """The source has compacted records that the copy got too late. From level 12 on, the copy goes on."""
     DAMAGED = "damaged"
     OLD_FORMAT = "old-format"
     UNWRITABLE = "unwritable"
@@ -189,6 +189,8 @@ class ListedTopic(msgspec.Struct, frozen=True):
     source_topic_id: str
     stop_offsets: dict[int, int] = {}
     stopped_ms: int | None = None
+    missed_tombstones: tuple[int, ...] = ()
+    """The partitions that may keep keys which the source has deleted."""
 
 
 class ListedMirror(msgspec.Struct, frozen=True):
@@ -319,9 +321,9 @@ class MirrorTopics(msgspec.Struct, frozen=True):
 
 
 class TopicTruncation(msgspec.Struct, frozen=True):
-    """Cut each named partition at its offset, and copy from there on. The offset 0 copies a partition anew.
+    """Truncate each named partition at its offset, and copy from there on. 0 copies a partition anew.
 
-    Each replica keeps up to 64 MiB of the cut records as a stray log.
+    Each replica keeps up to 64 MiB of the truncated records as a stray log.
     """
 
     name: str

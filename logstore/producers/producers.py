@@ -50,6 +50,7 @@ class ProducerState:
 
     `last_timestamp` (ms) is from the last batch or marker; None if only a snapshot knows the producer.
     `active_ms` decides the expiry: see `logstore.producers.expiry`.
+    `marker_offset` is the offset of the last marker; -1 without one, or if only a snapshot knows the marker.
     """
 
     __slots__ = (
@@ -58,6 +59,7 @@ class ProducerState:
         "coordinator_epoch",
         "epoch",
         "last_timestamp",
+        "marker_offset",
         "producer_id",
         "transaction_start",
     )
@@ -66,6 +68,7 @@ class ProducerState:
         self.producer_id = producer_id
         self.epoch = epoch
         self.coordinator_epoch = -1
+        self.marker_offset = -1
         self.last_timestamp: int | None = None
         self.active_ms = -1
         self.transaction_start: int | None = None
@@ -152,6 +155,11 @@ class ProducerStates:
     def get(self, producer_id: int) -> ProducerState | None:
         """A producer's state; None for an unknown producer."""
         return self._states.get(producer_id)
+
+    def forget(self, producer_id: int) -> None:
+        """Drop the state of a producer that has no open transaction."""
+        del self._states[producer_id]
+        self._spared.pop(producer_id, None)
 
     def check(self, header: BatchHeader) -> RememberedBatch | None:
         """Validate a client's data batch, without changing any state.
@@ -265,6 +273,7 @@ class ProducerStates:
         start = state.transaction_start
         state.enter_epoch(header.producer_epoch)
         state.coordinator_epoch = control.coordinator_epoch
+        state.marker_offset = offset
         state.last_timestamp = state.active_ms = header.max_timestamp
         state.transaction_start = None
         if start is None:

@@ -11,9 +11,11 @@ from itertools import islice
 from typing import NamedTuple
 from uuid import UUID
 
+from kafkawire.private.mirrors import MirrorState
 from metadata.image import MetadataImage, PartitionImage
 from metadata.records import (
     MetadataRecord,
+    MirroredTopicRecord,
     PartitionChangeRecord,
     PartitionsChangeRecord,
     RegisterBrokerRecord,
@@ -47,6 +49,17 @@ def violations(
             if known is not None and record.broker_epoch < known.epoch:
                 values = {"broker": known.broker_id, "epoch": known.epoch, "new_epoch": record.broker_epoch}
                 yield Violation("a broker's epoch never falls", values)
+        elif isinstance(record, MirroredTopicRecord) and _truncates_own_records(before, record):
+            details = {"topic_id": record.topic_id, "offsets": record.cuts}
+            yield Violation("a mirror truncates only a topic that already refuses producers", details)
+
+
+def _truncates_own_records(before: MetadataImage, record: MirroredTopicRecord) -> bool:
+    topic = before.topics.by_id.get(record.topic_id)
+    old = None if topic is None else topic.mirrored
+    orders_truncation = bool(record.cuts) and (old is None or record.cut_epoch > old.cut_epoch)
+    follows_source = old is not None and old.state in (MirrorState.PREPARING, MirrorState.MIRRORING)
+    return orders_truncation and not follows_source
 
 
 def _of_partitions(

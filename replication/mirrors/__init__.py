@@ -3,5 +3,6 @@
 - `partition_copy`: a leader's position at the source, and its checks before each append
 - `comparison`: whether the copy's batches are the source's
 - `stopping`: the markers of a promotion
+- `promoted`: the producers and the log start after a promotion
 - `rules`: the rules that every replica of a mirrored topic obeys
 """

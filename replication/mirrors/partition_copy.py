@@ -5,6 +5,8 @@
 3. Batches keep everything but their leader epoch. Empty batches stand for the offsets that the source lacks.
 4. If the source has deleted records before they were copied, the copy goes on at the source's start. That
    loses nothing: the copy follows the source's start, and would have deleted those records too.
+5. If the source may have purged tombstones before they were copied, the copy may keep deleted keys. The copy
+   waits until the metadata say so for good, and then goes on.
 
 A problem stops the copy, and changes no record. The copy tries again, unless the problem is LASTING.
 """
@@ -21,6 +23,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.mirrors import MirrorProblem, MirrorState, PartitionProgress, ProblemKind
 from kafkawire.records import BatchHeader, check_crc, placeholder_at, stamp
 from logstore.disk.storage import StorageFullError
+from logstore.invariants import violated
 from logstore.segments.loads import RemoteReadError
 from metadata.records import MirroredTopicRecord
 from replication.fetches.fetcher import BATCHES_PER_STEP
@@ -35,7 +38,7 @@ LONGEST_PLACEHOLDER: Final = 1 << 30
 """Offsets of one empty batch. A segment holds less than twice as many."""
 LONGEST_GAP: Final = 1 << 44
 SHORTEST_ABSENCE_MS: Final = 600_000
-"""A shorter standstill never stops a copy. A tiny `delete.retention.ms` would allow no failover."""
+"""A shorter delay misses no tombstones. With a tiny `delete.retention.ms`, each failover would count."""
 DELETION_WAIT: Final = 0.05
 """Seconds between two looks whether the records before a gap are deleted."""
 FAILOVER_TIME: Final = 2.0
@@ -65,7 +68,8 @@ class SourcePosition(NamedTuple):
 class PartitionCopy:
     """The copy at its leader. `now` is monotonic seconds. Methods raise StorageError for a failed disk.
 
-    `on_skipped` gets the offsets that the source has deleted before they were copied.
+    `on_skipped` gets the offsets that the source has deleted before they were copied. `on_compacted` gets
+    the number of offsets that the source has compacted away, if tombstones may have been among them.
     """
 
     def __init__(
@@ -73,9 +77,11 @@ class PartitionCopy:
         replica: LocalReplica,
         mirrored: MirroredTopicRecord,
         on_skipped: Callable[[LocalReplica, range], None],
+        on_compacted: Callable[[LocalReplica, int], None],
     ) -> None:
         self.replica = replica
         self._on_skipped = on_skipped
+        self._on_compacted = on_compacted
         self.source_topic_id = mirrored.source_topic_id
         self.problem: MirrorProblem | None = None
         self.failure: ProblemKind | None = None
@@ -94,11 +100,12 @@ class PartitionCopy:
         self._retry_at = 0.0
         self._failing_since = inf
         self._complete_ms = -1
-        self._advanced_ms = max(mirrored.since_ms, mirrored.cut_ms)
+        self._has_tombstones_until_ms = max(mirrored.since_ms, mirrored.cut_ms)
+        """The copy has each tombstone that it needs, and that the source took before this time."""
         self._uncommitted: deque[tuple[int, int]] = deque()
         """The end offset and the bytes of each append above the high watermark."""
-        if failure := mirrored.failures.get(replica.index):
-            self.fail(failure)
+        if replica.index in mirrored.failures:
+            self.fail(mirrored.failures[replica.index])
 
     @property
     def is_current(self) -> bool:
@@ -122,6 +129,8 @@ class PartitionCopy:
 
     def position(self, now: float) -> SourcePosition | None:
         """The position to fetch from, or None while the copy must wait."""
+        if self.failure is ProblemKind.MISSED_TOMBSTONES and self._has_noted_missed_tombstones:
+            self.failure = self.problem = None
         if self.failure is not None or now < self._retry_at or not self.is_current:
             return None
         if self._position is None:
@@ -136,7 +145,7 @@ class PartitionCopy:
         end = self.replica.log.end_offset
         self._last = last = batch_before(self.replica, end)
         if last is not None and last.record_count and self._source_start < end:
-            self._advanced_ms = max(self._advanced_ms, last.max_timestamp)
+            self._has_tombstones_until_ms = max(self._has_tombstones_until_ms, last.max_timestamp)
             return SourcePosition(end - 1, -1, 2 * last.size, compares=True)
         self.is_compared = True
         if end < self._source_start:
@@ -147,6 +156,12 @@ class PartitionCopy:
     def _is_passed(self) -> bool:
         """Whether the source has deleted all records that the copy has."""
         return self.replica.log.end_offset <= self._source_start
+
+    @property
+    def _has_noted_missed_tombstones(self) -> bool:
+        """Whether the metadata say that the partition may keep deleted keys."""
+        mirrored = self.replica.settings.mirrored
+        return mirrored is not None and self.replica.index in mirrored.missed_tombstones
 
     def _is_blank(self) -> bool:
         """Whether nothing was copied yet."""
@@ -260,10 +275,11 @@ class PartitionCopy:
             else:  # a source that is a mirror too has placeholders of its own
                 yield from self._fill(first.next_offset, now)
             return first.size
-        was_away = now_ms - self._advanced_ms > max(log.config.delete_retention_ms, SHORTEST_ABSENCE_MS)
-        if self._is_blank() or self._is_passed or not was_away:
-            self._advanced_ms = now_ms
-        elif log.config.compacts and _is_compacted(run, log.end_offset):
+        if self._is_blank() or self._is_passed:  # the copy has no key that a tombstone could delete
+            self._has_tombstones_until_ms = now_ms
+        end_before = log.end_offset
+        may_lack_tombstones = self._may_lack_tombstones(run, now_ms)
+        if may_lack_tombstones and not self._has_noted_missed_tombstones:
             self.fail(ProblemKind.MISSED_TOMBSTONES)
             return 0
         if self._is_passed and log.first_undecided() is not None:
@@ -282,7 +298,22 @@ class PartitionCopy:
         last_at, last = copied[-1]
         self._last, self._source_epoch = last, last.partition_leader_epoch
         self._position = SourcePosition(log.end_offset, self._source_epoch, FETCH_BYTES)
+        if may_lack_tombstones:
+            self._on_compacted(self.replica, _missing_records(copied, end_before))
+        self._has_tombstones_until_ms = max(self._has_tombstones_until_ms, min(last.max_timestamp, now_ms))
         return last_at + last.size
+
+    def _may_lack_tombstones(self, run: list[tuple[int, BatchHeader]], now_ms: int) -> bool:
+        """Whether the records that compaction has removed from the run may include tombstones.
+
+        The source keeps a tombstone for `delete.retention.ms`. Suppose that the copy has a key, and is two
+        days behind, and the source has deleted the key meanwhile. The source has then purged the tombstone,
+        and the copy sees only a missing offset. The copy cannot tell which key that offset had.
+        """
+        config = self.replica.log.config
+        delay_ms = now_ms - self._has_tombstones_until_ms
+        is_late = delay_ms > max(config.delete_retention_ms, SHORTEST_ABSENCE_MS)
+        return config.compacts and is_late and _missing_records(run, self.replica.log.end_offset) > 0
 
     def _end_deleted_transactions(self) -> bool:
         """Delete the records before a gap, if a transaction is open there. Returns False until that is done.
@@ -294,9 +325,21 @@ class PartitionCopy:
         replica.forget_deleted_transactions()
         if replica.log.first_undecided() is None:
             return True
-        replica.log.request_start(replica.high_watermark)
-        replica.notify_watchers()
+        if self.is_current and self._is_passed:  # either may have changed between two steps
+            self._delete_before(replica.high_watermark)
         return False
+
+    def _delete_before(self, offset: int) -> None:
+        """Raise the copy's log start."""
+        if not self.is_current or offset > self._source_start:
+            violated(
+                "a running copy deletes only records that its source has deleted",
+                replica=self.replica,
+                offset=offset,
+                source_start=self._source_start,
+            )
+        self.replica.log.request_start(offset)
+        self.replica.notify_watchers()
 
     def _fill(self, offset: int, now: float) -> Iterator[None]:
         """Reach `offset` by empty batches, which followers copy like any others."""
@@ -332,11 +375,10 @@ class PartitionCopy:
         elif self.is_compared and not position.compares:
             self._failing_since = inf
             if self._source_end == log.end_offset:
-                self._complete_ms = self._advanced_ms = now_ms
+                self._complete_ms = self._has_tombstones_until_ms = now_ms
                 self.problem = None
             if log.start_offset < self._source_start <= replica.high_watermark:
-                log.request_start(self._source_start)
-                replica.notify_watchers()
+                self._delete_before(self._source_start)
             replica.forget_deleted_transactions()
 
     def progress(self, now_ms: int, fresh_end: int | None = None) -> PartitionProgress:
@@ -391,6 +433,7 @@ def _leading_run(records: memoryview, source_end: int, *, allows_gaps: bool) -> 
     return run
 
 
-def _is_compacted(run: list[tuple[int, BatchHeader]], start: int) -> bool:
-    """Whether records are missing between `start` and the end of the run."""
-    return sum(header.record_count for _, header in run) < run[-1][1].next_offset - start
+def _missing_records(run: list[tuple[int, BatchHeader]], start: int) -> int:
+    """The number of offsets without a record, from `start` to the end of the run."""
+    _, last = run[-1]
+    return last.next_offset - start - sum(header.record_count for _, header in run)

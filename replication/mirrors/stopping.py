@@ -4,9 +4,9 @@ A promotion appends one abort marker for each copied transaction that is still o
 marker takes an offset without being a record, and some programs wait for a record at the last offset:
 Debezium does so for its schema history, and Faust for its tables.
 
-There is one exception. A cluster that has given out producer ids under an earlier release counts them from 0,
-as Apache Kafka does. A batch of its own producers could then pass for the retry of a copied batch. Such a
-cluster adds a last marker that makes the log forget all copied producers.
+There is one exception, until `kraft features upgrade` has ended the upgrade to 0.11.0. A replica of an
+earlier release does not forget the copied producers by itself (see `promoted`). So a cluster that counts its
+producer ids from 0 then adds a last marker, which makes every release forget those producers.
 
 The markers have the promotion's timestamp. By that time a later leader knows them, and adds only the rest.
 """
@@ -28,11 +28,17 @@ def append_stop_markers(replica: LocalReplica, stopped_ms: int, now: float, *, r
     if log.producers.incomplete:
         raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "the log is damaged, and may hide a transaction")
     replica.forget_deleted_transactions()
-    stop_offset, needs_reset = log.end_offset, resets_producers and log.end_offset > 0
-    while _is_stop_marker(last := batch_before(replica, stop_offset), stopped_ms):
+    stop_offset = log.end_offset
+    needs_reset = resets_producers and log.end_offset > 0
+    last = batch_before(replica, stop_offset)
+    while _is_stop_marker(last, stopped_ms):  # written by an earlier attempt
+        if last.producer_id == RESET_PRODUCER_ID:
+            needs_reset = False
         stop_offset = last.base_offset
-        needs_reset &= last.producer_id != RESET_PRODUCER_ID
-    aborted = [(each.producer_id, each.epoch) for each in log.producers if each.transaction_start is not None]
+        last = batch_before(replica, stop_offset)
+    aborted = [
+        (state.producer_id, state.epoch) for state in log.producers if state.transaction_start is not None
+    ]
     if needs_reset:
         aborted.append((RESET_PRODUCER_ID, 0))
     markers = bytearray()

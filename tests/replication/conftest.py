@@ -148,6 +148,8 @@ class Settings:
             join_wait=resolved.join_wait,
             mirrored=resolved.mirrored,
             stop_offsets=resolved.stop_offsets,
+            promotion=resolved.promotion,
+            forgets_copied_producers=resolved.forgets_copied_producers,
         )
 
 

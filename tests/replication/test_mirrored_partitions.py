@@ -42,7 +42,7 @@ def batch(offset, *values, **fields):
 class Mirrored(Bench):
     def __init__(self, **configs):
         super().__init__()
-        self.skipped = []
+        self.skipped, self.compacted = [], []
         self.create((1, 2, 3), min_insync_replicas=2, **configs)
         self.topic_id = self.image.topics.by_name["t"].topic_id
         self.order(
@@ -62,7 +62,10 @@ class Mirrored(Bench):
     def lead(self):
         self.replica = self.partition(self.state().leader)
         self.copy = PartitionCopy(
-            self.replica, self.mirrored, lambda _, offsets: self.skipped.append(offsets)
+            self.replica,
+            self.mirrored,
+            lambda _, offsets: self.skipped.append(offsets),
+            lambda _, count: self.compacted.append(count),
         )
 
     def stop(self, *, resets_producers=False):
@@ -174,10 +177,35 @@ def test_a_divergence_outlasts_leaders_and_ends_with_one_truncation():
 @pytest.mark.parametrize(
     ("days", "offset", "kind"), [(2, 5, ProblemKind.MISSED_TOMBSTONES), (2, 1, None), (0, 5, None)]
 )
-def test_compaction_during_a_long_standstill_stops_the_copy(days, offset, kind):
+def test_only_compaction_during_a_long_standstill_may_hide_tombstones(days, offset, kind):
     bench = Mirrored(cleanup_policy="compact")
     bench.answer(batch(0, b"a"), end=1)
     assert bench.answer(batch(offset, b"b"), end=6, now_ms=WALL_MS + days * DAY_MS) is kind
+
+
+def test_a_copy_that_may_have_missed_tombstones_goes_on_once_the_metadata_say_so():
+    bench, later_ms = Mirrored(cleanup_policy="compact"), WALL_MS + 2 * DAY_MS
+    bench.answer(batch(0, b"a"), end=1)
+    bench.answer(batch(5, b"b"), end=6, now_ms=later_ms)
+    assert bench.copy.position(bench.now + 100) is None
+    bench.report(failure=bench.copy.failure)
+    assert bench.copy.position(bench.now + 100) is not None
+    bench.answer(batch(0, b"a"), end=6, now_ms=later_ms)  # the comparison of the last batch
+    assert bench.answer(batch(5, b"b"), end=6, now_ms=later_ms) is None
+    assert (bench.offsets(1), bench.compacted) == ([0, 1, 5], [4])
+
+    bench.order(TruncateMirrorTopic("old", SOURCE, {0: 5}))
+    assert (bench.mirrored.missed_tombstones, bench.mirrored.failures) == ((0,), {})
+    bench.order(TruncateMirrorTopic("old", SOURCE, {0: 0}))
+    assert bench.mirrored.missed_tombstones == ()
+
+
+def test_a_copy_that_moves_but_stays_far_behind_may_miss_tombstones():
+    bench, half_a_day_ms = Mirrored(cleanup_policy="compact"), DAY_MS // 2
+    for offset in range(3):
+        assert bench.answer(batch(offset, b"a"), end=9, now_ms=WALL_MS + offset * half_a_day_ms) is None
+    problem = bench.answer(batch(5, b"b"), end=9, now_ms=WALL_MS + 3 * half_a_day_ms)
+    assert problem is ProblemKind.MISSED_TOMBSTONES
 
 
 def test_a_copy_waits_for_its_followers_and_for_min_insync_replicas():
@@ -243,7 +271,7 @@ def test_a_copy_goes_on_at_the_start_of_a_source_that_has_passed_it(policy, firs
     assert bench.skipped == [skipped]
 
 
-def test_a_cluster_that_counts_producers_from_0_ends_transactions_and_producers_once():
+def test_a_cluster_below_level_12_that_counts_producers_from_0_ends_transactions_and_producers_once():
     bench = Mirrored()
     bench.answer(
         batch(0, b"a", **PRODUCER) + batch(1, b"open", transactional=True, **PRODUCER | {"producer_id": 1}),

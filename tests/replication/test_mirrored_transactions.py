@@ -67,6 +67,19 @@ def test_a_follower_that_has_missed_the_promotion_closes_the_deleted_transaction
     assert (log.start_offset, log.last_stable_offset(2)) == (1, 2)
 
 
+def test_a_leader_that_has_missed_the_promotion_closes_the_deleted_transaction():
+    bench = with_a_transaction_that_only_the_leader_has_deleted()
+    bench.fence(2)
+    bench.fence(3)  # stays eligible, since the ISR is now too small
+    bench.hear()
+    bench.report(stop_offset=2, log_start=1)
+    bench.fence(1)
+    bench.unfence(3)
+    bench.hear()
+    log = bench.partition(3).log
+    assert (bench.state().leader, log.start_offset, log.last_stable_offset(2)) == (3, 1, 2)
+
+
 def test_a_transaction_with_a_record_left_stays_open():
     bench, second = Mirrored(), PRODUCER | {"base_sequence": 1}
     first = batch(0, b"deleted", transactional=True, **PRODUCER)
@@ -99,7 +112,7 @@ def test_only_a_promotion_resets_the_producers():
     assert refused.value.code is ErrorCode.INVALID_PRODUCER_EPOCH
 
 
-def test_a_cut_that_reopens_a_compacted_transaction_copies_the_log_anew():
+def test_a_truncation_that_reopens_a_compacted_transaction_copies_the_log_anew():
     bench = Mirrored(cleanup_policy="compact")
     log = bench.replica.log
     log.config = replace(log.config, segment_bytes=100)  # a segment for each batch

@@ -23,6 +23,7 @@ from metadata.configs.keys import (
 from metadata.configs.restore_keys import RESTORE_URL
 from metadata.configs.types import LONG_MAX
 from metadata.configs.validation_keys import schema_rules
+from metadata.first_ids import counts_producers_from_zero
 from metadata.image import ConfigsImage, MetadataImage
 from metadata.levels import Level, allows
 from replication.fetches.throttles import THROTTLED_JOIN_WAIT, ThrottleRule, throttle_rule
@@ -184,7 +185,12 @@ class BrokerConfiguration:
         known = image.topics.get(topic)
         if known is not None and known.mirrored is not None:
             if not known.is_read_only:
-                settings = replace(settings, stop_offsets=known.mirrored.stop_offsets)
+                settings = replace(
+                    settings,
+                    stop_offsets=known.mirrored.stop_offsets,
+                    promotion=known.mirrored,
+                    forgets_copied_producers=counts_producers_from_zero(image),
+                )
             elif image.mirrors:
                 settings = replace(settings, mirrored=known.mirrored)
         return self._with_moves(settings, image, topic) if image.autopilot.moves else settings

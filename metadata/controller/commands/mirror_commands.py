@@ -57,7 +57,7 @@ class AttachMirrorTopics(msgspec.Struct, frozen=True):
 
 
 class TruncateMirrorTopic(msgspec.Struct, frozen=True):
-    """See TRUNCATE_MIRROR_TOPIC. A repeated command cuts only records that are then copied again."""
+    """See TRUNCATE_MIRROR_TOPIC. A repeated command removes only records that are then copied again."""
 
     mirror: str
     topic: SourceTopic
@@ -72,13 +72,17 @@ class StopMirrorTopics(msgspec.Struct, frozen=True):
 
 
 class PartitionReport(msgspec.Struct, frozen=True):
-    """A leader has committed the markers of a promotion at `stop_offset`, or has met a lasting `failure`."""
+    """A leader has committed the markers of a promotion at `stop_offset`, or has met a lasting `failure`.
+
+    `log_start` belongs to a `stop_offset`, and is 0 below level 12.
+    """
 
     topic_id: UUID
     partition: int
     leader_epoch: int
     stop_offset: int | None = None
     failure: ProblemKind | None = None
+    log_start: int = 0
 
 
 class ReportMirrorPartitions(msgspec.Struct, frozen=True):

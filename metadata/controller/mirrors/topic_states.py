@@ -18,7 +18,7 @@ from uuid import UUID
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.mirrors import MirrorSettings, MirrorState
+from kafkawire.private.mirrors import MirrorSettings, MirrorState, ProblemKind
 from metadata.controller.brokers import MAX_EPOCH_FLOOR
 from metadata.controller.commands.mirror_commands import (
     AttachMirrorTopics,
@@ -30,6 +30,7 @@ from metadata.controller.commands.mirror_commands import (
 )
 from metadata.controller.decision import ITEMS_PER_STEP, View
 from metadata.image import MetadataImage, TopicImage
+from metadata.levels import Level, allows
 from metadata.records import (
     LeaderEpochFloorRecord,
     MetadataRecord,
@@ -100,32 +101,36 @@ def attach(image: MetadataImage, command: AttachMirrorTopics, now_ms: int) -> li
                 f"Topic {topic.name!r} has more partitions than its source. Add them at the source."
             )
         else:
-            records.append(prepared(topic.topic_id, command.mirror, source, now_ms))
+            state = prepared(topic.topic_id, command.mirror, source, now_ms)
+            if topic.mirrored is not None:  # the topic keeps its records, and so its stale keys
+                state = replace(state, missed_tombstones=topic.mirrored.missed_tombstones)
+            records.append(state)
     return records
 
 
 def truncate(image: MetadataImage, command: TruncateMirrorTopic, now_ms: int) -> list[MetadataRecord]:
-    """Order the cuts, and let the topic follow its source."""
+    """Order the truncations, and let the topic follow its source."""
     topic, state = find_topic(image, command.mirror, command.topic.name)
     if state.state not in (MirrorState.PREPARING, MirrorState.MIRRORING):
         raise refusal(f"Topic {topic.name!r} is promoted, and keeps its records.")
     if state.source_topic_id != command.topic.topic_id:
         raise refusal(f"The source has created {topic.name!r} again. Promote or delete this cluster's topic.")
     if any(topic.partition(index) is None or offset < 0 for index, offset in command.offsets.items()):
-        raise refusal(f"A cut needs a partition of {topic.name!r}, and an offset of 0 or more.")
-    if not all(each.has_leader for each in topic.partitions):  # such a partition may still owe an earlier cut
+        raise refusal(f"A truncation needs a partition of {topic.name!r}, and an offset of 0 or more.")
+    # A partition without a leader may not have carried out an earlier truncation yet.
+    if not all(partition.has_leader for partition in topic.partitions):
         raise refusal(f"A partition of {topic.name!r} has no leader. Run `kraft doctor`.")
     failures = {index: kind for index, kind in state.failures.items() if index not in command.offsets}
-    return follow(
-        image, topic, replace(state, cuts=command.offsets, failures=failures), command.topic, now_ms
-    )
+    not_emptied = tuple(index for index in state.missed_tombstones if command.offsets.get(index) != 0)
+    state = replace(state, cuts=command.offsets, failures=failures, missed_tombstones=not_emptied)
+    return follow(image, topic, state, command.topic, now_ms)
 
 
 def follow(
     image: MetadataImage, topic: TopicImage, state: MirroredTopicRecord, source: SourceTopic, now_ms: int
 ) -> list[MetadataRecord]:
-    """Make an existing topic MIRRORING in a new leader epoch, at whose start each replica obeys the cuts."""
-    unused = max(each.leader_epoch for each in topic.partitions) + 1
+    """Make an existing topic MIRRORING in a new leader epoch, before which each replica truncates its log."""
+    unused = max(partition.leader_epoch for partition in topic.partitions) + 1
     floor = raised_floor(image, source.leader_epoch, unused)
     if state.state is MirrorState.PREPARING:
         state = replace(state, since_ms=now_ms, source_epochs=(unused, floor.leader_epoch))
@@ -161,9 +166,9 @@ def stop(
         topics = map(view.image.topics.by_id.get, ids[start : start + ITEMS_PER_STEP])
         states = (topic.mirrored for topic in topics if topic is not None and topic.mirrored is not None)
         view = yield [
-            replace(each, state=following[each.state], stopped_ms=now_ms, failures={})
-            for each in states
-            if each.state in following
+            replace(state, state=following[state.state], stopped_ms=now_ms, failures={})
+            for state in states
+            if state.state in following
         ]
     return view
 
@@ -177,15 +182,39 @@ def note_reports(image: MetadataImage, command: ReportMirrorPartitions) -> list[
             by_topic[report.topic_id].append(report)
     records: list[MetadataRecord] = []
     for topic_id, reports in by_topic.items():
-        topic = image.topics.by_id[topic_id]
-        if (state := topic.mirrored) is None:
-            continue
-        if state.state is MirrorState.MIRRORING:
-            failures = {each.partition: each.failure for each in reports if each.failure is not None}
-            records.append(replace(state, failures={**state.failures, **failures}))
-        elif state.state is MirrorState.STOPPING:
-            offsets = {each.partition: each.stop_offset for each in reports if each.stop_offset is not None}
-            state = replace(state, stop_offsets={**state.stop_offsets, **offsets})
-            is_done = len(state.stop_offsets) == len(topic.partitions)
-            records.append(replace(state, state=MirrorState.STOPPED, cuts={}) if is_done else state)
+        state = image.topics.by_id[topic_id].mirrored
+        if state is not None and state.state is MirrorState.MIRRORING:
+            records.append(_with_failures(image, state, reports))
+        elif state is not None and state.state is MirrorState.STOPPING:
+            records.append(_with_stop_offsets(image, state, reports))
     return records
+
+
+def _with_failures(
+    image: MetadataImage, state: MirroredTopicRecord, reports: Sequence[PartitionReport]
+) -> MirroredTopicRecord:
+    """From level 12 on, missed tombstones are only noted, and the partition goes on."""
+    failures, missed = dict(state.failures), set(state.missed_tombstones)
+    for report in reports:
+        if report.failure is ProblemKind.MISSED_TOMBSTONES and allows(image, Level.CHECKED_BACKUPS):
+            missed.add(report.partition)
+            if failures.get(report.partition) is ProblemKind.MISSED_TOMBSTONES:  # from before the upgrade
+                del failures[report.partition]
+        elif report.failure is not None:
+            failures[report.partition] = report.failure
+    return replace(state, failures=failures, missed_tombstones=tuple(sorted(missed)))
+
+
+def _with_stop_offsets(
+    image: MetadataImage, state: MirroredTopicRecord, reports: Sequence[PartitionReport]
+) -> MirroredTopicRecord:
+    """The topic is promoted with the stop offset of its last partition."""
+    offsets, starts = dict(state.stop_offsets), dict(state.stop_starts)
+    for report in reports:
+        if report.stop_offset is not None:
+            offsets[report.partition] = report.stop_offset
+            if report.log_start:
+                starts[report.partition] = report.log_start
+    state = replace(state, stop_offsets=offsets, stop_starts=starts)
+    is_done = len(offsets) == len(image.topics.by_id[state.topic_id].partitions)
+    return replace(state, state=MirrorState.STOPPED, cuts={}) if is_done else state

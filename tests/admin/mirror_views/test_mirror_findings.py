@@ -16,9 +16,11 @@ NOW_MS = 100 * HOUR_MS
 DOCTOR = "doctor --observe 0 --transaction-age 0 --max-lag 0"
 
 
-def findings(state=MirrorState.MIRRORING, lag_ms=0, problems=(), stopped_ms=None, **settings):
+def findings(state=MirrorState.MIRRORING, lag_ms=0, problems=(), stopped_ms=None, missed=(), **settings):
     mirror = calls.ListedMirror("old", calls.MirrorSource("a:1"), "id", calls.MirrorSettings(**settings))
-    topic = calls.ListedTopic("orders", "old", state, 2, ("id",), "", stopped_ms=stopped_ms)
+    topic = calls.ListedTopic(
+        "orders", "old", state, 2, ("id",), "", stopped_ms=stopped_ms, missed_tombstones=missed
+    )
     share = calls.MirrorProgress((calls.PartitionProgress("orders", 0, 0, 5, 9, lag_ms),), (), problems)
     return apply_rules(evidence(mirrors=[merge_progress(mirror, [topic], {1: share})], now_ms=NOW_MS))
 
@@ -28,6 +30,7 @@ def findings(state=MirrorState.MIRRORING, lag_ms=0, problems=(), stopped_ms=None
     [
         ({"lag_ms": 1000}, []),
         ({"lag_ms": HOUR_MS}, ["warning mirror-lags"]),
+        ({"missed": (0,)}, ["warning mirror-missed-tombstones"]),
         ({"is_paused": True}, ["note mirror-paused"]),
         ({"is_paused": True, "lag_ms": 2 * HOUR_MS}, ["warning mirror-paused"]),
         ({"state": MirrorState.STOPPING, "stopped_ms": NOW_MS - 1000}, []),

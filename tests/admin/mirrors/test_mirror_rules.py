@@ -92,6 +92,14 @@ def test_repeated_tasks_and_blind_spots_are_named_and_hold_up_nothing():
     assert list(find_caveats(status, status.select(["b"]))) == ["hidden"]
 
 
+def test_stale_keys_are_named_and_hold_up_nothing():
+    status = status_of(COMPLETE)
+    status = replace(status, topics=(replace(status.topics[0], missed_tombstones=(0,)),))
+    (caveat,) = find_caveats(status, status.topics)
+    assert caveat.startswith("a-0 may keep keys that the source has deleted")
+    assert find_obstacles(status) == ()
+
+
 async def test_a_common_end_is_proven_unless_compaction_hides_it():
     for deleted, equal, hidden, end in combinations_with_replacement(range(9), 4):
         log = "?" * deleted + "=" * (equal - deleted) + "?" * (hidden - equal) + "x" * (end - hidden)

@@ -92,6 +92,7 @@ RULES: Final = {
     "restored topics": _check(backup_rules.origins, Source.BACKUP),
     "mirrors": _check(mirror_rules.problems, Source.MIRRORS),
     "mirror lag": _check(mirror_rules.lag, Source.MIRRORS),
+    "mirrored keys": _check(mirror_rules.stale_keys, Source.MIRRORS),
     "promotions": _check(mirror_rules.unfinished_changes, Source.MIRRORS),
     "clients": _check(client_rules.unsupported_clients, Source.CLIENTS),
     "transactions": _check(client_rules.transactions, Source.TOPICS, Source.TRANSACTIONS),

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from kafkawire.private.mirrors import MirrorState
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, partly_covered
 from kraft.admin.operations.groups.progress import with_offsets
+from kraft.admin.operations.mirrors.obstacles import partitions_with_stale_keys
 from kraft.admin.operations.mirrors.status import MirroredTopic, MirrorStatus
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_age, format_duration
@@ -85,6 +86,20 @@ def unfinished_changes(evidence: Evidence) -> Iterator[Finding]:
                 f"`kraft mirrors promote {mirror.name} --force` opens the topics for writes instead."
             )
             yield _about(mirror, "mirror-reversal-unfinished", predicate, waiting, advice)
+
+
+def stale_keys(evidence: Evidence) -> Iterator[Finding]:
+    """Finds the copies that may have missed tombstones."""
+    for mirror in evidence.mirrors:
+        partitions = partitions_with_stale_keys(_topics(mirror, MirrorState.MIRRORING))
+        if partitions:
+            predicate = (
+                f"may keep keys that its source has deleted, in {counted(len(partitions), 'partition')}"
+            )
+            advice = (
+                f"The copy goes on. `kraft mirrors truncate {mirror.name} TOPIC` copies a partition anew."
+            )
+            yield _about(mirror, "mirror-missed-tombstones", predicate, partitions, advice)
 
 
 def _topics(mirror: MirrorStatus, state: MirrorState) -> list[MirroredTopic]:

@@ -85,7 +85,7 @@ def _of_stale_group(mirror: str, group: GroupProgress) -> Obstacle:
 def find_caveats(
     status: MirrorStatus, topics: Sequence[MirroredTopic], *, waits: bool = False
 ) -> Iterator[str]:
-    """Clauses on the tasks that may run again, and on the blind spots.
+    """Clauses on the tasks that may run again, on keys that may be stale, and on the blind spots.
 
     A caller that `waits` for the queues that are behind gets no clause on those queues.
     """
@@ -95,9 +95,20 @@ def find_caveats(
         if count != 0 and names.intersection(queue.topics) and not is_awaited:
             tasks = "an unknown number of tasks" if count is None else counted(count, "task")
             yield f"queue {queue.group_id} may run {tasks} again that the source has finished"
+    stale = partitions_with_stale_keys(topics)
+    if stale:
+        yield (
+            f"{some_of(stale)} may keep keys that the source has deleted, "
+            "since the source may have purged their tombstones before the copy"
+        )
     yield from status.blind_spots
     if status.late is not None and status.late.unknown:
         yield f"the promoted topics are not fully compared with the source: {some_of(status.late.unknown, 2)}"
+
+
+def partitions_with_stale_keys(topics: Sequence[MirroredTopic]) -> list[str]:
+    """The partitions that may have missed tombstones, by names like `orders-0`."""
+    return [f"{topic.name}-{index}" for topic in topics for index in topic.missed_tombstones]
 
 
 def copied_partitions(topics: Sequence[MirroredTopic]) -> dict[str, MirroredPartition]:

@@ -27,7 +27,7 @@ REMEDIES: Final = {
     ProblemKind.RECREATED: _KEEP + ", or let the mirror copy anew with `kraft topics delete {topic}`.",
     ProblemKind.DIVERGED: "Set those records aside: `kraft mirrors truncate {mirror} {topic}`.",
     ProblemKind.PASSED: _COPY_ANEW,
-    ProblemKind.MISSED_TOMBSTONES: _COPY_ANEW,
+    ProblemKind.MISSED_TOMBSTONES: f"After `kraft features upgrade`, the copy goes on. {_COPY_ANEW}",
     ProblemKind.DAMAGED: "Let a sound replica lead the partition at the source.",
     ProblemKind.OLD_FORMAT: "Delete those records at the source, or move the topic with `kraft copy`.",
     ProblemKind.UNWRITABLE: "Start the missing brokers, or free disk space. See `kraft doctor`.",

@@ -65,6 +65,8 @@ class MirroredTopic(msgspec.Struct, frozen=True):
     stopped_ms: int | None
     skipped: int = 0
     """The offsets that the source had deleted before the copy, as far as running brokers have seen."""
+    missed_tombstones: tuple[int, ...] = ()
+    """The partitions that may keep keys which the source has deleted."""
 
 
 class MirrorStatus(msgspec.Struct, frozen=True):
@@ -278,6 +280,7 @@ def _topic(listed: ListedTopic, reported: Mapping[int, MirroredPartition], skipp
         stop_offsets=listed.stop_offsets,
         stopped_ms=listed.stopped_ms,
         skipped=skipped,
+        missed_tombstones=listed.missed_tombstones,
     )
 
 

@@ -82,9 +82,13 @@ async def wait_for_cuts(target: Target, plan: MirrorTruncation) -> None:
 
 
 def _stuck(status: MirrorStatus, words: Sequence[str]) -> dict[str, dict[int, ProblemKind]]:
-    chosen = {each.name for each in status.select(words) if each.state is MirrorState.MIRRORING}
+    """The partitions that need a truncation. Stale keys take precedence, since they need all records anew."""
+    chosen = {topic.name: topic for topic in status.select(words) if topic.state is MirrorState.MIRRORING}
     stuck: dict[str, dict[int, ProblemKind]] = {}
-    for each in status.problems:
-        if each.kind in _ENDED_BY_CUT and each.topic in chosen and each.partition is not None:
-            stuck.setdefault(each.topic, {})[each.partition] = each.kind
+    for problem in status.problems:
+        if problem.kind in _ENDED_BY_CUT and problem.topic in chosen and problem.partition is not None:
+            stuck.setdefault(problem.topic, {})[problem.partition] = problem.kind
+    for topic in chosen.values():
+        for index in topic.missed_tombstones:
+            stuck.setdefault(topic.name, {})[index] = ProblemKind.MISSED_TOMBSTONES
     return stuck

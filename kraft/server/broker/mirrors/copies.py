@@ -54,15 +54,21 @@ class Copies:
                 self._unroute(copy)
         for topic, state in self._context.image.topics.of_mirror(mirror.name):
             for replica in self._context.led(topic) if state.state is MirrorState.MIRRORING else ():
-                if replica not in self.by_replica and (own := replica.settings.mirrored) is not None:
-                    self.by_replica[replica] = PartitionCopy(replica, own, self._note_skipped)
+                mirrored = replica.settings.mirrored
+                if replica not in self.by_replica and mirrored is not None:
+                    self.by_replica[replica] = PartitionCopy(
+                        replica, mirrored, self._note_skipped, self._count_skipped
+                    )
         for name in [name for name in self.skipped if name not in self._context.image.topics]:
             del self.skipped[name]
         if len(self._routes) < len(self.by_replica):
             self._needs_routes.set()
 
+    def _count_skipped(self, replica: LocalReplica, count: int) -> None:
+        self.skipped[replica.topic] += count
+
     def _note_skipped(self, replica: LocalReplica, offsets: range) -> None:
-        self.skipped[replica.topic] += len(offsets)
+        self._count_skipped(replica, len(offsets))
         self._events.warning(
             "mirror.skipped",
             topic=replica.topic,

@@ -17,6 +17,7 @@ from kraft.server.stepping.backoff import Backoff
 from logstore.disk.storage import StorageError, StorageFullError
 from metadata.controller.commands.mirror_commands import PartitionReport, ReportMirrorPartitions
 from metadata.first_ids import counts_producers_from_zero
+from metadata.levels import Level, allows
 from replication.leader import LeaderRole
 from replication.mirrors.stopping import append_stop_markers, is_stop_replicated
 from replication.partition import LocalReplica
@@ -58,7 +59,7 @@ class Reports:
                     await self._changed.wait()
                     backoff.reset()
             self._changed.clear()
-            if self._stopping and not await self._knows_producer_ids():
+            if self._stopping and not self._has_level_12 and not await self._knows_producer_ids():
                 continue
             reports = [*await self._context.base.turns.finish(self._stop()), *self._failures()]
             if reports:
@@ -66,6 +67,11 @@ class Reports:
                     await self._context.command(
                         ReportMirrorPartitions(self._mirror, tuple(reports[:REPORTS_PER_COMMAND]))
                     )
+
+    @property
+    def _has_level_12(self) -> bool:
+        """Whether all replicas obey `replication.mirrors.promoted`, and go on after missed tombstones."""
+        return allows(self._context.image, Level.CHECKED_BACKUPS)
 
     async def _knows_producer_ids(self) -> bool:
         """Let a cluster that has had no producer allocate its first ids, which decide on the last marker.
@@ -79,17 +85,24 @@ class Reports:
         return bool(self._context.image.next_producer_id)
 
     def _failures(self) -> list[PartitionReport]:
-        return [
-            _report(replica, failure=copy.failure)
-            for replica, copy in self._copies.by_replica.items()
-            if copy.failure is not None and copy.is_current
-            if (state := replica.settings.mirrored) is not None and replica.index not in state.failures
-        ]
+        """The lasting problems that the metadata lack."""
+        reports = []
+        for replica, copy in self._copies.by_replica.items():
+            state = replica.settings.mirrored
+            if state is None or copy.failure is None or not copy.is_current:
+                continue
+            if copy.failure is ProblemKind.MISSED_TOMBSTONES and self._has_level_12:
+                is_stored = replica.index in state.missed_tombstones
+            else:
+                is_stored = replica.index in state.failures
+            if not is_stored:
+                reports.append(_report(replica, failure=copy.failure))
+        return reports
 
     def _stop(self) -> Steps[list[PartitionReport]]:
         """Append the missing markers. Returns a report for each partition whose markers are committed."""
         base, reports, problems = self._context.base, [], []
-        resets_producers = counts_producers_from_zero(self._context.image)
+        resets_producers = counts_producers_from_zero(self._context.image) and not self._has_level_12
         for replica in self._stopping:
             state = replica.settings.mirrored
             if state is None or state.stopped_ms is None or not isinstance(replica.role, LeaderRole):
@@ -105,15 +118,19 @@ class Reports:
                 base.on_failure(error)
             else:
                 if is_stop_replicated(replica):
-                    reports.append(_report(replica, stop_offset))
+                    log_start = replica.log.start_offset if self._has_level_12 else 0
+                    reports.append(_report(replica, stop_offset, log_start=log_start))
             yield
         self.problems = problems
         return reports
 
 
 def _report(
-    replica: LocalReplica, stop_offset: int | None = None, failure: ProblemKind | None = None
+    replica: LocalReplica,
+    stop_offset: int | None = None,
+    failure: ProblemKind | None = None,
+    log_start: int = 0,
 ) -> PartitionReport:
     return PartitionReport(
-        UUID(bytes=replica.key[0]), replica.index, replica.leader_epoch, stop_offset, failure
+        UUID(bytes=replica.key[0]), replica.index, replica.leader_epoch, stop_offset, failure, log_start
     )

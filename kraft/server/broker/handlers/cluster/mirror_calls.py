@@ -159,6 +159,7 @@ class MirrorCalls:
                 state.source_topic_id.hex(),
                 dict(state.stop_offsets),
                 state.stopped_ms,
+                state.missed_tombstones,
             )
             for topic in self._context.replicas.topics  # also those whose logs are not open yet
             if (state := topic.mirrored) is not None and self._is_visible(topic.name)
