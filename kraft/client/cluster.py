@@ -241,6 +241,11 @@ class ClusterClient:
         twin.brokers = self.brokers.copy()
         return twin
 
+    @property
+    def identity(self) -> tuple[str, str | None] | None:
+        """A value that differs between two clusters, also with one cluster id. None before any metadata."""
+        return None if self.cluster_id is None else (self.cluster_id, self._metadata_id)
+
     def succeed(self, former: ClusterClient) -> None:
         """Expect the cluster that `former` knew, so that a replacement between the two clients is noticed."""
         self.cluster_id, self._metadata_id = former.cluster_id, former._metadata_id

@@ -7,9 +7,9 @@ import itertools
 import os
 import time
 from _thread import RLock
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable
 from contextlib import AsyncExitStack, suppress
-from functools import cached_property, partial
+from functools import cached_property, lru_cache, partial
 from threading import get_ident
 from typing import TYPE_CHECKING, TypeVar, cast
 from weakref import WeakSet
@@ -39,6 +39,12 @@ _GENERATIONS = itertools.count(1)
 """One sequence for all clients, because clients can share a registry and its caches."""
 
 
+@lru_cache(maxsize=1000)
+def _generation_of(_identity: Hashable) -> int:
+    """The generation that began when this process first met a cluster."""
+    return next(_GENERATIONS)
+
+
 def _telemetry(settings: ClientSettings, cluster: ClusterClient) -> ClientTelemetry | None:
     if not (wanted := settings.get("telemetry")):
         return None
@@ -66,6 +72,8 @@ class ClientRuntime:
         self.cluster.on_replaced.append(self._enter_new_cluster)
         self.cluster_generation = 0
         """Rises when another cluster replaces the client's cluster. Schema ids hold for one generation."""
+        self._unknown_cluster = object()
+        """Stands for the cluster's identity until the first metadata."""
         self.topics_with_schema_ids: set[str] = set()
         """The topics whose serializers have got a schema id in this generation."""
         self.lookup = TopicLookup(
@@ -122,6 +130,16 @@ class ClientRuntime:
         from kraft.sdk.telemetry.sending import ObservedSender
 
         return ObservedSender(self.cluster, self.lookup, self.settings, self.telemetry)
+
+    def schema_generation(self) -> int:
+        """A shared registry drops its ids when it sees a higher generation than ever before.
+
+        A new client has seen no replacement, although the registry may have ids of its cluster's predecessor.
+        So each cluster that is new to the process begins a generation. A client that does not know its
+        cluster yet begins a generation too.
+        """
+        identity = self.cluster.identity
+        return max(self.cluster_generation, _generation_of(identity or self._unknown_cluster))
 
     def _enter_new_cluster(self) -> None:
         self.cluster_generation = next(_GENERATIONS)

@@ -66,7 +66,7 @@ class Serializer(Generic[T]):
         return self
 
     def _enter_generation(self, generation: int) -> None:
-        """Drop the schema ids of an earlier `ClientRuntime.cluster_generation`."""
+        """Drop the schema ids of an earlier `ClientRuntime.schema_generation`."""
 
     def bind(self, topic: str, *, is_key: bool) -> Serializer[T]:  # noqa: ARG002
         """Return the serializer for one topic's keys or values. A subclass may keep state for each topic."""

@@ -101,7 +101,8 @@ class TypedTopic(Generic[K, V]):
         """Check that the client is open, and let the serializers register their schemas in each cluster."""
         self.runtime.check()
         while not self.is_prepared:
-            generation = self._enter_generation()
+            generation = self.runtime.cluster_generation
+            self._drop_outdated_ids()
             await self.key_serializer.prepare_encoding()
             await self.value_serializer.prepare_encoding()
             self._prepared_in = generation
@@ -109,12 +110,11 @@ class TypedTopic(Generic[K, V]):
                 self.runtime.topics_with_schema_ids.add(self.name)
             self.runtime.check()
 
-    def _enter_generation(self) -> int:
-        generation = self.runtime.cluster_generation
-        if generation:
+    def _drop_outdated_ids(self) -> None:
+        if self._writes_schema_ids:
+            generation = self.runtime.schema_generation()
             self.key_serializer._enter_generation(generation)
             self.value_serializer._enter_generation(generation)
-        return generation
 
     def encode_chunks(
         self,
@@ -183,7 +183,7 @@ class TypedTopic(Generic[K, V]):
 
     async def prepare_decoding(self, keys: Iterable[bytes | None], values: Iterable[bytes | None]) -> None:
         """Let the serializers fetch schemas. Only a serializer that needs schemas iterates its payloads."""
-        self._enter_generation()
+        self._drop_outdated_ids()
         await self.key_serializer.prepare_decoding(each for each in keys if each is not None)
         await self.value_serializer.prepare_decoding(each for each in values if each is not None)
 

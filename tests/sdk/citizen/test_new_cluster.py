@@ -172,6 +172,21 @@ async def test_no_record_is_stored_with_a_schema_id_of_the_former_cluster(addres
         assert await new.topic("orders", value=registry.avro(Order)).values() == [Order("sugar")]
 
 
+@pytest.mark.parametrize("lazy", [False, True])
+async def test_a_registry_with_a_url_gives_a_new_client_no_id_of_the_former_cluster(address, lazy):
+    url = f"http://127.0.0.1:{address.plan.nodes[0].node_port}"
+    shared = kraft.SchemaRegistry(url, timeout=PATIENCE).avro(Order)
+    async with kraft.connect(address.bootstrap) as old:
+        await old.topic("orders", value=shared).send(Order("tea"))
+    await address.replace()
+    new = kraft.connect(address.bootstrap, lazy=True) if lazy else await kraft.connect(address.bootstrap)
+    try:
+        await new.topic("orders", value=shared).send(Order("milk"))
+        assert await new.topic("orders", value=kraft.SchemaRegistry().avro(Order)).values() == [Order("milk")]
+    finally:
+        await new.close()
+
+
 async def test_a_lazy_client_notices_a_cluster_that_came_while_it_was_closed(address):
     registry, k = kraft.SchemaRegistry(), kraft.connect(address.bootstrap, lazy=True)
     orders = k.topic("orders", value=registry.avro(Order))
