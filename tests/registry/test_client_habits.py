@@ -169,6 +169,7 @@ def test_the_json_converter_names_a_recursive_type_as_draft_4_does(rest: Rest) -
 
 
 def test_tools_learn_the_cluster_and_the_version(root: Rest) -> None:
+    assert root.get("/master_available") == {"master_available": True}
     assert root.get("/v1/metadata/version")["version"] == __version__
     clusters = root.get("/v1/metadata/id")["scope"]["clusters"]
     assert clusters["kafka-cluster"] == root.get("/status")["cluster_id"]

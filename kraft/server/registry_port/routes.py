@@ -15,9 +15,10 @@ from kraft.server.transport.server.routes import OWN_LOGIN, Routes
 if TYPE_CHECKING:
     from kraft.server.security.http_callers import HttpCallers
 
-_PATH: Final = (
-    r"/{path:/?(?:subjects|schemas|compatibility|config|mode|contexts|associations|v1/metadata)(?:/[\s\S]*)?}"
+_ROOTS: Final = (
+    "subjects|schemas|compatibility|config|mode|contexts|associations|v1/metadata|master_available"
 )
+_PATH: Final = r"/{path:/?(?:" + _ROOTS + r")(?:/[\s\S]*)?}"
 
 
 def add_registry_routes(routes: Routes, registry: Registry, callers: Callable[[], HttpCallers]) -> Handler:

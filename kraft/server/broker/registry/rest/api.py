@@ -62,6 +62,7 @@ ROUTES: Final[Mapping[str, Mapping[str, _Handler]]] = {
     "/mode/*": _MODE,
     "/contexts": {"GET": reads.contexts},
     "/contexts/*": {"DELETE": changes.delete_context},
+    "/master_available": {"GET": reads.master_available},
 }
 _PATTERNS: Final = [(re.compile(path.replace("*", "([^/]+)")), methods) for path, methods in ROUTES.items()]
 _IN_CONTEXT: Final = re.compile(r"/contexts/([^/]+)(/.+)")

@@ -57,6 +57,11 @@ async def contexts(call: Call) -> bytes:
     return await call.page(chain(["."], _distinct(names)))
 
 
+async def master_available(_: Call) -> dict[str, bool]:
+    """Karapace's check of readiness. Like each read, it is answered only by the confirmed coordinator."""
+    return {"master_available": True}
+
+
 async def versions(call: Call, name: str) -> bytes:
     """List a subject's version numbers."""
     deleted = call.flag("deleted") or call.flag("deletedOnly")
