@@ -133,9 +133,9 @@ def test_exponential_work_ends(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("pattern", ["^(a+)+$", "((a{999}){999}){999}", "(", r"^(a)\1$"])
 def test_no_pattern_backtracks_or_grows(pattern: str) -> None:
-    assert rules(verdict(JSON, {"const": "a" * 500 + "!"}, {"pattern": pattern}).refusals) == [
-        "PATTERN_ADDED"
-    ]
+    old = parsed(JSON, {"const": "a" * 500 + "!"})
+    new = parsed(JSON, {"pattern": pattern}, is_stored=pattern == "(")  # only an import brings this flaw
+    assert rules(new.check(old, Direction.BACKWARD).refusals) == ["PATTERN_ADDED"]
 
 
 def test_only_json_needs_the_extra(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -108,7 +108,26 @@ TREES = {
     "new": {"$schema": DRAFT_2020, "$dynamicAnchor": "n", "properties": {"a": {"$dynamicRef": "#n"}}},
     "old": {"$schema": DRAFT_2019, "$recursiveAnchor": True, "properties": {"a": {"$recursiveRef": "#"}}},
 }
+TREES["list"] = {
+    "$schema": DRAFT_2020,
+    "items": {"$dynamicRef": "#item"},
+    "$defs": {"any": {"$dynamicAnchor": "item"}},
+}
+TREES["lax"] = {
+    "$schema": DRAFT_2020,
+    "$vocabulary": {
+        f"https://json-schema.org/draft/2020-12/vocab/{name}": True for name in ("core", "applicator")
+    },
+}
 CLOSED = {"unevaluatedProperties": False}
+
+
+def list_of(kind: str) -> dict:
+    """A resource that gives the items of the referenced `list` a type."""
+    return {"$id": kind, "$ref": "list", "$defs": {"item": {"$dynamicAnchor": "item", "type": kind}}}
+
+
+TWO_LISTS = {"$schema": DRAFT_2020, "properties": {"a": list_of("number"), "b": list_of("string")}}
 
 
 @pytest.mark.parametrize(
@@ -120,6 +139,17 @@ CLOSED = {"unevaluatedProperties": False}
         ({"pattern": r"^(?=.*\p{L})[\p{L}\d-.]+$"}, "Ä-1.", "1-1"),
         ({"pattern": r"^(?<year>\d{4})-\k<year>$"}, "2024-2024", "2024-2025"),
         ({"pattern": r"^\d+$"}, "12", "١٢"),
+        ({"pattern": r"(?<=^a+)\d$"}, "aa1", "aa٣"),
+        ({"pattern": r"^\Qa.b\E\p{Alpha}\P{Digit}$"}, "a.bc٣", "a.bé٣"),
+        ({"patternProperties": {"(?<=^a+)b": NUMBER, "(?<=a+)b": True}}, {"aab": 1, "b": ""}, {"aab": ""}),
+        (
+            {"$schema": DRAFT_2020, "anyOf": [{"patternProperties": {"(?<=a+)b": True}}], **CLOSED},
+            {"ab": 1},
+            {"b": 1},
+        ),
+        (TWO_LISTS, {"a": [1], "b": ["x"]}, {"a": ["x"]}),
+        (TWO_LISTS, {"b": ["x"]}, {"a": [1], "b": [1]}),
+        ({"$schema": "lax", "properties": {"a": {"minimum": 10}, "b": False}}, {"a": 1}, {"b": 1}),
         ({"pattern": "^a.$"}, "ab", "ab\n"),
         ({"pattern": r"(?i)^a\u{1F600}\uD83D\uDE00[^]$"}, "A😀😀\n", "A😀"),
         (
@@ -157,7 +187,9 @@ def test_json_schema_by_its_specification(schema, valid, invalid):
     assert len(str(refusal.value)) < 200
 
 
-@pytest.mark.parametrize("pattern", ["(", r"\p{Nonsense}", "(?<=a+)b", "a{99999999999}"])
-def test_a_pattern_that_cannot_be_matched_is_named(pattern):
+@pytest.mark.parametrize("pattern", ["(", r"\p{Nonsense}", "[b-a]", "a{99999999999}"])
+def test_a_pattern_that_cannot_be_matched_does_not_register(pattern):
+    with pytest.raises(InvalidSchemaError, match=r"the pattern .* cannot be used"):
+        parse(SchemaType.JSON, json.dumps({"pattern": pattern}), {})
     with pytest.raises(InvalidSchemaError, match=r"the pattern .* cannot be used"):
         value_writer(SchemaType.JSON, json.dumps({"pattern": pattern}), {})

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterable
+from copy import copy
 from decimal import Decimal
 from functools import lru_cache
 from typing import Any, Final
@@ -36,6 +38,15 @@ _ADDED: Final = {
     2020: "$dynamicAnchor",
 }
 """The keywords that a draft brought, and for which jsonschema may have no function of their own."""
+_VOCABULARIES: Final = {
+    "validation": "type const enum multipleOf maximum exclusiveMaximum minimum exclusiveMinimum maxLength "
+    "minLength pattern maxItems minItems uniqueItems maxContains minContains maxProperties minProperties "
+    "required dependentRequired",
+    "applicator": "prefixItems items additionalItems contains additionalProperties properties "
+    "patternProperties dependentSchemas propertyNames if then else allOf anyOf oneOf not",
+    "unevaluated": "unevaluatedItems unevaluatedProperties",
+}
+"""The keywords that a metaschema turns off by leaving their vocabulary out."""
 
 
 def draft_number(uri: object) -> int | None:
@@ -59,6 +70,16 @@ class Draft:
         self._keywords = {*validator.VALIDATORS, *added, "id" if number == 4 else "$id"}
         self._budget = budget
         self._seen: set[str] = set()
+
+    def limited_to(self, vocabulary_uris: Iterable[str]) -> Draft:
+        """This draft with only the vocabularies that a metaschema lists in `$vocabulary`."""
+        listed = {uri.rpartition("/vocab/")[2] for uri in vocabulary_uris}
+        if self.number == 2019 and "applicator" in listed:  # draft 2020-12 has split this vocabulary
+            listed.add("unevaluated")
+        unlisted = " ".join(keywords for name, keywords in _VOCABULARIES.items() if name not in listed)
+        limited = copy(self)
+        limited._keywords = self._keywords.difference(unlisted.split())
+        return limited
 
     def valid_keywords(self, given: dict[str, Any], place: str, *, is_stored: bool) -> dict[str, Any]:
         """The keywords that this draft knows. A stored schema loses an invalid keyword; others raise."""

@@ -11,7 +11,9 @@ from referencing import Registry, Resource
 from referencing.exceptions import Unresolvable
 
 from kraft.schemas.json_schema.drafts import SCHEMA_MAPS, Draft, draft_number
+from kraft.schemas.json_schema.dynamic_scopes import DynamicScopes
 from kraft.schemas.json_schema.nodes import ANYTHING, NOTHING, NUMBERS, Node, constant, flattened
+from kraft.schemas.json_schema.python_patterns import check_pattern
 from kraft.schemas.json_text import quoted, read_json
 from kraft.schemas.limits import MAX_NAME_LENGTH, Budget
 from kraft.schemas.schema import InvalidSchemaError
@@ -37,6 +39,13 @@ class _Scope(NamedTuple):
     is_stored: bool
 
 
+class _Reference(NamedTuple):
+    node: Node
+    keyword: str
+    uri: str
+    scope: _Scope
+
+
 class Parser:
     """Takes the referenced texts and the main text, and then links the main text."""
 
@@ -48,10 +57,9 @@ class Parser:
         self._nodes: dict[int, Node] = {}
         self._addressed: dict[str, tuple[Any, _Scope]] = {}
         """Subschemas by the names of references, by `$id`, and by `URI#anchor`."""
-        self._references: list[tuple[Node, str, _Scope]] = []
-        self._dynamic_references: set[tuple[Node, str]] = set()
-        self._dynamic_anchors: dict[Node, tuple[str, str]] = {}
-        """The URI and the name of each dynamic anchor. A `$recursiveAnchor` has the empty name."""
+        self._references: list[_Reference] = []
+        self._checked_patterns: set[str] = set()
+        self.dynamic_scopes = DynamicScopes({}, {}, {})
 
     def add(self, name: str, text: str, *, is_stored: bool) -> tuple[Any, Node]:
         """Parse a text to its document and its root; raises InvalidSchemaError."""
@@ -64,37 +72,45 @@ class Parser:
         self._addressed[scope.uri] = document, scope
         return document, self._node(document, scope, "#")
 
-    def link(self, *, is_stored: bool, follows_dynamic_anchors: bool = False) -> None:
-        """Resolve all references; raises InvalidSchemaError.
-
-        With `follows_dynamic_anchors`, the main text's dynamic anchors override those of other texts.
-        """
-        main_uri = self._addressed[""][1].uri
-        overrides = {name: node for node, (uri, name) in self._dynamic_anchors.items() if uri == main_uri}
-        for node, reference, scope in self._references:  # a target may add further references
-            target = self._target(reference, scope)
-            if target is None and not (scope.is_stored or draft_number(reference.partition("#")[0])):
-                raise InvalidSchemaError(
-                    f"the $ref {quoted(reference)} is neither in the schema nor among its references, "
-                    "and is never fetched"
-                )
-            is_dynamic = follows_dynamic_anchors and (node, reference) in self._dynamic_references
-            anchor = reference.partition("#")[2]
-            if is_dynamic and target in self._dynamic_anchors and self._dynamic_anchors[target][1] == anchor:
-                target = overrides.get(anchor, target)
-            node.keywords.setdefault("allOf", []).append(target or Node({"$ref": reference}))
+    def link(self, *, is_stored: bool) -> None:
+        """Resolve all references, the dynamic ones to their static targets; raises InvalidSchemaError."""
+        for reference in self._references:  # a target may add further references
+            reference.node.keywords.setdefault("allOf", []).append(self._linked(reference))
         try:
             TopologicalSorter(_applied_in_place(list(self._nodes.values()))).prepare()
         except CycleError as error:
             if not is_stored:
                 cycle = set(error.args[1])
-                reference = next(each for node, each, _ in self._references if node in cycle)
+                uri = next(reference.uri for reference in self._references if reference.node in cycle)
                 raise InvalidSchemaError(
-                    f"the $ref {quoted(reference)} leads to itself without entering a property or an item"
+                    f"the $ref {quoted(uri)} leads to itself without entering a property or an item"
                 ) from None
+
+    def simplify(self) -> None:
+        """Write `unevaluatedProperties` as `additionalProperties`, where the static targets allow it."""
         for node in self._nodes.values():
             if "unevaluatedProperties" in node.keywords:
                 self._list_evaluated(node)
+
+    def _linked(self, reference: _Reference) -> Node:
+        """The node that stands for a reference."""
+        target = self._target(reference.uri, reference.scope)
+        address, _, anchor_name = reference.uri.partition("#")
+        if target is None:
+            if reference.scope.is_stored or draft_number(address):
+                return Node({"$ref": reference.uri})
+            raise InvalidSchemaError(
+                f"the $ref {quoted(reference.uri)} is neither in the schema nor among its references, "
+                "and is never fetched"
+            )
+        # By the specification, a reference is dynamic only if its static target has the dynamic anchor.
+        scopes = self.dynamic_scopes
+        anchors = scopes.anchors.get(scopes.resources.get(target, ""), {})
+        if reference.keyword == "$ref" or anchors.get(anchor_name) is not target:
+            return target
+        dynamic = Node({"allOf": [target]})
+        scopes.references[dynamic] = anchor_name
+        return dynamic
 
     def _draft(self, number: int) -> Draft:
         if number not in self._drafts:
@@ -107,23 +123,52 @@ class Parser:
         if id(given) in self._nodes:
             return self._nodes[id(given)]
         self._budget.spend(20 + 2 * len(given))
-        if number := draft_number(given.get("$schema")):
-            scope = scope._replace(draft=self._draft(number))
+        scope = scope._replace(draft=self._draft_of(given) or scope.draft)
         valid = scope.draft.valid_keywords(given, place, is_stored=scope.is_stored)
         scope = self._entered(given, valid, scope)
         if "$defs" not in valid and isinstance(given.get("$defs"), dict):  # usual in older drafts too
-            valid["$defs"] = {name: each for name, each in given["$defs"].items() if isinstance(each, dict)}
+            valid["$defs"] = {
+                name: inner for name, inner in given["$defs"].items() if isinstance(inner, dict)
+            }
         scope.draft.modernize(valid)
-        keywords = {key: self._value(key, each, scope, f"{place[-80:]}/{key}") for key, each in valid.items()}
+        keywords = {
+            key: self._value(key, value, scope, f"{place[-80:]}/{key}") for key, value in valid.items()
+        }
         is_only_reference = "$ref" in valid and scope.draft.number < 2019
         node = self._nodes[id(given)] = Node({} if is_only_reference else _constraints(keywords))
         node.title = valid.get("title", "")
         node.has_default = "default" in valid
-        self._references += [(node, valid[key], scope) for key in _REFERENCES if key in valid]
-        if "$dynamicAnchor" in valid or given.get("$recursiveAnchor") is True:
-            self._dynamic_anchors[node] = scope.uri, valid.get("$dynamicAnchor", "")
-        self._dynamic_references.update((node, valid[key]) for key in _REFERENCES[1:] if key in valid)
+        self._references += [_Reference(node, key, valid[key], scope) for key in _REFERENCES if key in valid]
+        self.dynamic_scopes.resources[node] = scope.uri
+        is_resource_root = self._addressed[scope.uri][0] is given
+        if "$dynamicAnchor" in valid or (is_resource_root and given.get("$recursiveAnchor") is True):
+            self.dynamic_scopes.anchors.setdefault(scope.uri, {})[valid.get("$dynamicAnchor", "")] = node
+        if not scope.is_stored:
+            self._check_patterns(node)
         return node
+
+    def _draft_of(self, given: dict[str, Any]) -> Draft | None:
+        """The draft that `$schema` names, directly or through a metaschema among the referenced texts."""
+        uri = given.get("$schema")
+        if number := draft_number(uri):
+            return self._draft(number)
+        if not isinstance(uri, str) or uri.removesuffix("#") not in self._addressed:
+            return None
+        metaschema, scope = self._addressed[uri.removesuffix("#")]
+        if isinstance(metaschema, dict) and isinstance(metaschema.get("$vocabulary"), dict):
+            self._budget.spend(100 + len(metaschema["$vocabulary"]))
+            return self._draft(scope.draft.number).limited_to(metaschema["$vocabulary"])
+        return scope.draft
+
+    def _check_patterns(self, node: Node) -> None:
+        """A schema with a pattern that cannot be matched could not check a document."""
+        patterns = set(node.keywords.get("patternProperties", ()))
+        if "pattern" in node.keywords:
+            patterns.add(node.keywords["pattern"])
+        for pattern in sorted(patterns - self._checked_patterns):
+            self._budget.spend(50 + len(pattern))
+            check_pattern(pattern)
+            self._checked_patterns.add(pattern)
 
     def _entered(self, given: dict[str, Any], valid: dict[str, Any], outer: _Scope) -> _Scope:
         """Note the addresses of a subschema, and return the scope inside."""
@@ -155,9 +200,9 @@ class Parser:
         if key in _SCHEMAS:
             return self._node(value, scope, place)
         if key in _SCHEMA_LISTS:
-            return [self._node(each, scope, f"{place}/{index}") for index, each in enumerate(value)]
+            return [self._node(inner, scope, f"{place}/{index}") for index, inner in enumerate(value)]
         if key in SCHEMA_MAPS:
-            return {name: self._node(each, scope, f"{place}/{name}") for name, each in value.items()}
+            return {name: self._node(inner, scope, f"{place}/{name}") for name, inner in value.items()}
         match key:
             case "type":
                 kinds = frozenset([value] if isinstance(value, str) else value)
@@ -168,7 +213,7 @@ class Parser:
             case "required":
                 return frozenset(value)
             case "dependentRequired":
-                return {name: frozenset(each) for name, each in value.items()}
+                return {name: frozenset(required) for name, required in value.items()}
         return value
 
     def _target(self, reference: str, scope: _Scope) -> Node | None:
@@ -190,24 +235,25 @@ class Parser:
         return self._node(target, found[1], reference) if isinstance(target, dict | bool) else None
 
     def _list_evaluated(self, node: Node) -> None:
-        """Write `unevaluatedProperties` as `additionalProperties`, where no branch has a say."""
-        parts = [each.keywords for each in flattened([node], self._budget)]
-        if any(key in each for each in parts for key in ("anyOf", "oneOf", "if", "dependentSchemas", "$ref")):
+        """Name the properties that the node and its `allOf` evaluate, unless the document decides them."""
+        parts = [part.keywords for part in flattened([node], self._budget)]
+        if any(key in part for part in parts for key in ("anyOf", "oneOf", "if", "dependentSchemas", "$ref")):
             return
         rest = node.keywords.pop("unevaluatedProperties")
-        if not any("additionalProperties" in each or "unevaluatedProperties" in each for each in parts):
+        if not any("additionalProperties" in part or "unevaluatedProperties" in part for part in parts):
             node.keywords["additionalProperties"] = rest
             for key in ("properties", "patternProperties"):
-                names = [name for each in parts for name in each.get(key, ())]
+                names = [name for part in parts for name in part.get(key, ())]
                 self._budget.spend(len(names))
                 node.keywords[key] = dict.fromkeys(names, ANYTHING) | node.keywords.get(key, {})
 
 
 def _constraints(keywords: dict[str, Any]) -> dict[str, Any]:
-    own = {key: each for key, each in keywords.items() if key not in _NO_CONSTRAINTS}
+    own = {key: value for key, value in keywords.items() if key not in _NO_CONSTRAINTS}
     for group in _GROUPS:
-        if group[0] in (part := {key: own.pop(key) for key in group if key in own}):
-            own.setdefault("allOf", []).append(Node(part))
+        grouped = {key: own.pop(key) for key in group if key in own}
+        if group[0] in grouped:
+            own.setdefault("allOf", []).append(Node(grouped))
     if "const" in own:
         own.setdefault("allOf", []).append(Node({"enum": frozenset([constant(own.pop("const"))])}))
     return own

@@ -1,7 +1,10 @@
 """Translates the patterns of JSON Schema, which follow ECMA 262, for Python's `re`.
 
 jsonschema matches with `re`, which lacks `\\p{L}` and `(?<name>…)`. It also gives other meanings to `\\d`,
-`\\w`, `.` and `$`. Java's spellings `\\z`, `\\p{Alnum}` and a leading `(?i)` work too.
+`\\w`, `.` and `$`. Java's spellings `\\z`, `\\Q…\\E`, `\\p{Alnum}` and `(?i)` work too.
+
+The library `regex` takes over where `re` refuses the translation, as for a lookbehind without a fixed length.
+It does not match all patterns, because it unrolls counts: `(a{999}){999}` would take much memory.
 """
 
 from __future__ import annotations
@@ -9,12 +12,10 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import lru_cache
-from itertools import groupby
-from typing import Final
+from typing import Any, Final
 from zlib import crc32
-
-from pydantic_core import SchemaError, SchemaValidator, core_schema
 
 from kraft.schemas.json_text import quoted
 from kraft.schemas.schema import InvalidSchemaError
@@ -26,14 +27,19 @@ _SET_ESCAPE: Final = re.compile(r"\\[dDwWsSpP]")
 _LEADING_FLAGS: Final = re.compile(r"(\^?)\(\?([ims]+)\)")
 _POSIX_NAMES: Final = ("Alnum", "Alpha", "Blank", "Cntrl", "Digit", "Graph", "Print", "Punct", "XDigit")
 _SPACES: Final = r"\t-\r \xa0\u1680\u2000-\u200a\u2028\u2029\u202f\u205f\u3000\ufeff"
-_SURROGATES: Final = range(0xD800, 0xE000)
+_QUOTATION: Final = re.compile(r"\\Q(.*?)(?:\\E|\Z)|\\.", re.DOTALL)
+_PROPERTY: Final = re.compile(r"(\\[pP]\{[^}]*\}|\\[pP]\w)|\\.", re.DOTALL)
+_COUNT: Final = re.compile(r"\{\d+(,\d*)?\}")
 
 
 class PythonPattern(str):
     """The translated text, which shows itself in messages as the schema's author wrote it."""
 
-    __slots__ = ("original",)
+    __slots__ = ("needs_regex", "original", "search")
     original: str
+    needs_regex: bool
+    """Whether `re` refuses the text. jsonschema must then not see the text."""
+    search: Callable[[str], object]
 
     def __repr__(self) -> str:
         return repr(self.original)
@@ -41,19 +47,68 @@ class PythonPattern(str):
 
 def python_pattern(pattern: str) -> PythonPattern:
     """Translate a pattern; raises InvalidSchemaError."""
-    leading = _LEADING_FLAGS.match(pattern)
-    flags, body = (leading[2], leading[1] + pattern[leading.end() :]) if leading else ("", pattern)
+    with _explained(pattern):
+        translated = PythonPattern(_translation(pattern))
+        translated.original, translated.needs_regex = pattern, not _is_for_re(translated)
+        compile_text = _compile_with_regex if translated.needs_regex else re.compile
+        translated.search = compile_text(str(translated)).search
+    return translated
+
+
+def check_pattern(pattern: str) -> None:
+    """Raise InvalidSchemaError if `python_pattern` would. Saves the work for Unicode's classes and counts."""
+
+    def without_property(escape: re.Match[str]) -> str:
+        if escape[1] is None:
+            return escape[0]
+        _compile_with_regex(_property_class(escape[1]))
+        return r"\w"
+
+    with _explained(pattern):
+        text = _translation(_PROPERTY.sub(without_property, _unquoted(pattern)))
+        if not _is_for_re(text):
+            _compile_with_regex(_COUNT.sub("{1}", text))
+
+
+@contextmanager
+def _explained(pattern: str) -> Iterator[None]:
+    try:
+        yield
+    except (re.error, ValueError, OverflowError, RecursionError) as error:
+        reason = error.msg if isinstance(error, re.error) else "an escape, a count or a depth is invalid"
+        raise InvalidSchemaError(f"the pattern {quoted(pattern)} cannot be used: {reason}") from None
+
+
+def _compile_with_regex(text: str) -> Any:
+    """Few patterns need the library, so it loads late. Raises re.error."""
+    import regex
+
+    try:
+        return regex.compile(text)
+    except regex.error as error:
+        raise re.error(error.msg) from None
+
+
+def _is_for_re(text: str) -> bool:
+    try:
+        re.compile(str(text))
+    except re.error:
+        return False
+    return True
+
+
+def _unquoted(pattern: str) -> str:
+    """Write Java's `\\Q…\\E` with escapes."""
+    return _QUOTATION.sub(lambda found: found[0] if found[1] is None else re.escape(found[1]), pattern)
+
+
+def _translation(pattern: str) -> str:
+    body, flags = _unquoted(pattern), ""
+    if leading := _LEADING_FLAGS.match(body):
+        body, flags = leading[1] + body[leading.end() :], leading[2]
     # jsonschema joins the patterns of `patternProperties`, so flags are local and names are unique.
     suffix = f"_{crc32(pattern.encode(errors='replace'))}"
-    try:
-        text = f"(?a{flags}:{_OUTER_TOKEN.sub(lambda token: _outer(token[0], flags, suffix), body)})"
-        re.compile(text)
-    except (re.error, SchemaError, ValueError, OverflowError) as error:
-        reason = error.msg if isinstance(error, re.error) else "an escape or a count is unknown"
-        raise InvalidSchemaError(f"the pattern {quoted(pattern)} cannot be used: {reason}") from None
-    translated = PythonPattern(text)
-    translated.original = pattern
-    return translated
+    return f"(?a{flags}:{_OUTER_TOKEN.sub(lambda token: _outer(token[0], flags, suffix), body)})"
 
 
 def _outer(token: str, flags: str, suffix: str) -> str:
@@ -93,9 +148,7 @@ def _escape(token: str) -> str:
     """Translate an escape, as it would stand in a character class."""
     letter, rest = token[1], token[2:]
     if letter in "pP":
-        name = rest.strip("{}")
-        members = f"[:{name.lower()}:]" if name in _POSIX_NAMES else rf"\p{{{name}}}"
-        return _ranges(f"[{'^' * (letter == 'P')}{members}]")
+        return _ranges(_property_class(token))
     if letter in "sS":
         return _SPACES if letter == "s" else _ranges(f"[^{_SPACES}]")
     if letter == "c" and rest:
@@ -107,23 +160,20 @@ def _escape(token: str) -> str:
     return token
 
 
+def _property_class(escape: str) -> str:
+    """The class of `\\p{NAME}` or `\\P{NAME}`, for `regex`. In Java, the names of POSIX stand for ASCII."""
+    name = escape[2:].strip("{}")
+    members = rf"[[:{name.lower()}:]&&\x00-\x7f]" if name in _POSIX_NAMES else rf"\p{{{name}}}"
+    return f"(?V1)[^{members}]" if escape[1] == "P" else f"(?V1)[{members}]"
+
+
 def _character(code: int) -> str:
     return rf"\U{code:08x}"
 
 
 @lru_cache(maxsize=100)
 def _ranges(character_class: str) -> str:
-    """The members of a class, as ranges. Rust's engine knows Unicode's categories and scripts."""
-    pattern = core_schema.str_schema(pattern=character_class, regex_engine="rust-regex")
-    is_member = SchemaValidator(pattern).isinstance_python
-    return "".join(f"{_character(first)}-{_character(last)}" for first, last in _runs(is_member))
-
-
-def _runs(is_member: Callable[[str], bool]) -> Iterator[tuple[int, int]]:
-    for codes in (range(_SURROGATES.start), range(_SURROGATES.stop, sys.maxunicode + 1)):
-        first = codes.start
-        for are_members, run in groupby(map(is_member, map(chr, codes))):
-            length = len(list(run))
-            if are_members:
-                yield first, first + length - 1
-            first += length
+    """The members of a class, as ranges. `regex` knows Unicode's categories and scripts."""
+    all_characters = "".join(map(chr, range(sys.maxunicode + 1)))
+    runs = _compile_with_regex(f"{character_class}+").finditer(all_characters)
+    return "".join(f"{_character(run.start())}-{_character(run.end() - 1)}" for run in runs)

@@ -26,9 +26,13 @@ class JsonSchema(Schema):
                 raise InvalidSchemaError(f"in the reference {quoted(name)}: {error}") from None
         document, self._root = parser.add("", text, is_stored=is_stored)
         parser.link(is_stored=is_stored)
+        if not is_stored:  # refuse a schema that is too complex to check documents
+            parser.dynamic_scopes.resolved(self._root)
+        parser.simplify()
         self._printed = print_json(document)
         checked_size(self._printed)
-        self._parts = flattened([self._root], budget := Budget())
+        budget = Budget()
+        self._parts = flattened([self._root], budget)
         branches = (flattened([branch], budget) for part in self._parts for branch in part.branches)
         self._titles = tuple(dict.fromkeys(filter(None, map(_title, (self._parts, *branches)))))
 
