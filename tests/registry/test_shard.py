@@ -15,6 +15,7 @@ from coordinator.schemas import deleting, references, registering
 from coordinator.schemas.errors import RegistryError
 from coordinator.schemas.finding import find_version
 from coordinator.schemas.formats import Kind, record_of
+from coordinator.schemas.invariants import check_deletions
 from coordinator.schemas.names import qualified
 from coordinator.schemas.registering import Parsed, Plan, Proposal, plan_of
 from coordinator.schemas.shard import RegistryShard
@@ -30,6 +31,7 @@ from coordinator.schemas.values import (
     Version,
 )
 from kafkawire.errors import KafkaError
+from logstore.invariants import ViolatedInvariantError
 from metadata.records import FreshIdsRecord
 from tests.example_counts import scaled
 
@@ -42,12 +44,14 @@ class Logged:
         self.log: list[LogRecord] = []
 
     def write(self, records: Iterable[LogRecord]) -> None:
-        for each in records:
-            self.log.append(replace(each, offset=len(self.log)))
+        records = list(records)
+        check_deletions(self.shard, records)
+        for record in records:
+            self.log.append(replace(record, offset=len(self.log)))
             self.shard.replay(self.log[-1])
 
     def plan(self, subject: str, text: str, *used: str) -> Plan:
-        content = Content("AVRO", text, tuple(Reference(each, each, LATEST) for each in used))
+        content = Content("AVRO", text, tuple(Reference(name, name, LATEST) for name in used))
         return plan_of(self.shard, Proposal(subject, content))
 
     def finish(self, plan: Plan) -> Version | None:
@@ -65,8 +69,10 @@ class Logged:
 
     def compacted(self, end: int) -> list[LogRecord]:
         """The log after a cleaning up to `end`, whose tombstones have expired."""
-        newest = {each.key: each for each in self.log[:end]}
-        return [each for each in self.log[:end] if newest[each.key] is each and each.value] + self.log[end:]
+        newest = {record.key: record for record in self.log[:end]}
+        return [
+            record for record in self.log[:end] if newest[record.key] is record and record.value
+        ] + self.log[end:]
 
 
 STEPS = st.tuples(
@@ -92,14 +98,14 @@ def test_no_compaction_changes_the_state_or_frees_an_id(steps: list[tuple[str, s
             elif kind == "configure":
                 logged.write([record_of(Kind.CONFIG, subject, Config("FULL"))])
             else:
-                version = logged.register(subject, text, *["a"] * (kind == "refer"))
+                version = logged.register(subject, text, *(["a"] if kind == "refer" else []))
                 assert given_ids.setdefault(version.schema_id, (kind, text)) == (kind, text)
     assert logged.shard.schemas.keys() == logged.shard.holders.keys()
-    assert all(logged.shard.version(*each) for each in logged.shard.referrers)
+    assert all(logged.shard.version(*place) for place in logged.shard.referrers)
     for end in range(len(logged.log), 0, -5):
         loaded = RegistryShard()
-        for each in logged.compacted(end):
-            loaded.replay(each)
+        for record in logged.compacted(end):
+            loaded.replay(record)
         assert vars(loaded) == vars(logged.shard)
 
 
@@ -113,7 +119,7 @@ def test_loops_of_registrations_and_deletes_leave_no_pile() -> None:
         logged.write([record_of(Kind.MODE, f"s{number}", Mode.READWRITE)])
         logged.delete(f"s{number}")
         logged.delete(f"s{number}", permanent=True)
-    left = {each.key for each in logged.compacted(len(logged.log))}
+    left = {record.key for record in logged.compacted(len(logged.log))}
     assert left == {b"schema 1 ", b"version 50 soft", b"counter 0 "}
 
 
@@ -137,6 +143,33 @@ def test_a_stale_check_registers_nothing(meanwhile, is_stale: bool) -> None:
     assert (logged.finish(plan) is None) == is_stale
 
 
+@pytest.mark.parametrize(
+    ("tombstones", "invariant"),
+    [
+        ([b"schema 2 "], "while a version has its id"),
+        ([b"version 1 used", b"schema 1 "], "while a schema refers to it"),
+        ([b"counter 0 "], "never falls"),
+    ],
+)
+def test_a_harmful_deletion_violates_an_invariant(tombstones: list[bytes], invariant: str) -> None:
+    logged = Logged()
+    logged.register("used", "part")
+    logged.register("user", "whole", "used")
+    with pytest.raises(ViolatedInvariantError, match=invariant):
+        logged.write(LogRecord(key, None) for key in tombstones)
+
+
+def test_a_deletion_that_would_free_an_id_violates_an_invariant() -> None:
+    logged = Logged()
+    logged.register("orders", "text")
+    logged.delete("orders")
+    with pytest.raises(ViolatedInvariantError, match="never falls"):
+        logged.write([record_of(Kind.COUNTER, "", 0)])
+    logged.shard.counters.clear()
+    with pytest.raises(ViolatedInvariantError, match="covers each deleted id"):
+        logged.delete("orders", permanent=True)
+
+
 def test_adopted_references_may_form_a_circle() -> None:
     logged = Logged()
     for number, (own, other) in enumerate(("ab", "ba"), 1):
@@ -144,7 +177,7 @@ def test_adopted_references_may_form_a_circle() -> None:
         logged.write(registering.put_version(logged.shard, Version(own, 1, SchemaId("", number)), schema))
     assert logged.plan("s", "top", "a").source.referenced == (("b", "b"), ("a", "a"))
     users = references.users_of(logged.shard, logged.shard.version("a", 1))
-    assert [each.subject for each in users] == ["b", "a"]
+    assert [user.subject for user in users] == ["b", "a"]
 
 
 def test_a_full_registry_still_deletes() -> None:

@@ -1,4 +1,4 @@
-"""The schema registry in a broker. Its core is `coordinator.schemas`.
+"""The schema registry in a broker. Its core is `coordinator.schemas`, and docs/design/registry.md its design.
 
 1. A request arrives by HTTP (`kraft.server.registry_port`), by a private call, or from another part.
 2. `service` takes it to the coordinator, the leader of `__kraft_schemas`, as one of the `commands`.

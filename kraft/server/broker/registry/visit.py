@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from coordinator.decision import LogRecord, ShardDecision, size_of
 from coordinator.schemas.errors import Code, RegistryError
+from coordinator.schemas.invariants import check_deletions
 from coordinator.schemas.shard import RegistryShard
 from coordinator.schemas.values import Version
 from kafkawire.errors import ErrorCode, KafkaError
@@ -22,8 +23,8 @@ class FirstWriteError(Exception):
 class Visit:
     """`shard` includes uncommitted records, so nothing that was read may leave before `settle` returns.
 
-    Everything raises KafkaError if this broker is not the coordinator, or no longer. While the registry has
-    no topic, `runtime` is None, and each broker answers from an empty shard.
+    The constructor, `write` and `settle` raise KafkaError if this broker is not the coordinator, or no
+    longer. While the registry has no topic, `runtime` is None, and each broker answers from an empty shard.
     """
 
     def __init__(self, base: BrokerBase, runtime: CoordinatorRuntime[RegistryShard] | None) -> None:
@@ -35,7 +36,7 @@ class Visit:
         self.has_written = False
         self._base = base
         self._runtime = runtime
-        self._sole_basis: Version | None = None
+        self._only_version_read: Version | None = None
 
     def write(self, records: Sequence[LogRecord]) -> None:
         """Apply records that were decided in this pass, all or none. Raises RegistryError beyond a limit."""
@@ -45,6 +46,7 @@ class Visit:
         if (runtime := self._runtime) is None:
             raise FirstWriteError
         self._check_same(runtime.shard(0))
+        check_deletions(self.shard, records)
         if size_of(records) > runtime.room(0):
             raise RegistryError(Code.TOO_LARGE, f"One change can store at most {runtime.room(0)} bytes.")
         written = runtime.submit(0, lambda *_: ShardDecision(tuple(records), None))
@@ -65,8 +67,12 @@ class Visit:
                 )
 
     def rests_on(self, version: Version) -> None:
-        """Note that the reply is the schema of this version's id. No successor could give another schema."""
-        self._sole_basis = version
+        """Note that the reply depends only on the schema of this version's id.
+
+        An id never changes its schema, so a newer coordinator could give no other schema. Once the version
+        is committed, such a reply needs no roll call, and consumers go on while other replicas are down.
+        """
+        self._only_version_read = version
 
     async def settle(self) -> None:
         """Return when all that was read and written is committed, and was current during the visit."""
@@ -75,7 +81,9 @@ class Visit:
             return
         self._check_same(runtime.shard(0))
         replica = self._base.replicas.get(SCHEMAS, 0)
-        if self._sole_basis and replica and self._sole_basis.offset < replica.high_watermark:
+        version = self._only_version_read
+        shows_committed_id = version and replica and version.offset < replica.high_watermark
+        if shows_committed_id:
             runtime.check_contact(0)
             return
         if not self.has_written:  # otherwise the commit is the proof
