@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from base64 import b64decode
+from pathlib import Path
 
 import pytest
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
@@ -103,7 +104,7 @@ def test_a_config_lets_the_flawed_defaults_of_a_connector_pass(rest: Rest) -> No
 
 def test_a_subject_with_an_imported_flaw_takes_its_next_version(rest: Rest) -> None:
     first, second, third = (
-        record(*each).replace('"default": 0', '"default": "0"', 1) for each in ("a", "ab", "abc")
+        record(*fields).replace('"default": 0', '"default": "0"', 1) for fields in ("a", "ab", "abc")
     )
     rest.put("/mode/s", mode="IMPORT")
     assert rest.register("s", first, id=7) == 7
@@ -122,6 +123,14 @@ def test_an_imported_option_that_protoc_refuses_is_left_out_of_the_descriptor(re
     assert rest.get("/schemas/ids/7")["schema"] == text
     file = FileDescriptorProto.FromString(b64decode(rest.get("/schemas/ids/7?format=serialized")["schema"]))
     assert file.message_type[0].field[0].name == "name"
+
+
+def test_the_page_on_moving_names_the_code_of_an_incompatible_schema(rest: Rest) -> None:
+    """Programs that were written for Confluent's older releases test for the code 409."""
+    rest.register("s", A)
+    refusal = rest.register("s", record(needed="string"))
+    page = Path(__file__).parents[2] / "docs/registry/moving.md"
+    assert f"`error_code` {refusal.code}" in " ".join(page.read_text().split())
 
 
 def test_the_java_client_adds_a_field_to_its_rule_sets(rest: Rest) -> None:
