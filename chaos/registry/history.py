@@ -100,8 +100,8 @@ class RegistryHistory(ClusterHistory):
         context, ledger = self._context, self._ledger
         self._faults.happen_now("late-metadata")  # one broker misses the creation of the topic
         return [
-            *(SchemaWriter(context, FIRST_WRITER + each, ledger) for each in range(3)),
-            *(SchemaReader(context, FIRST_READER + each, ledger) for each in range(self._shape.brokers)),
+            *(SchemaWriter(context, FIRST_WRITER + number, ledger) for number in range(3)),
+            *(SchemaReader(context, FIRST_READER + number, ledger) for number in range(self._shape.brokers)),
         ]
 
     def _last(self) -> list[SimulatedClient]:

@@ -59,7 +59,7 @@ class Ledger:
     def saw_stage(self, entry: Entry, before: Stage, *possible: Stage) -> None:
         """Judge a response that means one of the `possible` stages. `before` was known at its request."""
         self.responses += 1
-        fitting = [each for each in possible if before <= each <= entry.asked]
+        fitting = [candidate for candidate in possible if before <= candidate <= entry.asked]
         if not fitting:
             raise ViolationError(f"{entry.subject} was {before.name}, and is shown as {possible[0].name}")
         entry.known = max(entry.known, min(fitting))

@@ -31,6 +31,11 @@ def properties_of(content: Content) -> dict[str, str]:
     return (content.metadata.properties if content.metadata else None) or {}
 
 
+def stated_version(content: Content) -> str | None:
+    """The value of VERSION_PROPERTY."""
+    return properties_of(content).get(VERSION_PROPERTY)
+
+
 def reserved_field_refusals(content: Content, fields: Collection[str], previous: Content | None) -> list[str]:
     """The check of `validateFields`: a reserved name stays reserved, and no field has such a name."""
     reserved, earlier = _reserved_names(content), _reserved_names(previous) if previous else set()
@@ -47,11 +52,15 @@ def reserved_field_refusals(content: Content, fields: Collection[str], previous:
 
 
 def _reserved_names(content: Content) -> set[str]:
-    return {each.strip() for each in properties_of(content).get(RESERVED_PROPERTY, "").split(",")} - {""}
+    return {name.strip() for name in properties_of(content).get(RESERVED_PROPERTY, "").split(",")} - {""}
 
 
 def inherited(content: Content, previous: Content | None, config: Config) -> Content:
-    """The config's defaults, then the content's contract or else its predecessor's, then the overrides."""
+    """The content with the metadata and rules that a new version gets.
+
+    Three layers are merged, and a later layer wins: the config's defaults, the content's own metadata or
+    rules, and the config's overrides. Absent metadata or rules come from `previous`.
+    """
     metadata, rules = content.metadata, content.rule_set
     if previous is not None:
         metadata = previous.metadata if metadata is None else metadata
@@ -71,10 +80,10 @@ def numbered(content: Content, number: int) -> Content:
 
 def has_same_contract(one: Content, other: Content) -> bool:
     """Whether metadata and rules are equal, apart from empty fields and VERSION_PROPERTY."""
-    return _essence(one) == _essence(other)
+    return _comparable_contract(one) == _comparable_contract(other)
 
 
-def _essence(content: Content) -> object:
+def _comparable_contract(content: Content) -> object:
     rules = {
         kind: [{name: field for name, field in rule.items() if field} for rule in value]
         if isinstance(value, list)
@@ -86,22 +95,24 @@ def _essence(content: Content) -> object:
 
 
 def _merged_metadata(*layers: Metadata | None) -> Metadata | None:
-    if not (given := [each for each in layers if each is not None]):
+    given = [layer for layer in layers if layer is not None]
+    if not given:
         return None
     return Metadata(
-        {path: sorted(tags) for each in given for path, tags in (each.tags or {}).items()} or None,
-        {name: text for each in given for name, text in (each.properties or {}).items()} or None,
-        sorted({name for each in given for name in each.sensitive or ()}) or None,
+        {path: sorted(tags) for layer in given for path, tags in (layer.tags or {}).items()} or None,
+        {name: text for layer in given for name, text in (layer.properties or {}).items()} or None,
+        sorted({name for layer in given for name in layer.sensitive or ()}) or None,
     )
 
 
 def _merged_rules(*layers: RuleSet | None) -> RuleSet | None:
     """A later rule replaces an earlier rule of the same name."""
     merged: RuleSet = {}
-    for kind, value in (item for each in layers for item in (each or {}).items()):
-        if isinstance(value, list) and isinstance(earlier := merged.get(kind), list):
+    for kind, value in (item for layer in layers for item in (layer or {}).items()):
+        earlier = merged.get(kind)
+        if isinstance(value, list) and isinstance(earlier, list):
             names = {str(rule.get("name")) for rule in value}
             merged[kind] = [*(rule for rule in earlier if str(rule.get("name")) not in names), *value]
         elif value is not None:
             merged[kind] = value
-    return None if all(each is None for each in layers) else merged
+    return None if all(layer is None for layer in layers) else merged

@@ -28,9 +28,9 @@ def delete_version(shard: RegistryShard, version: Version, *, permanent: bool) -
     if permanent and not version.is_deleted:
         raise RegistryError(Code.VERSION_NOT_DELETED, _not_deleted(name))
     if version.is_deleted and not permanent:
-        raise RegistryError(Code.VERSION_DELETED, _deleted(name))
+        raise RegistryError(Code.VERSION_DELETED, _already_deleted(name))
     if not permanent:
-        return _hide(shard, [version])
+        return _soft_delete(shard, [version])
     is_last = len(shard.versions[version.subject]) == 1
     return remove(shard, [version]) + (_remove_settings(shard, version.subject) if is_last else [])
 
@@ -42,33 +42,38 @@ def delete_subject(shard: RegistryShard, subject: str, *, permanent: bool) -> li
     if permanent and live:
         raise RegistryError(Code.SUBJECT_NOT_DELETED, _not_deleted(f"Subject '{subject}'"))
     if not permanent and not live:
-        raise RegistryError(Code.SUBJECT_DELETED, _deleted(f"Subject '{subject}'"))
-    return remove(shard, versions) + _remove_settings(shard, subject) if permanent else _hide(shard, live)
+        raise RegistryError(Code.SUBJECT_DELETED, _already_deleted(f"Subject '{subject}'"))
+    if not permanent:
+        return _soft_delete(shard, live)
+    return remove(shard, versions) + _remove_settings(shard, subject)
 
 
 def clear_for_import(shard: RegistryShard, scope: str) -> list[LogRecord]:
-    """Remove the soft-deleted versions of a scope that has no others, since their ids could collide."""
+    """Delete a scope's soft-deleted versions permanently, since imported ids could collide with theirs.
+
+    A scope with a live version is refused.
+    """
     subjects = [scope] if bare(scope) else subjects_with(shard, ANY_CONTEXT if scope == GLOBAL else scope)
-    if any(versions_of(shard, each) for each in subjects):
+    if any(versions_of(shard, subject) for subject in subjects):
         raise RegistryError(
             Code.NOT_PERMITTED, "Cannot import since found existing subjects. Use force=true."
         )
-    return remove(shard, [version for each in subjects for version in shard.versions.get(each, ())])
+    return remove(shard, [version for subject in subjects for version in shard.versions.get(subject, ())])
 
 
 def remove(shard: RegistryShard, versions: Sequence[Version]) -> list[LogRecord]:
-    """Remove versions for good, with the schemas that no other version has."""
+    """Delete versions permanently, with the schemas whose ids no other version has."""
     _check_unreferenced(shard, versions, by_deleted=True)
-    records = [record_of(Kind.VERSION, each.subject, None, each.number) for each in versions]
-    for schema_id, count in Counter(each.schema_id for each in versions).items():
+    records = [record_of(Kind.VERSION, version.subject, None, version.number) for version in versions]
+    for schema_id, count in Counter(version.schema_id for version in versions).items():
         if count == len(shard.holders[schema_id]):
             records.append(record_of(Kind.SCHEMA, schema_id.context, None, schema_id.number))
     return records
 
 
-def _hide(shard: RegistryShard, versions: Sequence[Version]) -> list[LogRecord]:
+def _soft_delete(shard: RegistryShard, versions: Sequence[Version]) -> list[LogRecord]:
     _check_unreferenced(shard, versions, by_deleted=False)
-    return [version_record(replace(each, is_deleted=True)) for each in versions]
+    return [version_record(replace(version, is_deleted=True)) for version in versions]
 
 
 def _remove_settings(shard: RegistryShard, subject: str) -> list[LogRecord]:
@@ -77,19 +82,25 @@ def _remove_settings(shard: RegistryShard, subject: str) -> list[LogRecord]:
 
 
 def _check_unreferenced(shard: RegistryShard, versions: Sequence[Version], *, by_deleted: bool) -> None:
-    """The id of a soft-deleted version still resolves, so its references must resolve too."""
+    """Refuse to delete a version to which a remaining version refers.
+
+    For a permanent delete, a soft-deleted referrer counts too (`by_deleted`). The referrer's id still
+    resolves, so a consumer still needs the referenced text.
+    """
     leaving = set(versions)
+    delete = "Delete the schema {} permanently first." if by_deleted else "Delete the schema {} first."
     for version in versions:
-        for each in referrers_of(shard, version):
-            if each not in leaving and (by_deleted or not each.is_deleted):
+        for referrer in referrers_of(shard, version):
+            counts = by_deleted or not referrer.is_deleted
+            if counts and referrer not in leaving:
                 raise RegistryError(
                     Code.REFERENCED,
                     f"One or more references exist to version {version.number} of '{version.subject}'. "
-                    f"Delete the schema {each.schema_id.number} {'permanently ' * by_deleted}first.",
+                    + delete.format(referrer.schema_id.number),
                 )
 
 
-def _deleted(name: str) -> str:
+def _already_deleted(name: str) -> str:
     return f"{name} was soft deleted. Set permanent=true to delete permanently."
 
 

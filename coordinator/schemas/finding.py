@@ -13,7 +13,7 @@ from coordinator.schemas.values import LATEST, SchemaId, Version
 
 def versions_of(shard: RegistryShard, subject: str, *, deleted: bool = False) -> list[Version]:
     """A subject's versions, oldest first. `deleted` includes the soft-deleted versions."""
-    return [each for each in shard.versions.get(subject, ()) if deleted or not each.is_deleted]
+    return [version for version in shard.versions.get(subject, ()) if deleted or not version.is_deleted]
 
 
 def find_versions(shard: RegistryShard, subject: str, *, deleted: bool = False) -> list[Version]:
@@ -43,7 +43,8 @@ def holders_of(shard: RegistryShard, schema_id: SchemaId) -> Iterator[Version]:
 
 def holder_in(shard: RegistryShard, schema_id: SchemaId, subject: str) -> Version | None:
     """The first version with an id in the subject of this name, within the id's context."""
-    subject, holders = schema_id.context + bare(subject), shard.holders.get(schema_id, [])
+    subject = schema_id.context + bare(subject)
+    holders = shard.holders.get(schema_id, [])
     at = bisect_left(holders, (subject, 0))
     return shard.version(*holders[at]) if at < len(holders) and holders[at][0] == subject else None
 
@@ -51,13 +52,15 @@ def holder_in(shard: RegistryShard, schema_id: SchemaId, subject: str) -> Versio
 def find_id(shard: RegistryShard, number: int, scope: str = "") -> SchemaId:
     """The schema that a record means by `number`.
 
-    A scope that names a context selects that context. Otherwise the first context counts in which the
-    subject has the id, and then the default context.
+    A record has only the number, and each context has its own ids. A scope that names a context selects
+    that context. A plain subject selects the first context in which a subject of that name has the id: a
+    consumer of `orders` thus finds an id of `:.eu:orders-value`. Otherwise the default context counts.
     """
     own = SchemaId(context_of(scope), number)
-    if scope and not own.context and not holder_in(shard, own, scope):
+    is_plain_subject = bool(scope) and not own.context
+    if is_plain_subject and not holder_in(shard, own, scope):
         others = (SchemaId(context, number) for context in sorted(shard.counters))
-        own = next((each for each in others if holder_in(shard, each, scope)), own)
+        own = next((other for other in others if holder_in(shard, other, scope)), own)
     if own not in shard.schemas:
         raise RegistryError(Code.NO_SCHEMA, f"Schema {number} not found.")
     return own
@@ -68,7 +71,8 @@ def in_any_context(shard: RegistryShard, subject: str) -> str:
     if context_of(subject) or subject in shard.versions:
         return subject
     return min(
-        (each + subject for each in shard.counters if each + subject in shard.versions), default=subject
+        (context + subject for context in shard.counters if context + subject in shard.versions),
+        default=subject,
     )
 
 
@@ -83,13 +87,17 @@ def subjects_with(shard: RegistryShard, prefix: str) -> list[str]:
     """The subjects of the prefix's context that begin with the prefix. The context may be ANY_CONTEXT."""
     if prefix.startswith(ANY_CONTEXT):
         prefixes = (context + prefix.removeprefix(ANY_CONTEXT) for context in sorted(shard.counters))
-        return [subject for each in prefixes for subject in _within_context(shard.subjects, each)]
+        return [
+            subject
+            for qualified_prefix in prefixes
+            for subject in _within_context(shard.subjects, qualified_prefix)
+        ]
     return _within_context(shard.subjects, prefix)
 
 
 def _within_context(subjects: list[str], prefix: str) -> list[str]:
     found = subjects[_beginning_with(subjects, prefix)]
-    if not context_of(prefix):
+    if not context_of(prefix):  # the empty prefix also begins the subjects of other contexts
         del found[_beginning_with(found, ":.")]
     return found
 

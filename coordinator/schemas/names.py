@@ -23,10 +23,12 @@ _CONTROLS: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
 
 def checked_scope(name: str, context: str = "") -> str:
-    """Like `qualified`. Raises RegistryError."""
-    if len(name) > MAX_LENGTH or len(scope := qualified(name, context)) > MAX_LENGTH:
+    """The full name of a subject or context. A plain name gets `context`. Raises RegistryError."""
+    scope = qualified(name, context) if len(name) <= MAX_LENGTH else name
+    if len(scope) > MAX_LENGTH:
         raise RegistryError(Code.INVALID_SUBJECT, f"A subject has at most {MAX_LENGTH} characters.")
-    if _CONTROLS.search(scope) or bare(scope) in ("__GLOBAL", "__EMPTY") or scope.startswith(ANY_CONTEXT):
+    is_reserved = bare(scope) in ("__GLOBAL", "__EMPTY") or scope.startswith(ANY_CONTEXT)
+    if is_reserved or _CONTROLS.search(scope):
         raise RegistryError(Code.INVALID_SUBJECT, f"The subject {name!a} is not valid.")
     return scope
 

@@ -16,6 +16,7 @@ from coordinator.schemas.values import LATEST, Content, Reference, SchemaId, Sou
 MAX_REFERENCES: Final = 1000
 """Names that one schema refers to, directly or not."""
 MAX_FOLLOWED: Final = 20 * MAX_REFERENCES
+"""References of all those schemas together, repeated names included."""
 MAX_SOURCE_LENGTH: Final = 4 << 20
 """Characters of all texts that one schema refers to."""
 
@@ -33,30 +34,38 @@ def target_of(shard: RegistryShard, context: str, reference: Reference, *, delet
 
 def pinned(shard: RegistryShard, context: str, content: Content) -> Content:
     """The content with numbers in place of LATEST. Raises RegistryError."""
-    found = (replace(each, version=target_of(shard, context, each).number) for each in content.references)
+    found = (
+        replace(reference, version=target_of(shard, context, reference).number)
+        for reference in content.references
+    )
     return replace(content, references=tuple(found))
 
 
 def source_of(shard: RegistryShard, context: str, content: Content) -> Source:
-    """A text with all texts that it refers to. The first use of a name counts. Raises RegistryError."""
+    """A text with all texts that it refers to, dependencies first. Raises RegistryError.
+
+    The walk goes depth first, without recursion. `path` has the schemas from the main text down to the
+    current text, with their unvisited references. If two references have one name, the first counts.
+    """
     referenced: list[tuple[str, str]] = []
     names: set[str] = set()
     length = followed = 0
     path = [("", context, content, iter(content.references))]
     while path:
-        name, within, current, rest = path[-1]
-        if (reference := next(rest, None)) is None:
+        name, current_context, current, unvisited = path[-1]
+        if (reference := next(unvisited, None)) is None:
             referenced.append((name, current.schema))
             path.pop()
         elif reference.name not in names:
             names.add(reference.name)
-            schema_id = target_of(shard, within, reference).schema_id
+            schema_id = target_of(shard, current_context, reference).schema_id
             found = shard.schemas[schema_id].content
             path.append((reference.name, schema_id.context, found, iter(found.references)))
-            length, followed = length + len(found.schema), followed + len(found.references)
+            length += len(found.schema)
+            followed += len(found.references)
             if len(names) > MAX_REFERENCES or length > MAX_SOURCE_LENGTH or followed > MAX_FOLLOWED:
                 raise RegistryError(Code.TOO_LARGE, "The schema refers to too many or too large schemas.")
-    return Source(content.schema_type, content.schema, tuple(referenced[:-1]))
+    return Source(content.schema_type, content.schema, tuple(referenced[:-1]))  # without the main text
 
 
 def referrers_of(shard: RegistryShard, version: Version) -> Iterator[Version]:

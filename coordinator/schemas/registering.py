@@ -34,6 +34,7 @@ from coordinator.schemas.values import (
     Content,
     Forms,
     Mode,
+    SchemaId,
     Source,
     StoredSchema,
     Version,
@@ -84,7 +85,9 @@ class Parsed(Struct, frozen=True):
         An import keeps the flaws that its source has accepted, and that source would accept the next version
         too. So a subject whose latest version has a flaw takes flaws, unless the config demands the check.
         """
-        validates = not follows_flaw if config.validate_new_schemas is None else config.validate_new_schemas
+        validates = config.validate_new_schemas
+        if validates is None:
+            validates = not follows_flaw
         if self.flaw and validates:
             remedy = (
                 "The config validateNewSchemas=false lets this pass: "
@@ -99,9 +102,10 @@ def is_descriptor(content: Content) -> bool:
 
 
 def plan_of(shard: RegistryShard, proposal: Proposal) -> Plan:
-    """The plan for the current state. A contract without a text is for the latest version's text."""
+    """The plan for the current state. A proposal with only metadata or rules gets the latest text."""
     subject, content = proposal.subject, proposal.content
-    context, config, live = context_of(subject), config_in(shard, subject), versions_of(shard, subject)
+    context, config = context_of(subject), config_in(shard, subject)
+    live = versions_of(shard, subject)
     previous = shard.schemas[live[-1].schema_id].content if live else None
     if not content.schema:
         if previous is None or (content.metadata is None and content.rule_set is None):
@@ -119,55 +123,64 @@ def plan_of(shard: RegistryShard, proposal: Proposal) -> Plan:
 def look_up(
     shard: RegistryShard, plan: Plan, forms: Forms | None, *, deleted: bool = False, loosely: bool = False
 ) -> Version | None:
-    """The version that fits the plan's schema best, or the newest of several. Without `forms`, by its text.
+    """The version that has the plan's schema. Without `forms`, only the very same text counts.
 
-    `loosely` is for lookups, which also find what a registration would not make: a version without the
-    config's contract, or with only the normalized form in common. Records of two such Protobuf schemas can
-    have different message indexes.
+    The same text wins over the same printed form, and that wins over the same normalized form. Among equals,
+    the version with the proposal's `confluent:version` wins, and then the newest.
+
+    A registration must find only a version that it would have made itself. A lookup passes `loosely`, and
+    finds two more kinds of versions:
+
+    - a version without the metadata and rules that the config now adds to each new version
+    - a version that has only the normalized form in common. In Protobuf, such a version can have other
+      message indexes, so its id must not be given to a producer that registers
     """
-    proposal, content = plan.proposal, plan.content
-    versions = versions_of(shard, proposal.subject, deleted=deleted)[::-1]
-    stated = contracts.properties_of(proposal.content).get(contracts.VERSION_PROPERTY)
-    if stated == str(next_number(shard, proposal.subject)):
+    proposal = plan.proposal
+    stated_number = contracts.stated_version(proposal.content)
+    if stated_number == str(next_number(shard, proposal.subject)):  # the client asks for a new version
         return None
+    candidates = versions_of(shard, proposal.subject, deleted=deleted)[::-1]
     if proposal.number == LATEST:
-        del versions[1:]
+        del candidates[1:]
     elif proposal.number:
-        versions = [each for each in versions if each.number == proposal.number]
-    given = proposal.content if loosely else contracts.inherited(proposal.content, None, plan.config)
-    for is_alike in _likenesses(plan, forms, loosely=loosely):
-        stored = ((each, shard.schemas[each.schema_id]) for each in versions)
-        alike = [(each, schema.content) for each, schema in stored if is_alike(schema)]
-        alike.sort(
-            key=lambda each: contracts.properties_of(each[1]).get(contracts.VERSION_PROPERTY) != stated
-        )
-        for offered, (version, found) in product((given, content), alike):
-            if contracts.has_same_contract(found, offered):
+        candidates = [version for version in candidates if version.number == proposal.number]
+
+    def content_of(version: Version) -> Content:
+        return shard.schemas[version.schema_id].content
+
+    own_contract = proposal.content if loosely else contracts.inherited(proposal.content, None, plan.config)
+    for matches in _text_comparisons(plan, forms, loosely=loosely):
+        matching = [version for version in candidates if matches(shard.schemas[version.schema_id])]
+        matching.sort(key=lambda version: contracts.stated_version(content_of(version)) != stated_number)
+        for contract, version in product((own_contract, plan.content), matching):
+            if contracts.has_same_contract(content_of(version), contract):
                 return version
     return None
 
 
-def _likenesses(
+def _text_comparisons(
     plan: Plan, forms: Forms | None, *, loosely: bool
 ) -> Iterator[Callable[[StoredSchema], bool]]:
-    """The tests for the plan's text and references, strictest first."""
+    """The ways in which a stored schema can match the plan's text and references, strictest first."""
     content = plan.content
-    has_frame = partial(_has_same_frame, context_of(plan.proposal.subject), content)
-    yield lambda each: each.content.schema == content.schema and has_frame(each.content)
+    has_same_rest = partial(_has_same_type_and_references, context_of(plan.proposal.subject), content)
+    yield lambda stored: stored.content.schema == content.schema and has_same_rest(stored.content)
     if forms is None:
         return
-    yield lambda each: each.forms.printed == forms.printed and has_frame(each.content)
+    yield lambda stored: stored.forms.printed == forms.printed and has_same_rest(stored.content)
     if loosely or plan.normalize:
-        yield lambda each: each.forms.normalized == forms.normalized and has_frame(each.content)
-    if content.schema_type == "AVRO" and not content.references:  # as Java's generated classes send it
-        yield lambda each: each.forms.resolved == forms.normalized
+        yield lambda stored: stored.forms.normalized == forms.normalized and has_same_rest(stored.content)
+    if content.schema_type == "AVRO" and not content.references:
+        # Java's generated classes send a schema with its referenced types written out.
+        yield lambda stored: stored.forms.resolved == forms.normalized
 
 
-def _has_same_frame(context: str, one: Content, other: Content) -> bool:
-    """Whether the types and the references are equal."""
-
+def _has_same_type_and_references(context: str, one: Content, other: Content) -> bool:
     def targets(content: Content) -> set[tuple[str, str, int]]:
-        return {(each.name, qualified(each.subject, context), each.version) for each in content.references}
+        return {
+            (reference.name, qualified(reference.subject, context), reference.version)
+            for reference in content.references
+        }
 
     return one.schema_type == other.schema_type and targets(one) == targets(other)
 
@@ -177,8 +190,11 @@ def predecessors(shard: RegistryShard, plan: Plan) -> list[Version]:
     versions = versions_of(shard, plan.proposal.subject)[::-1]
     if key := plan.config.compatibility_group:
         group = contracts.properties_of(plan.content).get(key)
-        contents = ((each, shard.schemas[each.schema_id].content) for each in versions)
-        versions = [each for each, content in contents if contracts.properties_of(content).get(key) == group]
+        versions = [
+            version
+            for version in versions
+            if contracts.properties_of(shard.schemas[version.schema_id].content).get(key) == group
+        ]
     return versions if str(plan.config.compatibility_level).endswith("_TRANSITIVE") else versions[:1]
 
 
@@ -209,21 +225,30 @@ def register(
     references = tuple(sorted(set(content.references))) if plan.normalize else content.references
     content = replace(content, schema=parsed.text, references=references)
     schema = StoredSchema(content, guid_of(content), parsed.forms)
-    alike = (each for each in shard.by_printed.get(parsed.forms.printed, ()) if each.context == context)
-    known = next((each for each in alike if is_same_schema(context, shard.schemas[each], schema)), None)
-    version = Version(subject, number, known or shard.next_id(context))
-    # Otherwise a loop of registrations and soft deletes would fill the subject.
-    replaced = [
-        record_of(Kind.VERSION, subject, None, each.number)
-        for each in plan.versions
-        if each.is_deleted and each.schema_id == known and (subject, each.number) not in shard.referrers
+    known_id = _id_of(shard, context, schema)
+    version = Version(subject, number, known_id or shard.next_id(context))
+    # The new version replaces the soft-deleted versions with its id. Otherwise a loop of registrations and
+    # soft deletes would fill the subject.
+    tombstones = [
+        record_of(Kind.VERSION, subject, None, old.number)
+        for old in plan.versions
+        if old.is_deleted and old.schema_id == known_id and (subject, old.number) not in shard.referrers
     ]
-    return put_version(shard, version, schema) + replaced, version
+    return put_version(shard, version, schema) + tombstones, version
+
+
+def _id_of(shard: RegistryShard, context: str, schema: StoredSchema) -> SchemaId | None:
+    """The id that the schema already has in the context, under any subject."""
+    for schema_id in shard.by_printed.get(schema.forms.printed, ()):
+        if schema_id.context == context and is_same_schema(context, shard.schemas[schema_id], schema):
+            return schema_id
+    return None
 
 
 def put_version(shard: RegistryShard, version: Version, schema: StoredSchema) -> list[LogRecord]:
     """Store a version under its id. Neither an id nor a version ever changes its schema."""
-    subject, (context, number) = version.subject, version.schema_id
+    subject = version.subject
+    context, number = version.schema_id
     _check_limits(shard, version, schema.content)
     records = []
     if (known := shard.schemas.get(version.schema_id)) is None:
@@ -242,7 +267,7 @@ def put_version(shard: RegistryShard, version: Version, schema: StoredSchema) ->
 
 
 def reserve_ids(shard: RegistryShard, context: str, highest: int) -> list[LogRecord]:
-    """Keep registrations from the ids up to `highest`, for good."""
+    """Raise the context's counter, so that no later registration gets an id up to `highest`."""
     if context and context not in shard.counters and len(shard.counters) >= MAX_CONTEXTS:
         raise RegistryError(Code.NOT_PERMITTED, f"The registry has at most {MAX_CONTEXTS} contexts.")
     return [record_of(Kind.COUNTER, context, highest)] if highest > shard.counters.get(context, -1) else []
@@ -250,10 +275,11 @@ def reserve_ids(shard: RegistryShard, context: str, highest: int) -> list[LogRec
 
 def is_same_schema(context: str, one: StoredSchema, other: StoredSchema) -> bool:
     """Whether one id of the context can stand for both schemas."""
+    has_same_text = one.forms.printed == other.forms.printed or one.content.schema == other.content.schema
     return (
-        (one.forms.printed == other.forms.printed or one.content.schema == other.content.schema)
+        has_same_text
         and contracts.properties_of(one.content) == contracts.properties_of(other.content)
-        and _has_same_frame(context, one.content, other.content)
+        and _has_same_type_and_references(context, one.content, other.content)
         and contracts.has_same_contract(one.content, other.content)
     )
 

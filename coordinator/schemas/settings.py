@@ -26,15 +26,18 @@ def _widest_first(scope: str) -> tuple[str, ...]:
 def config_in(shard: RegistryShard, scope: str) -> Config:
     """The config that applies to a scope."""
     config = Config("BACKWARD")
-    for each in _widest_first(scope):
-        config = replace(config, **{"alias": None, **shard.configs.get(each, Config()).given()})
+    for wider in _widest_first(scope):
+        own_fields = shard.configs.get(wider, Config()).given()
+        config = replace(config, **{"alias": None, **own_fields})  # an alias is not inherited
     return config
 
 
 def mode_in(shard: RegistryShard, scope: str) -> Mode:
     """The mode that applies to a scope. READONLY_OVERRIDE of the default context covers all contexts."""
-    modes = [Mode.READWRITE, *filter(None, map(shard.modes.get, _widest_first(scope)))]
-    return Mode.READONLY_OVERRIDE if Mode.READONLY_OVERRIDE in (*modes, shard.modes.get("")) else modes[-1]
+    modes = [shard.modes[wider] for wider in _widest_first(scope) if wider in shard.modes]
+    if Mode.READONLY_OVERRIDE in modes or shard.modes.get("") is Mode.READONLY_OVERRIDE:
+        return Mode.READONLY_OVERRIDE
+    return modes[-1] if modes else Mode.READWRITE
 
 
 def check_writable(shard: RegistryShard, scope: str) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from operator import attrgetter
 from typing import Final, TypeVar
 
@@ -31,7 +31,7 @@ _VERSIONS: Final = msgspec.json.Decoder(VersionValue)
 
 
 class RegistryShard:
-    """A `Shard` without timers. Others only read its attributes.
+    """A `Shard` without timers. Only `replay` changes the attributes.
 
     A context that has had no id yet begins at `first_id`.
     """
@@ -44,6 +44,7 @@ class RegistryShard:
         self.versions: dict[str, list[Version]] = {}
         """By subject, oldest first, with the soft-deleted versions."""
         self.counters: dict[str, int] = {}
+        """The highest id that each context has ever had."""
         self.configs: dict[str, Config] = {}
         self.modes: dict[str, Mode] = {}
 
@@ -55,6 +56,7 @@ class RegistryShard:
         """The schemas that refer to a subject's version."""
         self.by_guid: dict[str, list[SchemaId]] = {}
         self.by_printed: dict[str, list[SchemaId]] = {}
+        """By the digest `Forms.printed`."""
         self.memory = 0
         """An estimate, in bytes."""
         self._weights: dict[bytes, int] = {}
@@ -66,16 +68,21 @@ class RegistryShard:
         return versions[at] if at < len(versions) and versions[at].number == number else None
 
     def next_id(self, context: str) -> SchemaId:
-        """The id of a context's next new schema."""
+        """The id of a context's next new schema.
+
+        A restored cluster skips ids, because its origin may have given out more ids after the backup. It
+        skips them once: only while the context's counter is still the record that came from the backup.
+        """
         fresh = self._fresh_ids
-        is_restored = 0 <= self._counter_offsets.get(context, -1) < fresh.schemas_end
+        counter_offset = self._counter_offsets.get(context)
+        is_restored = counter_offset is not None and 0 <= counter_offset < fresh.schemas_end
         last = self.counters.get(context, self._first_id - 1)
         skipped = fresh.skipped_schema_ids if is_restored else 0
         return SchemaId(context, max(last + skipped + 1, fresh.first_schema_id))
 
     def check_room(self, records: Iterable[LogRecord], limit: int) -> None:
         """Raise RegistryError if the records would let `memory` grow beyond `limit`. Deletes always pass."""
-        growth = sum(_weight(each) - self._weights.get(each.key, 0) for each in records)
+        growth = sum(_weight(record) - self._weights.get(record.key, 0) for record in records)
         if growth > 0 and self.memory + growth > limit:
             raise RegistryError(
                 Code.NOT_PERMITTED,
@@ -111,29 +118,34 @@ class RegistryShard:
                 _put(self.modes, name, msgspec.json.decode(value, type=Mode) if value else None)
 
     def _put_schema(self, schema_id: SchemaId, new: StoredSchema | None) -> None:
-        for schema, change in ((self.schemas.get(schema_id), _unlist), (new, _list)):
-            if schema is not None:
-                change(self.by_guid, schema.guid, schema_id)
-                change(self.by_printed, schema.forms.printed, schema_id)
-                for each in schema.content.references:
-                    target = qualified(each.subject, schema_id.context), each.version
-                    change(self.referrers, target, schema_id)
+        if (old := self.schemas.get(schema_id)) is not None:
+            self._update_indexes(schema_id, old, _remove_entry)
+        if new is not None:
+            self._update_indexes(schema_id, new, _add_entry)
         _put(self.schemas, schema_id, new)
+
+    def _update_indexes(self, schema_id: SchemaId, schema: StoredSchema, update: Callable[..., None]) -> None:
+        update(self.by_guid, schema.guid, schema_id)
+        update(self.by_printed, schema.forms.printed, schema_id)
+        for reference in schema.content.references:
+            target = qualified(reference.subject, schema_id.context), reference.version
+            update(self.referrers, target, schema_id)
 
     def _add_version(self, version: Version) -> None:
         if version.subject not in self.versions:
             insort(self.subjects, version.subject)
         insort(self.versions.setdefault(version.subject, []), version, key=_NUMBER)
-        _list(self.holders, version.schema_id, (version.subject, version.number))
+        _add_entry(self.holders, version.schema_id, (version.subject, version.number))
 
     def _remove_version(self, subject: str, number: int) -> None:
         if (version := self.version(subject, number)) is None:
             return
-        _unlist(self.holders, version.schema_id, (subject, number))
+        _remove_entry(self.holders, version.schema_id, (subject, number))
         versions = self.versions[subject]
         del versions[bisect_left(versions, number, key=_NUMBER)]
         if not versions:
-            del self.versions[subject], self.subjects[bisect_left(self.subjects, subject)]
+            del self.versions[subject]
+            del self.subjects[bisect_left(self.subjects, subject)]
 
     def replay_marker(self, marker: TransactionMarker) -> None:
         """No transaction writes here."""
@@ -172,11 +184,11 @@ def _put(values: dict[_K, _V], key: _K, value: _V | None) -> None:
 _Entry = TypeVar("_Entry", bound=tuple[str, int])
 
 
-def _list(index: dict[_K, list[_Entry]], key: _K, entry: _Entry) -> None:
+def _add_entry(index: dict[_K, list[_Entry]], key: _K, entry: _Entry) -> None:
     insort(index.setdefault(key, []), entry)
 
 
-def _unlist(index: dict[_K, list[_Entry]], key: _K, entry: _Entry) -> None:
+def _remove_entry(index: dict[_K, list[_Entry]], key: _K, entry: _Entry) -> None:
     entries = index[key]
     del entries[bisect_left(entries, entry)]
     if not entries:

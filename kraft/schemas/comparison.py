@@ -72,6 +72,12 @@ class Comparison(ABC):
             return placed(name, Verdict((_TOO_COMPLEX,)))
 
     def _walk(self, roots: Pair) -> Verdict:
+        """Run the rules depth first. `stack` has the pairs whose rules wait for an inner pair's verdict.
+
+        A pair may be asked for while it is still on the stack, as in a tree whose nodes have children. It is
+        then `assumed` to pass. If that pair ends with a refusal, the assumption was wrong. Each pair that has
+        passed since that pair began is then forgotten, and is judged again when a rule asks for it.
+        """
         stack = [(self.key(roots), _started(self.judge(*roots)), 0)]
         unfinished = {self.key(roots): PASSED}
         finished: dict[Hashable, Verdict] = {}
@@ -116,7 +122,8 @@ def _started(steps: Steps) -> Steps:
         yield PASSED
         yield from steps
 
-    next(started := waiting())
+    started = waiting()
+    next(started)
     return started
 
 
@@ -147,5 +154,6 @@ def placed(outer: str, verdict: Verdict) -> Verdict:
 
 def descend(place: str, reader: object, writer: object) -> Steps:
     """Judge an inner pair, and adopt its findings."""
-    if (verdict := (yield Pair(reader, writer))) != PASSED:
+    verdict = yield Pair(reader, writer)
+    if verdict != PASSED:
         yield placed(place, verdict)

@@ -56,11 +56,13 @@ def check_nesting(document: object, budget: Budget) -> None:
     for _ in range(MAX_NESTING + 1):
         budget.spend(len(level))
         inner = [
-            each.values() if type(each) is dict else each for each in level if isinstance(each, dict | list)
+            member.values() if type(member) is dict else member
+            for member in level
+            if isinstance(member, dict | list)
         ]
         if not inner:
             return
-        level = [value for each in inner for value in each]
+        level = [value for container in inner for value in container]
     raise InvalidSchemaError(TOO_DEEP)
 
 
@@ -72,7 +74,9 @@ def print_json(value: object) -> str:
             return _ESCAPE.sub(_in_upper_case, text) if "\\u" in text else text
         case dict():
             return (
-                "{" + ",".join([f"{print_json(key)}:{print_json(each)}" for key, each in value.items()]) + "}"
+                "{"
+                + ",".join([f"{print_json(key)}:{print_json(member)}" for key, member in value.items()])
+                + "}"
             )
         case list():
             return "[" + ",".join(map(print_json, value)) + "]"

@@ -27,7 +27,7 @@ def parse(
     checked_size(text)
     if sum(map(checked_size, referenced.values())) > MAX_REFERENCED_BYTES:
         raise InvalidSchemaError(f"the referenced schemas are larger than {MAX_REFERENCED_BYTES} bytes")
-    others = {name: each.removeprefix(_BOM) for name, each in referenced.items()}
+    others = {name: other.removeprefix(_BOM) for name, other in referenced.items()}
     try:
         return _parsed(schema_type, text.removeprefix(_BOM), others, is_stored=is_stored)
     except ModuleNotFoundError as error:

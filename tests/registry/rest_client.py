@@ -20,8 +20,8 @@ IDS_FROM_1 = {"schema.registry.first.id": "1"}
 
 def record(*optional: str, name: str = "Order", **required: object) -> str:
     """An Avro record. The optional fields are ints with a default."""
-    fields = [{"name": each, "type": kind} for each, kind in required.items()]
-    fields += [{"name": each, "type": "int", "default": 0} for each in optional]
+    fields = [{"name": field, "type": kind} for field, kind in required.items()]
+    fields += [{"name": field, "type": "int", "default": 0} for field in optional]
     return json.dumps({"type": "record", "name": name, "fields": fields})
 
 
@@ -84,5 +84,5 @@ class Rest:
 
     def purge(self, path: str) -> None:
         """Delete softly, and then permanently."""
-        for each in (path, f"{path}?permanent=true"):
-            assert not isinstance(self.delete(each), Refused)
+        for url in (path, f"{path}?permanent=true"):
+            assert not isinstance(self.delete(url), Refused)

@@ -52,7 +52,9 @@ async def test_the_first_write_makes_a_topic_that_users_cannot_harm(tmp_path: Pa
             assert response.responses[0].error_code == ErrorCode.INVALID_CONFIG
         assert (await admin.topic_configs(SCHEMAS))["cleanup.policy"] == "compact"
 
-        assert rest.register("s", record("x" * 400, *(f"f{each}" for each in range(200)))) == Refused(42205)
+        assert rest.register("s", record("x" * 400, *(f"f{number}" for number in range(200)))) == Refused(
+            42205
+        )
         metrics = rest.raw("GET", "/metrics")[2].decode()
         assert re.search(r"^kraft_registry_schemas\S* 1\b", metrics, re.MULTILINE)
         assert re.search(r'^kraft_registry_responses_total\S*status="422"\S* 2\b', metrics, re.MULTILINE)
@@ -63,16 +65,16 @@ async def test_every_broker_answers_through_a_failover(tmp_path: Path) -> None:
     plan = plan_cluster(1, 3, tmp_path)
     async with forked_cluster(plan, IDS_FROM_1) as cluster, ClusterClient(plan.bootstrap) as client:
         await cluster.start()
-        brokers = {each.node_id: Rest(each.node_port) for each in plan.nodes if each.serves}
+        brokers = {node.node_id: Rest(node.node_port) for node in plan.nodes if node.serves}
         assert brokers[1].register("s", record()) == 1
-        assert [each.get("/subjects") for each in brokers.values()] == [["s"]] * 3
+        assert [broker.get("/subjects") for broker in brokers.values()] == [["s"]] * 3
         observer = PatientObserver(client)
         topic = await observer.until(
             lambda: observer.topic(SCHEMAS), lambda it: len(it.partitions[0].isr) == 3
         )
         await cluster.processes[leader := topic.partitions[0].leader].kill()
         del brokers[leader]
-        assert [each.register("s", record("a")) for each in brokers.values()] == [2, 2]
+        assert [broker.register("s", record("a")) for broker in brokers.values()] == [2, 2]
 
 
 @pytest.mark.cluster
@@ -95,8 +97,8 @@ def test_only_the_first_process_has_the_listener() -> None:
         )
         node = replace(node, process=replace(node.process, processes=2))
         return [
-            each.network.registry_listener
-            for each in (node, *further_configs(node, Address("localhost", 9093)))
+            config.network.registry_listener
+            for config in (node, *further_configs(node, Address("localhost", 9093)))
         ]
 
     assert further(":8081") == [Address("", 8081), None]

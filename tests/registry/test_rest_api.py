@@ -24,7 +24,7 @@ PROTO = 'syntax = "proto3"; package shop; message Order { %s }'
 
 
 def test_a_schema_has_one_id_in_all_subjects(rest: Rest, context: str) -> None:
-    assert [rest.register(*each) for each in [("s", A), ("s", AB), ("s", A), ("t", AB)]] == [1, 2, 1, 2]
+    assert [rest.register(*request) for request in [("s", A), ("s", AB), ("s", A), ("t", AB)]] == [1, 2, 1, 2]
     text = A.replace(" ", "")
     guid = str(UUID(hashlib.md5(text.encode()).hexdigest()))
     s, t = f"{context}s", f"{context}t"
@@ -34,14 +34,14 @@ def test_a_schema_has_one_id_in_all_subjects(rest: Rest, context: str) -> None:
     assert rest.get(f"/schemas/guids/{guid.upper()}")["schema"] == text
     assert {"context": context[1:-1], "id": 1} in rest.get(f"/schemas/guids/{guid}/ids")
     assert rest.get("/schemas/ids/1/schema") == rest.get("/subjects/s/versions/1/schema") == json.loads(A)
-    assert [rest.get(f"/subjects/s/versions/{each}")["id"] for each in ("latest", -1)] == [2, 2]
+    assert [rest.get(f"/subjects/s/versions/{version}")["id"] for version in ("latest", -1)] == [2, 2]
     assert rest.get("/subjects") == rest.get("/schemas/ids/2/subjects") == [s, t]
     assert rest.get("/schemas/ids/2/versions") == [{"subject": s, "version": 2}, {"subject": t, "version": 1}]
     assert rest.get("/subjects?offset=1&limit=5") == rest.get("/subjects?subjectPrefix=t") == [t]
     assert rest.get("/schemas?limit=1") == [first]
-    assert [each["id"] for each in rest.get("/schemas?latestOnly=True")] == [2, 2]
+    assert [version["id"] for version in rest.get("/schemas?latestOnly=True")] == [2, 2]
     assert rest.get("/schemas/ids/1?fetchMaxId=true")["maxId"] == 2
-    assert [rest.post(f"/subjects/{each}", A) for each in "tu"] == [Refused(40403), Refused(40401)]
+    assert [rest.post(f"/subjects/{subject}", A) for subject in "tu"] == [Refused(40403), Refused(40401)]
 
 
 def test_the_routes_that_clients_ask_first(root: Rest, rest: Rest) -> None:
@@ -75,8 +75,8 @@ def test_each_level(rest: Rest, level: str, verdicts: str) -> None:
         record("old", id="int", new="int"),
         record(id="int"),
     ]
-    found = [rest.post("/compatibility/subjects/s/versions", each) for each in candidates]
-    assert found == [{"is_compatible": each == "y"} for each in verdicts]
+    found = [rest.post("/compatibility/subjects/s/versions", candidate) for candidate in candidates]
+    assert found == [{"is_compatible": verdict == "y"} for verdict in verdicts]
     assert rest.register("s", candidates[2]) == (3 if verdicts[2] == "y" else Refused(40901))
 
 
@@ -85,7 +85,7 @@ def test_a_refusal_names_the_field_the_rule_and_a_remedy(rest: Rest) -> None:
     rest.register("s", A)
     (line,) = rest.post("/compatibility/subjects/s/versions/1?verbose=true", BREAKING)["messages"]
     assert all(
-        each in line for each in ("version 1", "price", "READER_FIELD_MISSING_DEFAULT_VALUE", "default")
+        word in line for word in ("version 1", "price", "READER_FIELD_MISSING_DEFAULT_VALUE", "default")
     )
     _, _, body = rest.raw("POST", "/subjects/s/versions", json.dumps({"schema": BREAKING}).encode())
     assert line in json.loads(body)["message"]
@@ -94,8 +94,8 @@ def test_a_refusal_names_the_field_the_rule_and_a_remedy(rest: Rest) -> None:
 
 def test_a_warning_is_a_field_only_on_request(rest: Rest, node: LocalCluster) -> None:
     old, new = (
-        record(price={"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": each})
-        for each in (2, 3)
+        record(price={"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": version})
+        for version in (2, 3)
     )
     rest.register("s", old)
     check = "/compatibility/subjects/s/versions?verbose=true"
@@ -122,7 +122,7 @@ def test_a_version_is_deleted_in_two_steps(rest: Rest) -> None:
     assert rest.delete("/subjects/s/versions/latest") == 2
     assert rest.delete("/subjects/s/versions/2") == Refused(40406)
     queries = ("", "deleted=true", "deletedOnly=true", "deleted=true&deletedAsNegative=true")
-    assert [rest.get(f"/subjects/s/versions?{each}") for each in queries] == [[1], [1, 2], [2], [1, -2]]
+    assert [rest.get(f"/subjects/s/versions?{query}") for query in queries] == [[1], [1, 2], [2], [1, -2]]
     assert rest.get("/subjects/s/versions/2") == Refused(40402)
     assert rest.post("/subjects/s", AB) == Refused(40403)
     assert rest.post("/subjects/s?deleted=true", AB) == rest.get("/schemas/ids/2")
@@ -163,7 +163,7 @@ def test_configs_are_inherited_field_by_field(rest: Rest) -> None:
     rest.put("/config/s", normalize=True)
     assert rest.get("/config/s") == {"compatibilityLevel": "FULL", "normalize": True}
     spellings = ('{"type": "int", "a": 1, "b": 2}', '{"type": "int", "b": 2, "a": 1}')
-    assert [rest.register(subject, each) for subject in "st" for each in spellings] == [1, 1, 1, 2]
+    assert [rest.register(subject, spelling) for subject in "st" for spelling in spellings] == [1, 1, 1, 2]
     rest.put("/config/other", alias="t")
     assert rest.get("/subjects/other/versions") == [1, 2]
     assert rest.delete("/subjects/other") == Refused(40401)
@@ -224,7 +224,7 @@ def test_a_data_contract_is_stored_and_inherited(rest: Rest) -> None:
     rules = {"domainRules": [{"name": "positive", "kind": "CONDITION", "expr": "message.a > 0"}]}
     rest.put("/config/s", compatibilityGroup="major", defaultMetadata={"properties": {"owner": "shop"}})
     rest.register("s", A, metadata={"properties": {"major": "1"}}, ruleSet=rules)
-    assert [rest.register("s", each) for each in (A, AB, AB, BREAKING)] == [1, 2, 2, Refused(40901)]
+    assert [rest.register("s", schema) for schema in (A, AB, AB, BREAKING)] == [1, 2, 2, Refused(40901)]
     assert rest.register("s", BREAKING, metadata={"properties": {"major": "2"}}) == 3
     found = rest.get("/subjects/s/metadata?key=major&value=1&key=owner&value=shop")
     assert (found["version"], found["ruleSet"]) == (2, rules)
@@ -233,9 +233,9 @@ def test_a_data_contract_is_stored_and_inherited(rest: Rest) -> None:
 
 
 def test_an_earlier_schema_can_become_the_latest_version_again(rest: Rest) -> None:
-    assert [rest.register("s", each) for each in (A, AB)] == [1, 2]
+    assert [rest.register("s", schema) for schema in (A, AB)] == [1, 2]
     assert rest.register("s", A, version=9) == Refused(42201)
-    assert [rest.register("s", A, version=each) for each in (-1, -1, 3)] == [3, 3, 3]
+    assert [rest.register("s", A, version=number) for number in (-1, -1, 3)] == [3, 3, 3]
 
 
 # -- bugs of other registries; test_shard.py has those of the log -----------------------------------
@@ -252,8 +252,8 @@ def test_concurrent_writers_get_different_ids(rest: Rest) -> None:
 
 def test_a_schema_is_listed_again_after_all_versions_were_deleted(rest: Rest, context: str) -> None:
     """Redpanda 18561."""
-    assert [rest.register("s", each) for each in (A, AB)] == [1, 2]
-    assert [rest.delete(f"/subjects/s/versions/{each}") for each in (1, 2)] == [1, 2]
+    assert [rest.register("s", schema) for schema in (A, AB)] == [1, 2]
+    assert [rest.delete(f"/subjects/s/versions/{number}") for number in (1, 2)] == [1, 2]
     assert rest.register("s", A) == 1
     assert (rest.get("/subjects"), rest.get("/subjects/s/versions")) == ([f"{context}s"], [3])
 
@@ -291,9 +291,9 @@ def test_a_protobuf_descriptor_and_its_text_find_each_other(rest: Rest) -> None:
 def test_protobuf_fields_may_change_their_order_and_a_map_may_go(rest: Rest) -> None:
     """Redpanda 26858 and 30374."""
     one, two = "int32 a = 1;", "map<string, int32> b = 2;"
-    texts = (PROTO % each for each in (one + two, two + one, one))
-    found = [rest.post("/subjects/s/versions?normalize=true", each, schemaType="PROTOBUF") for each in texts]
-    assert [each["id"] for each in found] == [1, 1, 2]
+    texts = (PROTO % fields for fields in (one + two, two + one, one))
+    found = [rest.post("/subjects/s/versions?normalize=true", text, schemaType="PROTOBUF") for text in texts]
+    assert [response["id"] for response in found] == [1, 1, 2]
 
 
 # -- bad input --------------------------------------------------------------------------------------
@@ -348,7 +348,7 @@ def test_a_huge_schema_is_refused(rest: Rest) -> None:
     assert (rest.register("s", large), rest.register("s", huge)) == (1, Refused(42209))
     assert rest.call("POST", "/subjects/s", bytes(MAX_BODY_BYTES + 1)) == Refused(42209)
     assert rest.register("t", A, metadata={"properties": {"a": "x" * 70_000}}) == Refused(42209)
-    assert {rest.register(f"s{each}", large) for each in range(12)} == {1}
+    assert {rest.register(f"s{number}", large) for number in range(12)} == {1}
     assert rest.get("/schemas") == Refused(42209)
 
 
@@ -375,14 +375,14 @@ def test_a_bad_request_gets_its_code(rest: Rest) -> None:
     assert {path: rest.get(path).code for path in gets} == gets
     bodies = {b"": 400, b"\xff": 400, b'{"x":' + b"[" * 100_000: 400, b'{"schema": "\\ud800"}': 400}
     bodies |= {b"[]": 42201, b"{}": 42201, b'{"schema": {"type": "int"}}': 42201}
-    assert [rest.call("POST", "/subjects/s/versions", each).code for each in bodies] == [*bodies.values()]
+    assert [rest.call("POST", "/subjects/s/versions", body).code for body in bodies] == [*bodies.values()]
     assert rest.put("/config", compatibility="SIDEWAYS") == Refused(42203)
     assert rest.put("/mode", mode="OFF") == Refused(42204)
 
 
 def test_a_page_of_another_origin_is_refused(rest: Rest, root: Rest) -> None:
-    for each in (rest, root):
-        assert each.raw("GET", "/subjects", headers={"Origin": "http://other.invalid"})[0] == 403
+    for client in (rest, root):
+        assert client.raw("GET", "/subjects", headers={"Origin": "http://other.invalid"})[0] == 403
 
 
 def test_a_forgotten_schema_type_is_named(rest: Rest) -> None:

@@ -57,7 +57,11 @@ def check_writes(writer: Rest, reader: Rest) -> None:
 def check_reads(reader: Rest, hidden_guid: str) -> None:
     assert reader.get("/schemas/ids/3")["references"] == reference("Money", "money")
     assert reader.get("/subjects/money/versions/1")["id"] == 2
-    assert reader.get("/subjects") == [each["subject"] for each in reader.get("/schemas")] == ["orders-value"]
+    assert (
+        reader.get("/subjects")
+        == [version["subject"] for version in reader.get("/schemas")]
+        == ["orders-value"]
+    )
     assert reader.get("/schemas/ids/3/subjects") == ["orders-value"]
     assert reader.get("/contexts") == ["."]
     paths = [
@@ -82,7 +86,7 @@ async def test_the_acls_of_a_topic_cover_its_subjects(tmp_path: Path) -> None:
         await cluster.start()
         (node,), security = cluster.plan.nodes, cluster.security
         tls, port = ssl.create_default_context(cafile=security.authority), node.registry_port
-        admin, writer, reader = (Rest(port, "", tls, f"{each}:{security.passwords[each]}") for each in USERS)
+        admin, writer, reader = (Rest(port, "", tls, f"{user}:{security.passwords[user]}") for user in USERS)
 
         def connect(user: str) -> ClusterClient:
             options = ClusterOptions(security=security.login(user).security(), request_timeout=PATIENCE)
@@ -112,9 +116,9 @@ async def test_the_acls_of_a_topic_cover_its_subjects(tmp_path: Path) -> None:
         admin.put("/mode?force=true", mode="IMPORT")
         assert writer.register("orders-key", '"long"', id=99) == DENIED
 
-        for each in (port, node.node_port):
-            assert Rest(each).raw("GET", "/subjects")[0] == 426
-            assert Rest(each, "", tls).get("/subjects") == Refused(401)
+        for http_port in (port, node.node_port):
+            assert Rest(http_port).raw("GET", "/subjects")[0] == 426
+            assert Rest(http_port, "", tls).get("/subjects") == Refused(401)
         assert Rest(port, "", tls, "reader:wrong").get("/subjects") == Refused(401)
         log = await until(cluster.processes[1].log_path.read_text, lambda log: "audit.login_failed" in log)
         assert log.count("register version 1 of wages-value with id 1") == 1

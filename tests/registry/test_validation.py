@@ -55,7 +55,8 @@ def wire(node):
 
 @pytest.fixture
 def topic(wire):
-    create_topic(wire, name := f"validated-{next(NUMBERS)}", confluent_value_schema_validation="true")
+    name = f"validated-{next(NUMBERS)}"
+    create_topic(wire, name, confluent_value_schema_validation="true")
     return name
 
 
@@ -89,7 +90,9 @@ def test_the_header_counts_before_the_prefix(wire, root, topic):
 def test_keys_have_their_own_switch(wire, root, topic):
     key, value = tag(root, f"{topic}-key"), tag(root, f"{topic}-value")
     configure(wire, topic, TOPIC_RESOURCE, confluent_key_schema_validation="true")
-    assert [refused(wire.produce(topic, batch(value, key=each))) for each in (key, None, value)] == [
+    assert [
+        refused(wire.produce(topic, batch(value, key=given_key))) for given_key in (key, None, value)
+    ] == [
         [],
         [],
         [0],
@@ -107,7 +110,7 @@ def test_each_strategy_has_its_subjects(wire, root, topic):
     for strategy, own in tags.items():
         name = f"io.confluent.kafka.serializers.subject.{strategy}"
         configure(wire, topic, TOPIC_RESOURCE, confluent_value_subject_name_strategy=name)
-        assert [each for each in tags.values() if not refused(wire.produce(topic, batch(each)))] == [own]
+        assert [tag for tag in tags.values() if not refused(wire.produce(topic, batch(tag)))] == [own]
 
 
 def test_a_lookup_keeps_the_order_of_a_topic_that_recompresses(wire, root, topic):
@@ -117,7 +120,7 @@ def test_a_lookup_keeps_the_order_of_a_topic_that_recompresses(wire, root, topic
         wire.send_produce([(topic, 0, batch(value, producer_id=7, producer_epoch=0, base_sequence=sequence))])
         for sequence, value in enumerate((first, None, second, first))
     ]
-    assert [wire.produced(each)[0].base_offset for each in sent] == [0, 1, 2, 3]
+    assert [wire.produced(request)[0].base_offset for request in sent] == [0, 1, 2, 3]
 
 
 def test_a_batch_that_was_damaged_on_its_way_may_be_sent_again(wire, root, topic):
@@ -138,7 +141,7 @@ async def test_producers_retry_while_the_registry_is_away(tmp_path):
         with closing(Wire((HOST, plan.nodes[1].kafka_port))) as wire:
             (stored,) = wire.call(ApiKey.METADATA, 13, topics=[{"name": SCHEMAS, "topic_id": None}]).topics
         coordinator = stored.partitions[0].leader_id
-        (other,) = (each for each in plan.nodes if each.serves and each.node_id != coordinator)
+        (other,) = (node for node in plan.nodes if node.serves and node.node_id != coordinator)
         with closing(Wire((HOST, other.kafka_port))) as wire:
             create_topic(wire, "orders", [other.node_id], confluent_value_schema_validation="true")
             await until(lambda: wire.produce("orders", batch(known)), lambda it: it.base_offset == 0)

@@ -47,5 +47,5 @@ async def test_the_node_goes_on_beside_its_parsers(tmp_path: Path, monkeypatch: 
         assert await hanging == Refused(50002)
 
         monkeypatch.setattr(workers, "CPU_SECONDS", 0.001)
-        assert await register("slow", *(f"f{each}" for each in range(15_000))) == Refused(42201)
+        assert await register("slow", *(f"f{number}" for number in range(15_000))) == Refused(42201)
         assert used[-1].ended.result() == -signal.SIGPROF

@@ -37,7 +37,7 @@ _JUNK = [
 
 
 def parsed(form: SchemaType, schema: object, referenced: dict | None = None, **options: bool) -> Schema:
-    others = {name: json.dumps(each) for name, each in (referenced or {}).items()}
+    others = {name: json.dumps(other) for name, other in (referenced or {}).items()}
     return parse(form, json.dumps(schema), others, **options)
 
 
@@ -48,7 +48,7 @@ def verdict(
 
 
 def rules(findings: tuple[Finding, ...]) -> list[str]:
-    return [each.rule for each in findings]
+    return [finding.rule for finding in findings]
 
 
 def slots(value: Any) -> Iterator[tuple[Any, Any]]:

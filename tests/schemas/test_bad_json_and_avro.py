@@ -45,10 +45,10 @@ def test_a_malformed_text_is_explained(form: SchemaType, case: str) -> None:
 def test_the_deepest_schema_works(form: SchemaType) -> None:
     levels = limits.MAX_NESTING - 1
     texts = (
-        '{"type":"array","items":' * levels + f'{{"type":"{each}"}}' + "}" * levels
-        for each in ("null", "string")
+        '{"type":"array","items":' * levels + f'{{"type":"{kind}"}}' + "}" * levels
+        for kind in ("null", "string")
     )
-    old, new = (parse(form, each) for each in texts)
+    old, new = (parse(form, text) for text in texts)
     assert (
         parse(form, new.normalized()).check(old, Direction.BACKWARD).refusals[0].field == "$" + "[]" * levels
     )
@@ -67,8 +67,8 @@ def test_a_damaged_schema_is_refused_in_one_line_or_works(form: SchemaType) -> N
         is_stored = seed % 2 == 0
         try:
             old, new = (
-                parsed(form, each, referenced, is_stored=is_stored)
-                for each in (pair[0], damaged(chance, pair[1]))
+                parsed(form, schema, referenced, is_stored=is_stored)
+                for schema in (pair[0], damaged(chance, pair[1]))
             )
         except InvalidSchemaError as error:
             lines = [str(error)]
@@ -76,18 +76,20 @@ def test_a_damaged_schema_is_refused_in_one_line_or_works(form: SchemaType) -> N
             again = parse(
                 form,
                 new.printed(),
-                {name: json.dumps(each) for name, each in referenced.items()},
+                {name: json.dumps(other) for name, other in referenced.items()},
                 is_stored=is_stored,
             )
             assert (again.printed(), again.normalized()) == (new.printed(), new.normalized()), seed
-            lines = [str(each) for direction in Direction for each in new.check(old, direction).refusals]
-        assert all(each.isprintable() and len(each) < 1000 for each in lines)
+            lines = [
+                str(refusal) for direction in Direction for refusal in new.check(old, direction).refusals
+            ]
+        assert all(line.isprintable() and len(line) < 1000 for line in lines)
 
 
 def doubling(form: SchemaType, levels: int, leaf: str) -> object:
     """A flat text that stands for a tree with 2 ** levels leaves."""
     if form == AVRO:
-        records = [avro.record(f"R{each + 1}", a=f"R{each}", b=f"R{each}") for each in range(levels)]
+        records = [avro.record(f"R{level + 1}", a=f"R{level}", b=f"R{level}") for level in range(levels)]
         return [avro.record("R0", a=leaf), *records]
     parts = {
         str(n + 1): closed(a={"$ref": f"#/$defs/{n}"}, b={"$ref": f"#/$defs/{n}"}) for n in range(levels)
@@ -97,16 +99,16 @@ def doubling(form: SchemaType, levels: int, leaf: str) -> object:
 
 @pytest.mark.parametrize("form", [AVRO, JSON])
 def test_shared_parts_are_judged_once(form: SchemaType) -> None:
-    narrow, wide = (doubling(form, 400, each) for each in ("string", ["string", "null"]))
+    narrow, wide = (doubling(form, 400, kind) for kind in ("string", ["string", "null"]))
     assert verdict(form, narrow, wide) == Verdict()
     refusals = verdict(form, wide, narrow).refusals
     assert len(refusals) == MAX_FINDINGS
-    assert all(each.rule.startswith("TYPE_") and len(each.field) < 400 for each in refusals)
+    assert all(refusal.rule.startswith("TYPE_") and len(refusal.field) < 400 for refusal in refusals)
 
 
 def test_a_change_in_hundreds_of_events_is_within_the_budget() -> None:
     old, new = (
-        {"oneOf": [closed("t", t={"const": tag}, x=each) for tag in range(200)]} for each in (NUMBER, INTEGER)
+        {"oneOf": [closed("t", t={"const": tag}, x=kind) for tag in range(200)]} for kind in (NUMBER, INTEGER)
     )
     assert rules(verdict(JSON, old, new).refusals) == ["TYPE_NARROWED"]
 
@@ -118,14 +120,14 @@ def test_a_flat_text_must_not_print_too_deep() -> None:
 
 def test_exponential_work_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "MAX_STEPS", 50_000)
-    unions = {"allOf": [{"anyOf": [{"minimum": each}, {"maximum": each}]} for each in range(60)]}
+    unions = {"allOf": [{"anyOf": [{"minimum": bound}, {"maximum": bound}]} for bound in range(60)]}
     assert rules(verdict(JSON, unions, INTEGER).refusals) == ["TOO_COMPLEX"]
     assert verdict(JSON, unions | INTEGER, unions | NUMBER) == Verdict()
     wide = {"allOf": [True] * 20_000}
     assert rules(verdict(JSON, wide, wide).refusals) == ["TOO_COMPLEX"]
     records = doubling(AVRO, 60, "int")
-    for each in records:
-        for field in each["fields"]:
+    for record in records:
+        for field in record["fields"]:
             field["default"] = 0 if field["type"] == "int" else {}
     with pytest.raises(InvalidSchemaError, match="too complex"):
         parsed(AVRO, records)

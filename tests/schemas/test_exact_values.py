@@ -164,10 +164,10 @@ def row_pool() -> DescriptorPool:
         file.dependency.append(pool.AddSerializedFile(module.DESCRIPTOR.serialized_pb).name)
     file.enum_type.add(name="State", value=[{"name": "NEW", "number": 0}, {"name": "PAID", "number": 1}])
     row = file.message_type.add(name="Row")
-    scalars = {each: {"type": f"TYPE_{each.upper()}"} for each in ("int64", "float", "double", "bytes")}
+    scalars = {kind: {"type": f"TYPE_{kind.upper()}"} for kind in ("int64", "float", "double", "bytes")}
     known = ("Any", "Duration", "Struct", "Timestamp", "Int64Value")
     others = {
-        each.lower(): {"type": "TYPE_MESSAGE", "type_name": f".google.protobuf.{each}"} for each in known
+        kind.lower(): {"type": "TYPE_MESSAGE", "type_name": f".google.protobuf.{kind}"} for kind in known
     }
     others["state"] = {"type": "TYPE_ENUM", "type_name": ".State"}
     others["next_row"] = {"type": "TYPE_MESSAGE", "type_name": ".Row"}

@@ -13,5 +13,5 @@ def test_a_guid_is_the_digest_of_text_and_references() -> None:
 
 def test_a_contract_counts_but_not_the_order_of_its_keys() -> None:
     contracts = [(None, None), ({}, None), (None, {}), ({"a": "bc"}, None), ({"ab": "c"}, None)]
-    assert len({guid_of("{}", (), *each) for each in contracts}) == len(contracts)
+    assert len({guid_of("{}", (), *contract) for contract in contracts}) == len(contracts)
     assert guid_of("{}", (), {"a": 1, "b": 2}) == guid_of("{}", (), {"b": 2, "a": 1})

@@ -42,12 +42,14 @@ def avro_sample(types: AvroTypes, declared: object, depth: int = 0) -> tuple[obj
             sent, shown = avro_sample(types, branch, depth + 1)
             return {branch_name(branch): sent}, shown
         case "record":
-            fields = {each["name"]: avro_sample(types, each["type"], depth + 1) for each in schema["fields"]}
+            fields = {
+                field["name"]: avro_sample(types, field["type"], depth + 1) for field in schema["fields"]
+            }
             return tuple({name: pair[side] for name, pair in fields.items()} for side in (0, 1))
         case "array":
-            return tuple([each] for each in avro_sample(types, schema["items"], depth + 1))
+            return tuple([item] for item in avro_sample(types, schema["items"], depth + 1))
         case "map":
-            return tuple({"k": each} for each in avro_sample(types, schema["values"], depth + 1))
+            return tuple({"k": entry} for entry in avro_sample(types, schema["values"], depth + 1))
         case "bytes" | "fixed":
             return "\0ÿ", "AP8="
         case "enum":
@@ -178,7 +180,7 @@ TWO_LISTS = {"$schema": DRAFT_2020, "properties": {"a": list_of("number"), "b": 
     ],
 )
 def test_json_schema_by_its_specification(schema, valid, invalid):
-    text, referenced = json.dumps(schema), {name: json.dumps(each) for name, each in TREES.items()}
+    text, referenced = json.dumps(schema), {name: json.dumps(tree) for name, tree in TREES.items()}
     parse(SchemaType.JSON, text, referenced)
     write = value_writer(SchemaType.JSON, text, referenced)
     assert json.loads(write(json.dumps(valid).encode())) == valid

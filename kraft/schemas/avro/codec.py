@@ -28,8 +28,8 @@ class ParsedAvro:
     def __init__(self, text: str, referenced: Iterable[str], *, checks_defaults: bool = False) -> None:
         parser = Parser(Budget())
         try:
-            for each in referenced:
-                parser.parse(each.removeprefix("\ufeff"), is_stored=True)
+            for referenced_text in referenced:
+                parser.parse(referenced_text.removeprefix("\ufeff"), is_stored=True)
             self._parsed = parser.parse(
                 text.removeprefix("\ufeff"), is_stored=True, checks_defaults=checks_defaults
             )

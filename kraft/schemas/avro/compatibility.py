@@ -43,7 +43,7 @@ class AvroComparison(Comparison):
 
     def key(self, pair: Pair) -> Hashable:
         """Names count by their text, and other types by their place in the schema."""
-        return tuple(each if isinstance(each, str) else id(each) for each in pair)
+        return tuple(side if isinstance(side, str) else id(side) for side in pair)
 
     def judge(self, reader: Any, writer: Any) -> Steps:
         """Apply Avro's rules of schema resolution."""
@@ -53,9 +53,13 @@ class AvroComparison(Comparison):
         if kind == "union":
             for branch in writer:
                 verdict = yield Pair(reader, branch)
-                is_alien = wanted["type"] not in ("union", self._writer.expand(branch)["type"])
-                is_alien |= any((each.field, each.rule) == ("", "NAME_MISMATCH") for each in verdict.refusals)
-                yield self._mismatch(reader, writer) if verdict.refusals and is_alien else verdict
+                # A branch that has no counterpart in the reader is reported as a mismatch of the whole union.
+                has_other_type = wanted["type"] not in ("union", self._writer.expand(branch)["type"])
+                has_other_name = any(
+                    (refusal.field, refusal.rule) == ("", "NAME_MISMATCH") for refusal in verdict.refusals
+                )
+                lacks_counterpart = verdict.refusals and (has_other_type or has_other_name)
+                yield self._mismatch(reader, writer) if lacks_counterpart else verdict
         elif wanted["type"] == "union":
             yield from self._branches(reader, writer)
         elif wanted["type"] not in (kind, *PROMOTIONS.get(kind, ())):
@@ -83,11 +87,15 @@ class AvroComparison(Comparison):
         )
 
     def _branches(self, union: list[Any], writer: Any) -> Steps:
-        """Some branch must read the type. A namesake's own findings say more than "no branch fits"."""
+        """Some branch of the reader's union must read the writer's type.
+
+        If none does, the findings of the branch with the writer's name are reported. They name a field, and
+        so say more than "no branch fits".
+        """
         name, verdict = branch_name(writer), None
         candidates = self._by_written_name(union).get(short_name(name), [])
         self.budget.spend(len(candidates))
-        for branch in sorted(candidates, key=lambda each: branch_name(each) != name):
+        for branch in sorted(candidates, key=lambda candidate: branch_name(candidate) != name):
             tried = yield Pair(branch, writer)
             if not tried.refusals:
                 yield tried
@@ -108,13 +116,17 @@ class AvroComparison(Comparison):
             for branch in union:
                 name, aliases = branch_name(branch), self._reader.expand(branch).get("aliases", ())
                 self.budget.spend(1 + len(aliases))
-                promoted = [each for each, readers in PROMOTIONS.items() if name in readers]
-                for each in set(map(short_name, (name, *aliases, *promoted))):
-                    index[each].append(branch)
+                promoted = [writer_type for writer_type, readers in PROMOTIONS.items() if name in readers]
+                for written_name in set(map(short_name, (name, *aliases, *promoted))):
+                    index[written_name].append(branch)
         return self._unions[id(union)]
 
     def _named(self, wanted: Definition, written: Definition) -> Steps:
-        lists = (each.get(key, ()) for each in (wanted, written) for key in ("aliases", "fields", "symbols"))
+        lists = (
+            definition.get(key, ())
+            for definition in (wanted, written)
+            for key in ("aliases", "fields", "symbols")
+        )
         self.budget.spend(sum(map(len, lists)))
         if not has_name(wanted, written["name"], aliases_are_full=True):
             own, other = quoted(wanted["name"]), quoted(written["name"])
@@ -127,7 +139,7 @@ class AvroComparison(Comparison):
                 f"Keep the name {own}.",
             )
         if wanted["type"] == "record":
-            yield from self._fields(wanted["fields"], {each["name"]: each for each in written["fields"]})
+            yield from self._fields(wanted["fields"], {field["name"]: field for field in written["fields"]})
         elif wanted["type"] == "enum":
             yield from self._symbols(wanted, written)
         elif wanted["size"] != written["size"]:
@@ -190,7 +202,7 @@ class AvroComparison(Comparison):
                 yield warning(
                     "DECIMAL_SCALE_CHANGED", f"{change('scale', *scales)}, which moves the point", _KEEP
                 )
-            elif all(type(each) is int for each in digits) and digits[0] > digits[1]:
+            elif all(type(count) is int for count in digits) and digits[0] > digits[1]:
                 problem = f"{change('precision', *digits)}, which may be too few digits"
                 yield warning("DECIMAL_PRECISION_NARROWED", problem, _KEEP)
         if loss := _LOSSES.get((written["type"], wanted["type"])):

@@ -42,7 +42,8 @@ def read_avro(schema: ParsedAvro, body: bytes) -> str:
         try:
             document = schema.read(stream)
         except (ValueError, OverflowError):
-            document = schema.read_stored_forms(stream := BytesIO(body))
+            stream = BytesIO(body)
+            document = schema.read_stored_forms(stream)
     except (EOFError, LookupError, ArithmeticError) as error:
         raise ValueError("the bytes do not fit the schema") from error
     if rest := len(body) - stream.tell():
@@ -54,7 +55,7 @@ def _with_named_floats(value: object) -> object:
     """Spell out NaN and the infinities, which msgspec would print as null."""
     match value:
         case dict():
-            return {key: _with_named_floats(each) for key, each in value.items()}
+            return {key: _with_named_floats(member) for key, member in value.items()}
         case list():
             return list(map(_with_named_floats, value))
         case float() if not math.isfinite(value):
@@ -70,7 +71,8 @@ def write_avro(schema: ParsedAvro, text: bytes, *, is_standard: bool = False) ->
     value = conversion.of(root, text.decode() if is_bare else read_document(text), "$")
     if schema.is_raw:
         return bytes(value)
-    fastavro.schemaless_writer(output := BytesIO(), schema.record, {"$": value})
+    output = BytesIO()
+    fastavro.schemaless_writer(output, schema.record, {"$": value})
     return output.getvalue()
 
 
@@ -98,14 +100,14 @@ class _Conversion:
         schema = self._types.expand(declared)
         match schema["type"], datum:
             case "union", _:
-                return self._union([self._types.expand(each) for each in schema["branches"]], datum, path)
+                return self._union([self._types.expand(branch) for branch in schema["branches"]], datum, path)
             case "record", dict() as fields:
                 return self._record(schema, fields, path)
             case "array", list() as items:
-                return [self.of(schema["items"], each, f"{path}[{at}]") for at, each in enumerate(items)]
+                return [self.of(schema["items"], item, f"{path}[{at}]") for at, item in enumerate(items)]
             case "map", dict() as entries:
                 return {
-                    key: self.of(schema["values"], each, f"{path}.{key}") for key, each in entries.items()
+                    key: self.of(schema["values"], entry, f"{path}.{key}") for key, entry in entries.items()
                 }
         is_latin = self._is_standard or self._is_default
         if self._is_standard and family_of(schema) == "decimal" and _looks_like_number(datum):
@@ -122,7 +124,7 @@ class _Conversion:
             raise _MisfitError(f"expected {expected}, got {_quoted(datum)}", path, hint) from None
 
     def _record(self, schema: Definition, given: dict[str, object], path: str) -> dict[str, object]:
-        fields = {each["name"]: each for each in schema["fields"]}
+        fields = {field["name"]: field for field in schema["fields"]}
         for name in given:
             if name not in fields:
                 raise _MisfitError(f"{schema['name']} has no field {name!r}", path, _nearest(name, fields))
@@ -153,8 +155,8 @@ class _Conversion:
             return branch_name(branch), value
         if isinstance(datum, dict) and len(datum) == 1:
             ((label, inner),) = datum.items()
-            labelled = [each for each in branches if branch_name(each) == label]
-            labelled = labelled or [each for each in branches if short_name(branch_name(each)) == label]
+            labelled = [branch for branch in branches if branch_name(branch) == label]
+            labelled = labelled or [branch for branch in branches if short_name(branch_name(branch)) == label]
             if len(labelled) > 1:
                 names = " and ".join(map(branch_name, labelled))
                 raise _MisfitError(f"the label {label!r} fits {names}", path, "Write the full name.")
@@ -163,7 +165,7 @@ class _Conversion:
         if len(misfits) == 1:
             raise misfits[0]
         unfit = _MisfitError(f"expected {' or '.join(map(_described, branches))}, got {_quoted(datum)}", path)
-        raise max([unfit, *misfits], key=lambda each: len(each.path))
+        raise max([unfit, *misfits], key=lambda misfit: len(misfit.path))
 
     def _scalar(self, schema: Definition, datum: Any, *, is_latin: bool) -> object:
         kind, family = schema["type"], "" if self._is_default else family_of(schema)
@@ -250,9 +252,9 @@ def _described(schema: Definition) -> str:
 
 
 def _nearest(name: str, fields: Iterable[str]) -> str:
-    spellings = {each.lower(): each for each in fields}
+    spellings = {field.lower(): field for field in fields}
     return "".join(
-        f"Did you mean {spellings[each]!r}?" for each in get_close_matches(name.lower(), spellings, 1)
+        f"Did you mean {spellings[match]!r}?" for match in get_close_matches(name.lower(), spellings, 1)
     )
 
 

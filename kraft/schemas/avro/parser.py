@@ -58,7 +58,9 @@ class Parser:
         """
         self._is_stored, self._used, self._with_defaults = is_stored, {}, []
         if "//" in text or "/*" in text:
-            text = _TEXT_OR_COMMENT.sub(lambda each: re.sub(".", " ", each[0]) if each[1] else each[0], text)
+            text = _TEXT_OR_COMMENT.sub(
+                lambda found: re.sub(".", " ", found[0]) if found[1] else found[0], text
+            )
         types = AvroTypes(self._type(read_json(text, _finite, self._budget), ""), self.named)
         for name in self._used:
             if name not in self.named:
@@ -76,8 +78,8 @@ class Parser:
         if isinstance(given, str):
             return self._use(given, space)
         if isinstance(given, list):
-            branches = [self._type(each, space) for each in given]
-            if any(isinstance(each, list) for each in branches):
+            branches = [self._type(branch, space) for branch in given]
+            if any(isinstance(branch, list) for branch in branches):
                 raise InvalidSchemaError(f"the union {quoted(given)} contains a union")
             _check_unique(list(map(branch_name, branches)), "a union has the type")
             return branches
@@ -115,7 +117,7 @@ class Parser:
             raise InvalidSchemaError(f"the name {quoted(name)} belongs to a primitive type")
         definition = {"type": given["type"], "name": name, **_texts(given, "doc")}
         definition |= self._content(given, name) | properties
-        if aliases := dict.fromkeys(self._full_name(each, space) for each in _aliases(given)):
+        if aliases := dict.fromkeys(self._full_name(alias, space) for alias in _aliases(given)):
             definition["aliases"] = list(aliases)
         first = self.named.setdefault(name, definition)
         if first is not definition and _essence(first) != _essence(definition):
@@ -129,15 +131,15 @@ class Parser:
                 raise InvalidSchemaError(f"{quoted(name)} cannot have the size {quoted(size)}")
             return {"size": size}
         if given["type"] == "enum":
-            symbols = [self._name(each) for each in _required(given, "symbols", list)]
+            symbols = [self._name(symbol) for symbol in _required(given, "symbols", list)]
             _check_unique(symbols, f"{quoted(name)} has the symbol")
             if (default := _texts(given, "default")) and given["default"] not in symbols:
                 raise InvalidSchemaError(
                     f"the default {quoted(given['default'])} is no symbol of {quoted(name)}"
                 )
             return {"symbols": symbols, **default}
-        fields = [self._field(each, name) for each in _required(given, "fields", list)]
-        _check_unique([each["name"] for each in fields], f"{quoted(name)} has the field")
+        fields = [self._field(field, name) for field in _required(given, "fields", list)]
+        _check_unique([field["name"] for field in fields], f"{quoted(name)} has the field")
         return {"fields": fields}
 
     def _field(self, given: Any, record: str) -> Definition:
@@ -182,13 +184,13 @@ class Parser:
         self._budget.spend(2 + len(schema))
         match schema["type"], value:
             case "union", _:
-                return any(self._fits(types, each, value, depth + 1) for each in schema["branches"])
+                return any(self._fits(types, branch, value, depth + 1) for branch in schema["branches"])
             case "record", dict() as given:
                 parts = ((f["type"], given.get(f["name"], f.get("default", ...))) for f in schema["fields"])
             case "array", list() as items:
-                parts = ((schema["items"], each) for each in items)
+                parts = ((schema["items"], item) for item in items)
             case "map", dict() as entries:
-                parts = ((schema["values"], each) for each in entries.values())
+                parts = ((schema["values"], entry) for entry in entries.values())
             case "int" | "long", _:
                 return type(value) is int and value in INTEGERS[schema["type"]]
             case "float" | "double", _:
@@ -197,7 +199,7 @@ class Parser:
                 return True
             case _:
                 return False
-        return all(self._fits(types, kind, each, depth + 1) for kind, each in parts)
+        return all(self._fits(types, kind, part, depth + 1) for kind, part in parts)
 
 
 def _finite(number: Decimal) -> float:
@@ -217,7 +219,7 @@ def _default(kind: Any, value: object) -> object:
 def _is_name(name: str) -> bool:
     if name.isascii():
         return is_portable_name(name)
-    is_word = all(each == "_" or each.isalpha() or each.isdecimal() for each in name)
+    is_word = all(letter == "_" or letter.isalpha() or letter.isdecimal() for letter in name)
     return is_word and not name[0].isdecimal() and max(name) <= "\uffff"
 
 
@@ -234,19 +236,19 @@ def _texts(given: Definition, key: str) -> Definition:
 
 def _aliases(given: Definition) -> list[str]:
     aliases = given.get("aliases", [])
-    if not (isinstance(aliases, list) and all(isinstance(each, str) for each in aliases)):
+    if not (isinstance(aliases, list) and all(isinstance(alias, str) for alias in aliases)):
         raise InvalidSchemaError(f"the aliases of {quoted(given['name'])} must be an array of strings")
     return list(dict.fromkeys(aliases))
 
 
 def _without(given: Definition, keys: frozenset[str]) -> Definition:
-    return {key: each for key, each in given.items() if key not in keys}
+    return {key: value for key, value in given.items() if key not in keys}
 
 
 def _essence(definition: Definition) -> Definition:
     """The parts in which two definitions of one name must agree."""
     ignored = frozenset(("doc", "aliases"))
-    fields = [_without(each, ignored) for each in definition.get("fields", ())]
+    fields = [_without(field, ignored) for field in definition.get("fields", ())]
     if definition["type"] == "enum":
         ignored |= {"default"}
     return _without(definition, ignored) | {"fields": fields}

@@ -31,7 +31,7 @@ class _Printer:
         if depth > MAX_NESTING:  # a flat text gets deep if each type uses the next
             raise InvalidSchemaError(TOO_DEEP)
         if isinstance(schema, list):
-            return [self.document(each, space, depth + 1) for each in schema]
+            return [self.document(branch, space, depth + 1) for branch in schema]
         if isinstance(schema, str):
             return _relative(schema, space) if schema in self._known else self._defined(schema, space, depth)
         shown = self._ordered(schema, own_keys(schema["type"]))
@@ -47,17 +47,17 @@ class _Printer:
             shown["namespace"] = space
         if "fields" in rest:
             rest["fields"] = [
-                self._ordered(each, FIELD_KEYS) | {"type": self.document(each["type"], space, depth + 3)}
-                for each in rest["fields"]
+                self._ordered(field, FIELD_KEYS) | {"type": self.document(field["type"], space, depth + 3)}
+                for field in rest["fields"]
             ]
         if aliases := rest.pop("aliases", None):
-            rest["aliases"] = list(dict.fromkeys(_relative(each, space) for each in aliases))
+            rest["aliases"] = list(dict.fromkeys(_relative(alias, space) for alias in aliases))
         return shown | rest
 
     def _ordered(self, given: Definition, reserved: frozenset[str]) -> Definition:
         if not self._sorts:
             return dict(given)
-        own = {key: each for key, each in given.items() if key in reserved}
+        own = {key: value for key, value in given.items() if key in reserved}
         if "aliases" in own:
             own["aliases"] = sorted(own["aliases"])
         if "default" in own:

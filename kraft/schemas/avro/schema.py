@@ -19,9 +19,9 @@ class AvroSchema(Schema):
 
     def __init__(self, text: str, referenced: Mapping[str, str], *, is_stored: bool = False) -> None:
         parser = Parser(Budget())
-        for name, each in referenced.items():
+        for name, referenced_text in referenced.items():
             try:
-                parser.parse(each, is_stored=True)
+                parser.parse(referenced_text, is_stored=True)
             except InvalidSchemaError as error:
                 raise InvalidSchemaError(f"in the reference {quoted(name)}: {error}") from None
         self._referenced = tuple(parser.named)
@@ -39,19 +39,20 @@ class AvroSchema(Schema):
 
     def resolved(self, *, normalize: bool = False) -> str:
         """The text with the referenced types written out. Raises InvalidSchemaError beyond a limit."""
-        checked_size(text := print_avro(self._types, (), sorts=normalize))
+        text = print_avro(self._types, (), sorts=normalize)
+        checked_size(text)
         return text
 
     def record_names(self) -> tuple[str, ...]:
         """The name of the type, or the names in a union."""
         root = self._types.root
         names = map(branch_name, root if isinstance(root, list) else [root])
-        return tuple(each for each in names if each in self._types.named)
+        return tuple(name for name in names if name in self._types.named)
 
     def field_names(self) -> tuple[str, ...]:
         """The fields of a record."""
         root = self._types.expand(self._types.root)
-        return tuple(each["name"] for each in root.get("fields", ()))
+        return tuple(field["name"] for field in root.get("fields", ()))
 
     def check(self, old: Self, direction: Direction, *, lenient: bool = False) -> Verdict:  # noqa: ARG002
         """Check this schema as the successor of `old`."""

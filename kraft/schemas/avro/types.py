@@ -66,7 +66,7 @@ def has_name(schema: Definition, name: str, *, aliases_are_full: bool = False) -
 
 def written_names(field: Definition, written: Container[str]) -> list[str]:
     """The writer's fields that a reader's field matches. The field's own name comes before its aliases."""
-    return [each for each in (field["name"], *field.get("aliases", ())) if each in written]
+    return [name for name in (field["name"], *field.get("aliases", ())) if name in written]
 
 
 def logical_type(schema: Definition) -> str:

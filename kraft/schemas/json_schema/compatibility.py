@@ -34,10 +34,17 @@ class JsonComparison(Context):
     def judge(self, reader: Node, writer: tuple[Node, ...]) -> Steps:
         """Each constraint of the reader must hold for each branch of the writer."""
         parts = self.constraints([reader])
-        changed = [part for part in parts if not any(self.equality.holds(part, each) for each in writer)]
-        if not changed or not (written := Values(writer, self.budget)).kinds:
+        changed = [
+            part
+            for part in parts
+            if not any(self.equality.holds(part, written_part) for written_part in writer)
+        ]
+        if not changed:
             return
-        if union := next((each for each in writer if each.branches), None):
+        written = Values(writer, self.budget)
+        if not written.kinds:  # the writer allows no value at all
+            return
+        if union := next((node for node in writer if node.branches), None):
             yield from self._written_branches(changed, writer, union)
             return
         for part in changed:
@@ -46,14 +53,15 @@ class JsonComparison(Context):
             )
 
     def _written_branches(self, parts: list[Node], writer: tuple[Node, ...], union: Node) -> Steps:
-        rest = tuple(each for each in writer if each is not union)
-        plain = tuple(each for each in rest if not each.branches)
+        """Each of the reader's `parts` must accept each branch of a `union` among the writer's nodes."""
+        rest = tuple(node for node in writer if node is not union)
+        plain = tuple(node for node in rest if not node.branches)
         for part in map(self._alone, parts):
             # Without the unions, the lenient policy would take their properties for new properties.
             if plain and not self.is_lenient and (yield Pair(part, plain)) == PASSED:
                 continue  # the unions play no part, and their combinations may be many
             if "type" in part.keywords:  # one finding and one remedy for all branches
-                kinds = frozenset().union(*(self._kinds((*plain, each)) for each in union.branches))
+                kinds = frozenset().union(*(self._kinds((*plain, option)) for option in union.branches))
                 if len(rest) == len(plain) and kinds - part.keywords["type"]:
                     yield from judge_type(self, part.keywords["type"], kinds)
                     continue
@@ -63,13 +71,13 @@ class JsonComparison(Context):
     def _kinds(self, nodes: tuple[Node, ...]) -> frozenset[str]:
         """The kinds that nodes allow. None are certain if a further union limits them."""
         values = self.values(nodes)
-        return frozenset() if any(each.branches for each in values.nodes) else values.kinds
+        return frozenset() if any(node.branches for node in values.nodes) else values.kinds
 
     def _alone(self, part: Node) -> Node:
         """A node without its `allOf`, whose members are judged on their own."""
         if "allOf" not in part.keywords or part.keywords.keys() & _OPAQUE.keys():
             return part
-        own = {key: each for key, each in part.keywords.items() if key != "allOf"}
+        own = {key: value for key, value in part.keywords.items() if key != "allOf"}
         return self._stripped.setdefault(part, Node(own))
 
     def _plain(self, wanted: dict[str, Any], written: Values) -> Steps:
@@ -94,19 +102,19 @@ class JsonComparison(Context):
                 yield self.refusal(rule_name(key, "CHANGED"), problem, KEEP, KEEP)
 
     def _negation(self, forbidden: Node, written: Values) -> Steps:
-        for each in written.stated("not"):
-            if (yield self.pair(each, [forbidden])) == PASSED:
+        for written_not in written.stated("not"):
+            if (yield self.pair(written_not, [forbidden])) == PASSED:
                 return
         if not written.excludes(self.values([forbidden])):
             yield self.unproven("NOT_TYPE_EXTENDED", "not")
 
     def _condition(self, wanted: dict[str, Any], written: Values) -> Steps:
-        conditions = [each.keywords for each in written.nodes if "if" in each.keywords]
-        same = [each for each in conditions if self.equality.holds(wanted["if"], each["if"])]
+        conditions = [node.keywords for node in written.nodes if "if" in node.keywords]
+        same = [condition for condition in conditions if self.equality.holds(wanted["if"], condition["if"])]
         for key in ("then", "else"):
             if key == "then" and written.excludes(self.values([wanted["if"]])):
                 continue
-            known = written.nodes + self.constraints(each.get(key, ANYTHING) for each in same)
+            known = written.nodes + self.constraints(condition.get(key, ANYTHING) for condition in same)
             verdict = yield Pair(wanted.get(key, ANYTHING), tuple(dict.fromkeys(known)))
             yield self.unproven("CONDITION_CHANGED", "if", "then", "else") if verdict.refusals else verdict
 
@@ -125,15 +133,15 @@ class JsonComparison(Context):
             if not verdict.refusals:
                 yield verdict
                 if "oneOf" in union.keywords:
-                    yield from self._overlaps(written, [each for _, each in candidates if each is not values])
+                    yield from self._overlaps(
+                        written, [other for _, other in candidates if other is not values]
+                    )
                 return
-            is_same = _titles(values) & _titles(written) if _titles(values) else not written.excludes(values)
-            is_same = is_same or bool(written.tags and written.tags == values.tags)
-            if closest is None and (is_same or (len(candidates) == 1 and not written.excludes(values))):
+            if closest is None and _is_counterpart(values, written, is_only_branch=len(candidates) == 1):
                 closest = verdict
         if len(written.constants or ()) > 1:
-            for each in sorted(written.constants or ()):
-                yield from descend("", union, (Node({"enum": frozenset([each])}),))
+            for allowed in sorted(written.constants or ()):
+                yield from descend("", union, (Node({"enum": frozenset([allowed])}),))
             return
         branch_text = self._described(written)
         yield closest or self.refusal(
@@ -152,11 +160,11 @@ class JsonComparison(Context):
     def _candidates(self, union: Node, written: Values) -> list[tuple[Node, Values]]:
         """The branches that allow the writer's kind, the most similar first."""
         if union not in self._unions:
-            described = ((each, self.values([each])) for each in union.branches)
-            self._unions[union] = [(each, values, _traits(values)) for each, values in described]
+            described = ((branch, self.values([branch])) for branch in union.branches)
+            self._unions[union] = [(branch, values, _traits(values)) for branch, values in described]
         traits = _traits(written)
         self.budget.spend(len(union.branches) * (1 + len(traits) // 50))
-        ranked = sorted(self._unions[union], key=lambda each: -len(each[2] & traits))
+        ranked = sorted(self._unions[union], key=lambda entry: -len(entry[2] & traits))
         return [(branch, values) for branch, values, _ in ranked if values.kinds & written.kinds]
 
     def _overlaps(self, written: Values, others: list[Values]) -> Steps:
@@ -168,11 +176,23 @@ class JsonComparison(Context):
             )
 
 
+def _is_counterpart(branch: Values, written: Values, *, is_only_branch: bool) -> bool:
+    """Whether a refusing branch is probably the writer's type in the other version.
+
+    The findings of such a branch name the changed field, and so say more than "no branch accepts the data".
+    """
+    has_same_title = bool(_titles(branch) & _titles(written))
+    has_same_tags = bool(written.tags) and written.tags == branch.tags
+    if has_same_title or has_same_tags:
+        return True
+    return (is_only_branch or not _titles(branch)) and not written.excludes(branch)
+
+
 def _titles(values: Values) -> set[str]:
-    return {quoted(each.title[:200]) for each in values.nodes if each.title}
+    return {quoted(node.title[:200]) for node in values.nodes if node.title}
 
 
 def _traits(values: Values) -> set[Hashable]:
     """The marks by which a branch is recognized in another version."""
-    names = (name for each in values.stated("properties") for name in each)
+    names = (name for properties in values.stated("properties") for name in properties)
     return {*_titles(values), *names, *values.tags.items(), values.constants}

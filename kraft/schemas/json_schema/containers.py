@@ -24,7 +24,9 @@ class ObjectRules:
         self._wanted = wanted
         self._written = written
         self._own = wanted.get("properties", {})
-        self._declared = dict.fromkeys(name for each in written.stated("properties") for name in each)
+        self._declared = dict.fromkeys(
+            name for properties in written.stated("properties") for name in properties
+        )
         self._required = written.required()
 
     def steps(self) -> Steps:
@@ -45,20 +47,28 @@ class ObjectRules:
             )
 
     def _applying(self, keywords: dict[str, Any], name: str, *, in_doubt: bool) -> list[Node]:
-        """The subschemas for a property. `in_doubt` includes those that depend on an unusable pattern."""
+        """The subschemas that apply to a property.
+
+        Some patterns cannot be matched in linear time, so it is unknown whether their subschemas apply.
+        `in_doubt` includes those subschemas. A safe verdict includes them for the reader, who may demand
+        them, and leaves them out for the writer, who may not keep them.
+        """
         self._check.budget.spend(2)
         patterns = keywords.get("patternProperties", {})
-        matches = {each: self._check.patterns.matches(each, name) for each in patterns}
-        nodes = [patterns[each] for each, found in matches.items() if found or (found is None and in_doubt)]
+        matches = {pattern: self._check.patterns.matches(pattern, name) for pattern in patterns}
+        nodes = [
+            patterns[pattern] for pattern, found in matches.items() if found or (found is None and in_doubt)
+        ]
         if name in keywords.get("properties", ()):
             return [keywords["properties"][name], *nodes]
-        if not any(matches.values()) and (in_doubt or None not in matches.values()):
+        is_certain = None not in matches.values()
+        if not any(matches.values()) and (in_doubt or is_certain):
             nodes.append(keywords.get("additionalProperties", ANYTHING))
         return nodes
 
     def _writers(self, name: str) -> tuple[Node, ...]:
-        found = (self._applying(each.keywords, name, in_doubt=False) for each in self._written.nodes)
-        return self._check.constraints(node for each in found for node in each)
+        found = (self._applying(node.keywords, name, in_doubt=False) for node in self._written.nodes)
+        return self._check.constraints(node for applying in found for node in applying)
 
     def _property(self, name: str) -> Steps:
         check, writers = self._check, self._writers(name)
@@ -97,7 +107,7 @@ class ObjectRules:
         check = self._check
         problem = f"the {check.reading} version requires this property, which {check.writing} data may lack"
         loosen, tighten = f'Remove {quoted([name])} from "required"', f'Add {quoted([name])} to "required".'
-        if any(each.has_default for each in flattened([self._own.get(name, ANYTHING)], check.budget)):
+        if any(part.has_default for part in flattened([self._own.get(name, ANYTHING)], check.budget)):
             problem += "; validators do not fill in the default"
             remedy = f"{loosen}." if check.is_backward else tighten
             return warning("REQUIRED_ATTRIBUTE_WITH_DEFAULT_ADDED", problem, remedy)
@@ -109,21 +119,21 @@ class ObjectRules:
         """Judge the properties that neither version names. Two different patterns may match the same name."""
         check, own_patterns = self._check, self._wanted.get("patternProperties", {})
         own_rest = self._wanted.get("additionalProperties", ANYTHING)
-        stating = [each.keywords for each in self._written.nodes]
+        stating = [node.keywords for node in self._written.nodes]
         # Any one node describes all written objects, so take the node that says the most.
         source = max(
             stating,
-            key=lambda each: ("additionalProperties" in each, "patternProperties" in each),
+            key=lambda stated: ("additionalProperties" in stated, "patternProperties" in stated),
             default={},
         )
         patterns, rest = source.get("patternProperties", {}), source.get("additionalProperties", ANYTHING)
         check.budget.spend(len(patterns) * (1 + len(own_patterns)))
-        pairs = [(own_rest, each) for pattern, each in patterns.items() if pattern not in own_patterns]
+        pairs = [(own_rest, node) for pattern, node in patterns.items() if pattern not in own_patterns]
         for pattern, reader in own_patterns.items():
             if pattern in patterns:
                 yield from descend(f"./{one_line(pattern)}/", *check.pair(reader, [patterns[pattern]]))
             else:
-                pairs += [(reader, each) for each in (rest, *patterns.values())]
+                pairs += [(reader, node) for node in (rest, *patterns.values())]
         changed = check.unproven("PATTERN_PROPERTIES_CHANGED", "patternProperties", "additionalProperties")
         for reader, writer in pairs:
             verdict = yield check.pair(reader, [writer])
@@ -139,7 +149,9 @@ class ObjectRules:
         check = self._check
         for key, rule in (("dependentRequired", "ARRAY"), ("dependentSchemas", "SCHEMA")):
             for name, needed in self._wanted.get(key, {}).items():
-                stated = [each[name] for each in self._written.stated(key) if name in each]
+                stated = [
+                    dependencies[name] for dependencies in self._written.stated(key) if name in dependencies
+                ]
                 refusal = check.unproven(
                     f"DEPENDENCY_{rule}_{'CHANGED' if stated else 'ADDED'}", key, "dependencies"
                 )
@@ -160,8 +172,10 @@ def judge_items(check: Context, wanted: dict[str, Any], written: Values) -> Step
         if written.keeps("maxItems", index):
             return
         reader = _item(wanted, index)
-        verdict = yield (pair := check.pair(reader, [_item(each.keywords, index) for each in written.nodes]))
-        if verdict.refusals and min(own, other) <= index < max(own, other):
+        pair = check.pair(reader, [_item(node.keywords, index) for node in written.nodes])
+        verdict = yield pair
+        is_described_by_one_version = min(own, other) <= index < max(own, other)
+        if verdict.refusals and is_described_by_one_version:
             rule = "ITEM_ADDED_TO_OPEN" if own > other else "ITEM_REMOVED_FROM_CLOSED"
             yield check.unproven(f"{rule}_CONTENT_MODEL", "items", "prefixItems", "additionalItems")
         elif verdict.refusals and (reader is NOTHING or not pair.writer):

@@ -26,7 +26,7 @@ class Context(Comparison):
 
     def constraints(self, nodes: Iterable[Node]) -> tuple[Node, ...]:
         """The flattened nodes that limit values themselves."""
-        return tuple(each for each in flattened(nodes, self.budget) if each.keywords.keys() - {"allOf"})
+        return tuple(node for node in flattened(nodes, self.budget) if node.keywords.keys() - {"allOf"})
 
     def pair(self, reader: Node, writers: Iterable[Node]) -> Pair:
         """The question whether `reader` accepts each value that fits all `writers`."""

@@ -101,7 +101,7 @@ class Draft:
         if (key == "enum" and isinstance(value, list)) or (key, value) == ("required", []):
             return True  # generators write empty lists for draft 4 too
         if key in _MAPS and isinstance(value, dict):
-            return all(self._allows(key, {"x": each}) for each in _outline(list(value.values())))
+            return all(self._allows(key, {"x": member}) for member in _outline(list(value.values())))
         return key in ("default", "const") or self._allows(key, _outline(value))
 
     def _allows(self, key: str, outline: object) -> bool:
@@ -118,10 +118,10 @@ class Draft:
             keywords["prefixItems"] = keywords.pop("items")
             if rest is not None:  # even `true` would hide the further items from `unevaluatedItems`
                 keywords["items"] = rest
-        for name, each in keywords.pop("dependencies", {}).items():
-            key = "dependentRequired" if isinstance(each, list) else "dependentSchemas"
+        for name, dependency in keywords.pop("dependencies", {}).items():
+            key = "dependentRequired" if isinstance(dependency, list) else "dependentSchemas"
             if self.number < 2019:
-                keywords.setdefault(key, {})[name] = each
+                keywords.setdefault(key, {})[name] = dependency
         if self.number == 4:
             for bound, flag in (("minimum", "exclusiveMinimum"), ("maximum", "exclusiveMaximum")):
                 if keywords.pop(flag, False) and bound in keywords:
@@ -141,8 +141,8 @@ def _outline(value: Any, depth: int = 0) -> Any:
         case dict():
             return {}
         case list():
-            outlines = (_outline(each, depth + 1) for each in (value if depth < 2 else ()))
-            return list({repr(each): each for each in outlines}.values())
+            outlines = (_outline(item, depth + 1) for item in (value if depth < 2 else ()))
+            return list({repr(outline): outline for outline in outlines}.values())
         case str():
             return value if value in KINDS else "x"
         case int() | Decimal() if not isinstance(value, bool):

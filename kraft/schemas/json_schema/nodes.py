@@ -86,16 +86,17 @@ class Equality:
             one, other, parent = waiting.popleft()
             self._budget.spend(1 + len(one) if isinstance(one, dict | list | frozenset) else 1)
             if isinstance(one, Node):
-                is_equal = self._known.get(pair := (one, other), True)
+                pair = one, other
+                is_equal = self._known.get(pair, True)
                 if pair not in self._known and pair not in parents:
                     parents[pair] = parent
                     waiting.append((one.keywords, other.keywords, pair))
             elif isinstance(one, dict):
                 if is_equal := one.keys() == other.keys():
-                    waiting += [(each, other[key], parent) for key, each in one.items()]
+                    waiting += [(member, other[key], parent) for key, member in one.items()]
             elif isinstance(one, list):
                 if is_equal := len(one) == len(other):
-                    waiting += [(each, other[index], parent) for index, each in enumerate(one)]
+                    waiting += [(item, other[index], parent) for index, item in enumerate(one)]
             else:
                 is_equal = one == other
             if not is_equal:

@@ -179,7 +179,8 @@ class Parser:
                 self._addressed[scope.uri] = given, scope
         if self._addressed[outer.uri][0] is given:
             self._addressed[outer.uri] = given, scope
-        if isinstance(old_id := given.get("id"), str) and old_id.startswith("#"):
+        old_id = given.get("id")
+        if isinstance(old_id, str) and old_id.startswith("#"):
             # Kafka Connect's converter writes the anchors of draft 4, without naming that draft.
             self._addressed.setdefault(scope.uri + old_id, (given, scope))
         for anchor in resource.anchors():

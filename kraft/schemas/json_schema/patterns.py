@@ -36,7 +36,7 @@ class Patterns:
         if weight > _MAX_WEIGHT:
             return None, 0
         self._budget.spend(1000 + 8 * weight)
-        plain = re.sub(r"\\.", lambda each: _ASCII_CLASSES.get(each[0], each[0]), pattern)
+        plain = re.sub(r"\\.", lambda escape: _ASCII_CLASSES.get(escape[0], escape[0]), pattern)
         try:
             return SchemaValidator(core_schema.str_schema(pattern=plain, regex_engine="rust-regex")), weight
         except (SchemaError, UnicodeError):

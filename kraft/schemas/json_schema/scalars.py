@@ -42,9 +42,10 @@ def judge_scalars(check: Context, wanted: dict[str, Any], written: Values) -> St
         yield check.tightened("multipleOf", wanted["multipleOf"], written, "CHANGED")
     if "array" in kinds and wanted.get("uniqueItems") and not any(written.stated("uniqueItems")):
         yield check.tightened("uniqueItems", True, written, "ADDED")
-    if "string" in kinds and (pattern := wanted.get("pattern")) and pattern not in written.stated("pattern"):
+    pattern = wanted.get("pattern")
+    if "string" in kinds and pattern and pattern not in written.stated("pattern"):
         texts = written.listed("string")
-        if not (texts and all(check.patterns.matches(pattern, each) for each in texts)):
+        if not (texts and all(check.patterns.matches(pattern, text) for text in texts)):
             yield check.tightened("pattern", pattern, written, "CHANGED")
     if "string" in kinds and "format" in wanted and wanted["format"] not in written.stated("format"):
         problem = f"{check.writing} data may not have the format {quoted(wanted['format'][:200])}"
@@ -81,7 +82,7 @@ def _are_multiples(written: Values, factor: Any) -> bool:
 def listing(check: Context, constants: frozenset[Constant]) -> str:
     """Constants as the value of `enum`."""
     text = ",".join(
-        sorted(each if kind in ("array", "object") else print_json(each) for kind, each in constants)
+        sorted(value if kind in ("array", "object") else print_json(value) for kind, value in constants)
     )
     check.budget.spend(len(constants) + len(text) // 100)
     return one_line(f"[{text}]")

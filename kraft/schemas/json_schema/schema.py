@@ -19,9 +19,9 @@ class JsonSchema(Schema):
 
     def __init__(self, text: str, referenced: Mapping[str, str], *, is_stored: bool = False) -> None:
         parser = Parser()
-        for name, each in referenced.items():
+        for name, referenced_text in referenced.items():
             try:
-                parser.add(name, each, is_stored=True)
+                parser.add(name, referenced_text, is_stored=True)
             except InvalidSchemaError as error:
                 raise InvalidSchemaError(f"in the reference {quoted(name)}: {error}") from None
         document, self._root = parser.add("", text, is_stored=is_stored)
@@ -62,4 +62,4 @@ class JsonSchema(Schema):
 
 
 def _title(parts: tuple[Node, ...]) -> str:
-    return next((each.title for each in parts if each.title), "")
+    return next((part.title for part in parts if part.title), "")

@@ -9,7 +9,8 @@ from typing import Any, Final
 from kraft.schemas.json_schema.nodes import KINDS, NUMBERS, Constant, Node, flattened
 from kraft.schemas.limits import Budget
 
-_FEW: Final = {("null", None), ("boolean", True), ("boolean", False)}
+_NULL_AND_BOOLEANS: Final = {("null", None), ("boolean", True), ("boolean", False)}
+_NUMERIC_BOUNDS: Final = ("minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum")
 
 
 class Values:
@@ -21,14 +22,18 @@ class Values:
         self.kinds = KINDS.intersection(*self.stated("type"))
         self.constants: frozenset[Constant] | None = None
         """All possible values, if they can be listed."""
-        if enums := self.stated("enum") or ([_FEW] if self.kinds <= {"null", "boolean"} else []):
-            listed = frozenset(each for each in enums[0] if each[0] in self.kinds).intersection(*enums[1:])
+        enums = self.stated("enum")
+        if not enums and self.kinds <= {"null", "boolean"}:
+            enums = [_NULL_AND_BOOLEANS]
+        if enums:
+            in_all_enums = frozenset(enums[0]).intersection(*enums[1:])
+            listed = frozenset((kind, value) for kind, value in in_all_enums if kind in self.kinds)
             self.constants, self.kinds = listed, frozenset(kind for kind, _ in listed)
 
     def stated(self, key: str) -> list[Any]:
         """The values that the nodes have for a keyword."""
-        found = [each.keywords[key] for each in self.nodes if key in each.keywords]
-        sizes = (len(each) for each in found if isinstance(each, dict | list | frozenset))
+        found = [node.keywords[key] for node in self.nodes if key in node.keywords]
+        sizes = (len(value) for value in found if isinstance(value, dict | list | frozenset))
         self._budget.spend(1 + len(self.nodes) + sum(sizes))
         return found
 
@@ -44,23 +49,30 @@ class Values:
     @cached_property
     def tags(self) -> dict[str, frozenset[Constant]]:
         """The constants of the required properties whose values can be listed."""
-        return {name: found for name in sorted(self.required()) if (found := self._property(name).constants)}
+        by_name = {name: self._property(name).constants for name in sorted(self.required())}
+        return {name: constants for name, constants in by_name.items() if constants}
 
     def keeps(self, key: str, limit: Any) -> bool:
-        """Whether the values keep a bound, such as `maxLength` or `exclusiveMinimum`."""
+        """Whether the values keep a bound, such as `maxLength` or `exclusiveMinimum`.
+
+        `inclusive` and `exclusive` are the bounds of the same direction that the nodes state. For integers,
+        each bound also counts as the nearest inclusive integer: "below 10" keeps the maximum 9.
+        """
         is_upper = "max" in key.lower()
-        closed, opened = self.stated(key), []
-        if key.endswith("imum"):
-            closed = self.stated("maximum" if is_upper else "minimum")
-            opened = self.stated("exclusiveMaximum" if is_upper else "exclusiveMinimum")
+        inclusive, exclusive = self.stated(key), []
+        if key in _NUMERIC_BOUNDS:
+            inclusive = self.stated("maximum" if is_upper else "minimum")
+            exclusive = self.stated("exclusiveMaximum" if is_upper else "exclusiveMinimum")
             if "number" not in self.kinds:
-                closed = [math.floor(each) if is_upper else math.ceil(each) for each in closed]
-                closed += [math.ceil(each) - 1 if is_upper else math.floor(each) + 1 for each in opened]
+                inclusive = [math.floor(bound) if is_upper else math.ceil(bound) for bound in inclusive]
+                inclusive += [
+                    math.ceil(bound) - 1 if is_upper else math.floor(bound) + 1 for bound in exclusive
+                ]
         if implied := self._implied(key):
-            closed.append(max(implied) if is_upper else min(implied))
-        if limit in (opened if key.startswith("exclusive") else opened + closed):
+            inclusive.append(max(implied) if is_upper else min(implied))
+        if limit in (exclusive if key.startswith("exclusive") else exclusive + inclusive):
             return True
-        return any(each < limit if is_upper else each > limit for each in opened + closed)
+        return any(bound < limit if is_upper else bound > limit for bound in exclusive + inclusive)
 
     def _implied(self, key: str) -> list[Any]:
         """Numbers or sizes whose extreme is a bound that follows from other keywords."""
@@ -72,14 +84,16 @@ class Values:
             case "minProperties":
                 return [len(self.required())]
             case "maxItems":
-                closed = [each for each in self.nodes if _is_false(each.keywords.get("items"))]
-                return [len(each.keywords.get("prefixItems", ())) for each in closed]
-        return self.listed(*NUMBERS) if key.endswith("imum") else []
+                closed = [node for node in self.nodes if _is_false(node.keywords.get("items"))]
+                return [len(node.keywords.get("prefixItems", ())) for node in closed]
+        return self.listed(*NUMBERS) if key in _NUMERIC_BOUNDS else []
 
     def has_other_tag(self, other: Values) -> bool:
         """Whether a required property tells the objects of both apart."""
         self._budget.spend(sum(map(len, self.tags.values())))
-        return any(each.isdisjoint(other.tags.get(name, each)) for name, each in self.tags.items())
+        return any(
+            constants.isdisjoint(other.tags.get(name, constants)) for name, constants in self.tags.items()
+        )
 
     def excludes(self, other: Values, *, by_tags: bool = True) -> bool:
         """Whether no value fits both, as far as kinds, constants and required properties show."""
@@ -90,13 +104,16 @@ class Values:
             if self.has_other_tag(other):
                 return True
             names = sorted(self.required() | other.required())
-            return any(self._property(each).excludes(other._property(each), by_tags=False) for each in names)
+            return any(self._property(name).excludes(other._property(name), by_tags=False) for name in names)
         return not common
 
     def _property(self, name: str) -> Values:
         self._budget.spend(len(self.nodes))
-        plain = (each.keywords for each in self.nodes if not each.keywords.get("patternProperties"))
-        found = (each.get("properties", {}).get(name, each.get("additionalProperties")) for each in plain)
+        plain = (node.keywords for node in self.nodes if not node.keywords.get("patternProperties"))
+        found = (
+            keywords.get("properties", {}).get(name, keywords.get("additionalProperties"))
+            for keywords in plain
+        )
         return Values(flattened(filter(None, found), self._budget), self._budget)
 
 

@@ -92,7 +92,7 @@ class SchemasTopic:
         if scope and bare(scope):
             subjects = [scope]
         else:
-            subjects = [each for each in snapshot.numbers if scope in (None, context_of(each))]
+            subjects = [subject for subject in snapshot.numbers if scope in (None, context_of(subject))]
         for subject in subjects:
             for number in sorted(snapshot.numbers.get(subject, ())):
                 if snapshot.versions[subject, number].is_deleted:

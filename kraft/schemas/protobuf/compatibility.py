@@ -143,7 +143,9 @@ def _oneof_refusals(
     place: str, written: dict[int, Field], read: dict[int, Field], old: dict[int, Field]
 ) -> Iterator[Finding]:
     """Oneofs count by their members, so a reader may rename or split a oneof."""
-    kept = {each.oneof for each in read.values()} | {written[each].oneof for each in written if each in read}
+    kept = {field.oneof for field in read.values()} | {
+        written[number].oneof for number in written if number in read
+    }
     origins: dict[str, str | int] = {
         field.oneof: field.oneof
         for number, field in written.items()
@@ -173,7 +175,7 @@ def _oneof_refusals(
 
 
 def _renumbered(place: str, old: dict[int, Field], new: dict[int, Field]) -> Iterator[Finding]:
-    numbers = {each.name: each.number for each in old.values()}
+    numbers = {value.name: value.number for value in old.values()}
     for field in new.values():
         if (number := numbers.get(field.name, field.number)) != field.number:
             problem = f"the number changed from {number} to {field.number}, so the field loses its values"

@@ -51,24 +51,24 @@ def compile_schema(
     Raises InvalidSchemaError or MissingExtraError.
     """
     built_in = {  # a project's own copies must not be hidden
-        each: content
-        for each, content in CONFLUENT_IMPORTS.items()
-        if not any((folder / each).is_file() for folder in folders)
+        path: content
+        for path, content in CONFLUENT_IMPORTS.items()
+        if not any((folder / path).is_file() for folder in folders)
     }
     sources: dict[str, Translation] = {}
     given = FileDescriptorSet()
-    for each, marked in {**built_in, **referenced, name: text}.items():
+    for file_name, marked in {**built_in, **referenced, name: text}.items():
         content = marked.removeprefix("\ufeff")
         if _BASE64.fullmatch(content.strip()):
-            given.file.append(_decoded(checked_name(each), content))
+            given.file.append(_decoded(checked_name(file_name), content))
         else:
-            sources[each] = translated(content)
-    texts = {each: source.text for each, source in sources.items()}
+            sources[file_name] = translated(content)
+    texts = {path: source.text for path, source in sources.items()}
     files = _files_of(run_protoc(name, texts, given.SerializeToString(), folders))
     entries = {file.name: sources[file.name].restore_entries(file) for file in files if file.name in sources}
     if name not in sources:
         entries[name] = frozenset(
-            key for key, each in messages_of(files[-1]).items() if each.options.map_entry
+            key for key, message in messages_of(files[-1]).items() if message.options.map_entry
         )
     return Compiled(files, _pool_of(files), sources.get(name), entries[name])
 
@@ -83,13 +83,14 @@ def compile_registered(text: str, referenced: Mapping[str, str], *, is_stored: b
         return compile_schema(text, referenced), True
     except InvalidSchemaError as error:
         refusal = error
-    plain_referenced = {name: without_custom_options(each) for name, each in referenced.items()}
+    plain_referenced = {name: without_custom_options(other) for name, other in referenced.items()}
     if plain_referenced != referenced:
         try:
             return compile_schema(text, plain_referenced), True
         except InvalidSchemaError as error:
             refusal = error
-    if not is_stored or (plain_text := without_custom_options(text)) == text:
+    plain_text = without_custom_options(text) if is_stored else text
+    if plain_text == text:
         raise refusal
     return compile_schema(plain_text, plain_referenced), False
 

@@ -22,9 +22,9 @@ _DEPTH_CHANGES: Final = {"{": 1, "[": 1, "}": -1, "]": -1}
 
 def without_custom_options(text: str) -> str:
     """The text with spaces in place of its custom options. The lines keep their numbers."""
-    tokens = [each for each in _TOKEN.finditer(text) if not each["comment"]]
+    tokens = [token for token in _TOKEN.finditer(text) if not token["comment"]]
     parts, position = [], 0
-    for index in _custom_tokens([each[0] for each in tokens]):
+    for index in _custom_tokens([token[0] for token in tokens]):
         parts += [text[position : tokens[index].start()], " " * len(tokens[index][0])]
         position = tokens[index].end()
     return "".join([*parts, text[position:]])
@@ -58,7 +58,7 @@ def _custom_in_brackets(words: list[str], opening: int, closing: int) -> list[in
         start = end + 1
     if kept:
         kept |= {opening, closing}
-    return [each for each in range(opening, closing + 1) if each not in kept]
+    return [position for position in range(opening, closing + 1) if position not in kept]
 
 
 def _is_custom(assignment: list[str]) -> bool:

@@ -24,7 +24,8 @@ def messages_of(file: FileDescriptorProto) -> dict[str, DescriptorProto]:
 
     def walk(messages: Iterable[DescriptorProto], scope: str) -> Iterator[tuple[str, DescriptorProto]]:
         for message in messages:
-            yield (name := f"{scope}.{message.name}"), message
+            name = f"{scope}.{message.name}"
+            yield name, message
             yield from walk(message.nested_type, name)
 
     return dict(walk(file.message_type, scope_of(file)))
@@ -32,7 +33,7 @@ def messages_of(file: FileDescriptorProto) -> dict[str, DescriptorProto]:
 
 def enums_of(file: FileDescriptorProto) -> dict[str, EnumDescriptorProto]:
     """All enums of a file by their qualified names."""
-    scopes = {name: each.enum_type for name, each in messages_of(file).items()}
+    scopes = {name: message.enum_type for name, message in messages_of(file).items()}
     scopes[scope_of(file)] = file.enum_type
     return {f"{scope}.{enum.name}": enum for scope, enums in scopes.items() for enum in enums}
 
@@ -97,4 +98,4 @@ def has_own_json_name(field: FieldDescriptorProto) -> bool:
 def reserved_ranges(owner: DescriptorProto | EnumDescriptorProto) -> list[tuple[int, int]]:
     """The first and last number of each reserved range."""
     beyond = 1 if isinstance(owner, DescriptorProto) else 0  # only an enum's range includes its end
-    return [(each.start, each.end - beyond) for each in owner.reserved_range]
+    return [(reserved.start, reserved.end - beyond) for reserved in owner.reserved_range]

@@ -51,7 +51,7 @@ class Translation(Struct, frozen=True):
         for name, message in messages_of(file).items() if self.entries else ():
             if tuple(name.removeprefix(f"{scope_of(file)}.").split(".")) not in self.entries:
                 continue
-            if [(each.name, each.number) for each in message.field] != [("key", 1), ("value", 2)]:
+            if [(field.name, field.number) for field in message.field] != [("key", 1), ("value", 2)]:
                 raise InvalidSchemaError(
                     f"the map entry {name[1:200]} needs the fields key = 1 and value = 2"
                 )

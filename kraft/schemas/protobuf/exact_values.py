@@ -46,9 +46,11 @@ def exact_message(kind: Any, given: Any, path: str) -> Any:
 
 
 def _fields(kind: Any, given: dict[str, Any], path: str) -> dict[str, Any]:
-    by_name = {each.name: each for each in kind.fields} | {each.json_name: each for each in kind.fields}
+    by_name = {field.name: field for field in kind.fields} | {field.json_name: field for field in kind.fields}
     if kind.extension_ranges:
-        by_name |= {f"[{each.full_name}]": each for each in kind.file.pool.FindAllExtensions(kind)}
+        by_name |= {
+            f"[{extension.full_name}]": extension for extension in kind.file.pool.FindAllExtensions(kind)
+        }
     exact, spellings = dict(given), dict[int, str]()
     for name, value in given.items():
         if (field := by_name.get(name)) is None:
@@ -85,12 +87,14 @@ def _field(field: Any, given: Any, path: str) -> Any:
         return _single(field, given, path)
     if not isinstance(given, list):
         return given
-    return [_single(field, each, f"{path}[{index}]") for index, each in enumerate(given)]
+    return [_single(field, item, f"{path}[{index}]") for index, item in enumerate(given)]
 
 
 def _map(entry: Any, given: dict[str, Any], path: str) -> dict[Any, Any]:
     keys, values = entry.fields_by_name["key"], entry.fields_by_name["value"]
-    exact = {_single(keys, key, path): _single(values, each, f"{path}.{key}") for key, each in given.items()}
+    exact = {
+        _single(keys, key, path): _single(values, entry, f"{path}.{key}") for key, entry in given.items()
+    }
     if len(exact) < len(given):
         raise ValueError(f"two keys are the same number - at `{path}`")
     return exact
@@ -144,9 +148,9 @@ def _float(given: Any, path: str, *, is_single: bool) -> float | str:
 def _free_form(given: Any, path: str) -> Any:
     """A Struct takes any JSON, and stores each number as a double."""
     if isinstance(given, dict):
-        return {key: _free_form(each, f"{path}.{key}") for key, each in given.items()}
+        return {key: _free_form(member, f"{path}.{key}") for key, member in given.items()}
     if isinstance(given, list):
-        return [_free_form(each, f"{path}[{index}]") for index, each in enumerate(given)]
+        return [_free_form(item, f"{path}[{index}]") for index, item in enumerate(given)]
     return _float(given, path, is_single=False) if type(given) in (int, Decimal) else given
 
 

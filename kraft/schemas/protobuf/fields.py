@@ -39,7 +39,9 @@ class Types:
     def __init__(self, files: Sequence[FileDescriptorProto]) -> None:
         self.package = files[-1].package
         self.own_messages = messages_of(files[-1])
-        self._messages = {name: (file, each) for file in files for name, each in messages_of(file).items()}
+        self._messages = {
+            name: (file, message) for file in files for name, message in messages_of(file).items()
+        }
         self.enums = {
             name: {value.name: value.number for value in enum.value}
             for file in files
@@ -49,7 +51,7 @@ class Types:
     def fields(self, name: str) -> dict[int, Field]:
         """The fields of a message by their numbers."""
         file, message = self._messages[name]
-        return {each.number: self._field(file, message, each) for each in message.field}
+        return {field.number: self._field(file, message, field) for field in message.field}
 
     def _field(self, file: FileDescriptorProto, owner: DescriptorProto, field: FieldDescriptorProto) -> Field:
         features = field.options.features
@@ -59,7 +61,7 @@ class Types:
         if kind == "message":
             encoding = features.message_encoding or file.options.features.message_encoding
             if target.options.map_entry:
-                kind, shown = "map", f"map<{', '.join(type_of(each).lstrip('.') for each in target.field)}>"
+                kind, shown = "map", f"map<{', '.join(type_of(part).lstrip('.') for part in target.field)}>"
             elif encoding == FeatureSet.DELIMITED and not owner.options.map_entry:
                 kind = "group"
         label = {field.LABEL_REPEATED: "repeated", field.LABEL_REQUIRED: "required"}.get(

@@ -40,7 +40,7 @@ class OptionPrinter:
 
     def __init__(self, compiled: Compiled) -> None:
         self._pool = compiled.pool
-        self._is_extensible = any(each.name == "google/protobuf/descriptor.proto" for each in compiled.files)
+        self._is_extensible = any(file.name == "google/protobuf/descriptor.proto" for file in compiled.files)
         self._inner_names: set[str] = set()
         """Names that can hide a package of the same name."""
         for file in compiled.files if self._is_extensible else ():
@@ -58,8 +58,8 @@ class OptionPrinter:
             except (DecodeError, KeyError):
                 raise InvalidSchemaError("an option is malformed or too deeply nested") from None
         for field, value in options.ListFields():
-            for each in [value] if _is_single(value) else value:
-                yield field.number, f"{self._name(field)} = {_value(field, each)}"
+            for item in [value] if _is_single(value) else value:
+                yield field.number, f"{self._name(field)} = {_value(field, item)}"
 
     def _name(self, field: Any) -> str:
         if not field.is_extension:
@@ -75,13 +75,13 @@ def _is_single(value: object) -> bool:
 
 def _value(field: Any, value: Any) -> str:
     if isinstance(value, Message):
-        return listed("{}", [_member(*each) for each in value.ListFields()])
+        return listed("{}", [_member(*member) for member in value.ListFields()])
     if isinstance(value, Mapping):
         keys, values = field.message_type.fields
         pairs = ([_member(keys, key), _member(values, value[key])] for key in sorted(value, key=str))
         return listed("[]", [listed("{}", pair) for pair in pairs])
     if not _is_single(value):
-        return listed("[]", [_value(field, each) for each in value])
+        return listed("[]", [_value(field, item) for item in value])
     if field.enum_type and value in field.enum_type.values_by_number:
         return str(field.enum_type.values_by_number[value].name)
     return quoted(value) if isinstance(value, str | bytes) else str(value).lower()

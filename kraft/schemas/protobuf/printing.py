@@ -80,10 +80,10 @@ class _Printer:
         )
         public = set(file.public_dependency)
         option_imports: Iterable[str] = getattr(file, "option_dependency", ())  # from protobuf 6.31 on
-        imports = self._sorted(enumerate(self._imports), lambda each: quoted(each[1]))
+        imports = self._sorted(enumerate(self._imports), lambda numbered: quoted(numbered[1]))
         messages = [
-            _block(_head("message", each), self._message(each, at, scope_of(file)))
-            for at, each in _parts(file, (), "message_type")
+            _block(_head("message", message), self._message(message, at, scope_of(file)))
+            for at, message in _parts(file, (), "message_type")
         ]
         sections = _sections(
             [syntax, f"package {file.package};"] if file.package else [syntax],
@@ -93,7 +93,7 @@ class _Printer:
             self._option_lines(file, ()),
             [*messages, *self._enums(file, ())],
             self._extends(file, ()),
-            self._sorted((self._service(each, at) for at, each in _parts(file, (), "service")), str),
+            self._sorted((self._service(service, at) for at, service in _parts(file, (), "service")), str),
         )
         return f"{sections}\n"
 
@@ -106,7 +106,7 @@ class _Printer:
         members: dict[int, list[str]] = {}
         groups: dict[str, str] = {}
         """A group declares a message, so its field stands among the nested messages."""
-        for at, field in self._sorted(_parts(message, place, "field"), lambda each: each[1].number):
+        for at, field in self._sorted(_parts(message, place, "field"), lambda placed: placed[1].number):
             if (oneof := oneof_of(field)) is not None:
                 members.setdefault(oneof, []).append(self._field(field, at))
             elif field.type == field.TYPE_GROUP and field.type_name.rpartition(".")[0] == name:
@@ -116,9 +116,11 @@ class _Printer:
                 fields.append(self._field(field, at))
         oneofs = _parts(message, place, "oneof_decl")
         nested = [
-            _block(groups.get(f"{name}.{each.name}", _head("message", each)), self._message(each, at, name))
-            for at, each in _parts(message, place, "nested_type")
-            if f"{name}.{each.name}" not in self._maps
+            _block(
+                groups.get(f"{name}.{nested.name}", _head("message", nested)), self._message(nested, at, name)
+            )
+            for at, nested in _parts(message, place, "nested_type")
+            if f"{name}.{nested.name}" not in self._maps
         ]
         return _sections(
             self._reserved(message, _MAX_FIELD_NUMBER),
@@ -131,9 +133,11 @@ class _Printer:
         )
 
     def _extension_ranges(self, message: DescriptorProto, place: Place) -> Iterator[str]:
-        for at, each in self._sorted(_parts(message, place, "extension_range"), lambda each: each[1].start):
-            numbers = _range(each.start, each.end - 1, _MAX_FIELD_NUMBER)
-            yield f"extensions {numbers}{self._bracketed(each, at)};"
+        for at, extensions in self._sorted(
+            _parts(message, place, "extension_range"), lambda placed: placed[1].start
+        ):
+            numbers = _range(extensions.start, extensions.end - 1, _MAX_FIELD_NUMBER)
+            yield f"extensions {numbers}{self._bracketed(extensions, at)};"
 
     def _oneof(self, place: Place, oneof: Any, members: list[str]) -> str:
         return _block(f"oneof {oneof.name}", _sections(self._option_lines(oneof, place), members))
@@ -151,11 +155,11 @@ class _Printer:
         return f"{kind} {field.name} = {field.number}{self._bracketed(field, place)};"
 
     def _enums(self, owner: FileDescriptorProto | DescriptorProto, place: Place) -> Iterator[str]:
-        for at, enum in self._sorted(_parts(owner, place, "enum_type"), lambda each: each[1].name):
+        for at, enum in self._sorted(_parts(owner, place, "enum_type"), lambda placed: placed[1].name):
             default, *others = _parts(enum, at, "value")  # the first value is the default, and stays first
             values = [
                 f"{value.name} = {value.number}{self._bracketed(value, value_at)};"
-                for value_at, value in (default, *self._sorted(others, lambda each: each[1].number))
+                for value_at, value in (default, *self._sorted(others, lambda placed: placed[1].number))
             ]
             body = _sections(self._reserved(enum, _MAX_ENUM_NUMBER) + self._option_lines(enum, at) + values)
             yield _block(_head("enum", enum), body)
@@ -166,7 +170,7 @@ class _Printer:
             return self._spelling.type_at((*at, field.EXTENDEE_FIELD_NUMBER), field.extendee)
 
         fields = self._sorted(
-            _parts(owner, place, "extension"), lambda each: (extendee(each), each[1].number)
+            _parts(owner, place, "extension"), lambda placed: (extendee(placed), placed[1].number)
         )
         for name, members in groupby(fields, extendee):
             yield _block(f"extend {name}", "\n".join(self._field(field, at) for at, field in members))
@@ -185,18 +189,18 @@ class _Printer:
     def _reserved(self, owner: DescriptorProto | EnumDescriptorProto, most: int) -> list[str]:
         numbers = [_range(first, last, most) for first, last in self._sorted(reserved_ranges(owner), min)]
         names = [name if self._file.syntax == "editions" else quoted(name) for name in owner.reserved_name]
-        return [f"reserved {each};" for each in numbers + self._sorted(names, str)]
+        return [f"reserved {reserved};" for reserved in numbers + self._sorted(names, str)]
 
     def _assignments(self, owner: Any, place: Place) -> list[str]:
         found = list(_pseudo_options(owner, place)) if isinstance(owner, FieldDescriptorProto) else []
         if owner.HasField("options"):
             at = (*place, owner.OPTIONS_FIELD_NUMBER)
             found += [((*at, number), text) for number, text in self._options.assignments(owner.options)]
-        found.sort(key=lambda each: self._spelling.position(each[0]))
+        found.sort(key=lambda placed: self._spelling.position(placed[0]))
         return self._sorted((text for _, text in found), lambda text: text.partition(" ")[0])
 
     def _option_lines(self, owner: Any, place: Place) -> list[str]:
-        return [f"option {each};" for each in self._assignments(owner, place)]
+        return [f"option {assignment};" for assignment in self._assignments(owner, place)]
 
     def _bracketed(self, owner: Any, place: Place) -> str:
         options = self._assignments(owner, place)
@@ -211,7 +215,8 @@ def _maps_of(file: FileDescriptorProto) -> Iterator[tuple[str, DescriptorProto]]
     uses = Counter(field.type_name for message in messages.values() for field in message.field)
     for scope, message in messages.items():
         for field in message.field:
-            entry = messages.get(name := field.type_name)
+            name = field.type_name
+            entry = messages.get(name)
             is_map = entry and entry.options.map_entry and field.label == field.LABEL_REPEATED
             if is_map and uses[name] == 1 and name == f"{scope}.{camel_case(f'_{field.name}')}Entry":
                 yield name, messages[name]
@@ -229,7 +234,7 @@ def _pseudo_options(field: FieldDescriptorProto, place: Place) -> Iterator[tuple
 def _parts(owner: Any, place: Place, attribute: str) -> list[tuple[Place, Any]]:
     """The items of one of a descriptor's lists, with their places."""
     number = owner.DESCRIPTOR.fields_by_name[attribute].number
-    return [((*place, number, index), each) for index, each in enumerate(getattr(owner, attribute))]
+    return [((*place, number, index), part) for index, part in enumerate(getattr(owner, attribute))]
 
 
 def _sections(*sections: Iterable[str]) -> str:

@@ -44,31 +44,37 @@ def _types(
     for message in messages:
         yield from _block(f"message {message.name}", _message_body(message, syntax))
     for enum in enums:
-        values = (f"{each.name} = {each.number}{_bracketed(_options(each.options))};" for each in enum.value)
+        values = (
+            f"{value.name} = {value.number}{_bracketed(_options(value.options))};" for value in enum.value
+        )
         yield from _block(f"enum {enum.name}", (*_option_lines(enum.options), *values, *_reserved(enum)))
 
 
 def _message_body(message: DescriptorProto, syntax: str) -> Iterator[str]:
     yield from _option_lines(message.options)
     # Nested types stand before maps, so that their indexes are the same with and without the maps' entries.
-    declared = [each for each in message.nested_type if not each.options.map_entry]
+    declared = [nested for nested in message.nested_type if not nested.options.map_entry]
     yield from _types(declared, message.enum_type, syntax)
     maps = {
-        f".{message.name}.{each.name}": each.field for each in message.nested_type if each.options.map_entry
+        f".{message.name}.{nested.name}": nested.field
+        for nested in message.nested_type
+        if nested.options.map_entry
     }
     for field in message.field:
         entry = next((fields for name, fields in maps.items() if field.type_name.endswith(name)), None)
         if entry is not None:
             yield _field(f"map<{', '.join(map(_type, entry))}>", field)
         elif oneof_of(field) is not None:
-            members = [each for each in message.field if oneof_of(each) == field.oneof_index]
+            members = [member for member in message.field if oneof_of(member) == field.oneof_index]
             if field == members[0]:
                 name = message.oneof_decl[field.oneof_index].name
-                yield from _block(f"oneof {name}", (_field(_type(each), each) for each in members))
+                yield from _block(f"oneof {name}", (_field(_type(member), member) for member in members))
         else:
             yield _field(label_of(field, syntax) + _type(field), field)
     yield from _reserved(message)
-    yield from (f"extensions {_range(each.start, each.end - 1)};" for each in message.extension_range)
+    yield from (
+        f"extensions {_range(numbers.start, numbers.end - 1)};" for numbers in message.extension_range
+    )
 
 
 def _type(field: FieldDescriptorProto) -> str:
@@ -89,7 +95,7 @@ def _field(declared_type: str, field: FieldDescriptorProto) -> str:
 
 
 def _reserved(owner: DescriptorProto | EnumDescriptorProto) -> Iterator[str]:
-    yield from (f"reserved {_range(*each)};" for each in reserved_ranges(owner))
+    yield from (f"reserved {_range(*numbers)};" for numbers in reserved_ranges(owner))
     yield from (f'reserved "{name}";' for name in owner.reserved_name)
 
 
@@ -106,7 +112,7 @@ def _options(options: Message) -> list[str]:
 
 
 def _option_lines(options: Message) -> list[str]:
-    return [f"option {each};" for each in _options(options)]
+    return [f"option {option};" for option in _options(options)]
 
 
 def _bracketed(options: list[str]) -> str:

@@ -48,7 +48,7 @@ def run_protoc(main: str, texts: Mapping[str, bytes], descriptors: bytes, folder
     Files come from `texts`, `folders`, Google's libraries and the set `descriptors`, in this order.
     protoc itself refuses an import that is absolute or has `..`.
     """
-    command = _command(["-Isources", *(f"-I{each.resolve()}" for each in folders)])
+    command = _command(["-Isources", *(f"-I{folder.resolve()}" for folder in folders)])
     command += ["--include_imports", "--include_source_info", "--descriptor_set_out=compiled"]
     command += ["--descriptor_set_in=given"] if descriptors else []
     command.append(f"sources/{main}" if main in texts else main)
@@ -108,4 +108,6 @@ def _command(roots: list[str]) -> list[str]:
 
 def _folders_of(package: str) -> list[Path]:
     spec = find_spec(package)
-    return [Path(each).resolve() for each in (spec.submodule_search_locations if spec else None) or ()]
+    return [
+        Path(location).resolve() for location in (spec.submodule_search_locations if spec else None) or ()
+    ]

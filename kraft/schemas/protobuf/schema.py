@@ -56,10 +56,10 @@ class ProtobufSchema(Schema):
         indexes = message_indexes(file, self._compiled.written_entries)
         for scope, message in reversed(messages_of(file).items()):
             is_implied = {
-                each.name: f"{scope[1:]}.{each.name}" not in indexes for each in message.nested_type
+                inner.name: f"{scope[1:]}.{inner.name}" not in indexes for inner in message.nested_type
             }
             if any(is_implied.values()):
-                nested = sorted(message.nested_type, key=lambda each: is_implied[each.name])
+                nested = sorted(message.nested_type, key=lambda inner: is_implied[inner.name])
                 message.ClearField("nested_type")
                 message.nested_type.extend(nested)
         return base64.b64encode(file.SerializeToString(deterministic=True)).decode()

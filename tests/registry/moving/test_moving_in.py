@@ -49,7 +49,7 @@ async def new(tmp_path):
 def rest_of(side, but=None):
     return Rest(
         next(
-            each.node_port for each in side.nodes.plan.nodes if "broker" in each.roles and each.node_id != but
+            node.node_port for node in side.nodes.plan.nodes if "broker" in node.roles and node.node_id != but
         )
     )
 
@@ -70,7 +70,10 @@ async def reports(side, words):
 
 
 def check_log_arrived(rest):
-    found = {each["subject"]: (each["version"], each["id"], each["schema"]) for each in rest.get(EVERYTHING)}
+    found = {
+        version["subject"]: (version["version"], version["id"], version["schema"])
+        for version in rest.get(EVERYTHING)
+    }
     assert found == {
         "orders/%": (3, 20, ORDER),
         "item": (1, 10, ITEM),
@@ -138,7 +141,7 @@ async def test_a_mirror_follows_the_topic_through_a_failover_and_a_conflict(old,
         ours.purge("/subjects/own")
         await shows(ours, "/subjects/user/versions", [1])
 
-        await write(old, *(tombstone(each, 1) for each in ("user", "clash", "later")))
+        await write(old, *(tombstone(subject, 1) for subject in ("user", "clash", "later")))
         await new.kraft(f"mirrors promote old {TO_THE_END}")
         check_log_arrived(ours)
         assert ours.register("fresh", '"float"') > 5000

@@ -13,8 +13,8 @@ from tests.registry.rest_client import reference
 
 def replayed(*records):
     reader = SchemasTopic()
-    for offset, each in enumerate(records):
-        reader.take(offset, *each)
+    for offset, record in enumerate(records):
+        reader.take(offset, *record)
     return reader
 
 
@@ -45,7 +45,9 @@ def replayed(*records):
 )
 def test_the_versions_after_a_log(later, ids):
     reader = replayed(schema("a", 1, 1), schema("a", 2, 2), *later)
-    assert [-each.id if each.is_deleted else each.id for each in reader.snapshot.versions.values()] == ids
+    assert [
+        -version.id if version.is_deleted else version.id for version in reader.snapshot.versions.values()
+    ] == ids
     assert not reader.problem()
 
 
@@ -58,8 +60,8 @@ def test_the_versions_after_a_log(later, ids):
         ([schema("a", 1, 1, md5="AA==")], "offset 0 is malformed"),
         ([(schema("a", 1, 1)[0], b'{"x":' + b"[" * 100_000)], "malformed"),
         (
-            [schema("a", each, None) for each in range(MAX_UNREADABLE + 1)]
-            + [tombstone("a", each) for each in range(MAX_UNREADABLE)],
+            [schema("a", number, None) for number in range(MAX_UNREADABLE + 1)]
+            + [tombstone("a", number) for number in range(MAX_UNREADABLE)],
             "malformed",
         ),
     ],
@@ -87,7 +89,10 @@ def test_unknown_fields_of_a_rule_set_are_ignored_and_malformed_rules_are_not():
 
 def test_deleted_ids_stay_reserved_and_margins_do_not_add_up_forever():
     snapshot = replayed(schema("a", 1, 7), tombstone("a", 1), schema(":.eu:a", 1, MAX_NUMBER - 1)).snapshot
-    assert {each.context: each.highest for each in snapshot.reservations()} == {"": 1007, ":.eu:": MAX_NUMBER}
+    assert {reserved.context: reserved.highest for reserved in snapshot.reservations()} == {
+        "": 1007,
+        ":.eu:": MAX_NUMBER,
+    }
     for _ in range(2000):
         snapshot.counters[""] = next(snapshot.reservations()).highest
     assert snapshot.counters[""] == 1_000_007
@@ -95,4 +100,6 @@ def test_deleted_ids_stay_reserved_and_margins_do_not_add_up_forever():
 
 def test_a_long_circle_of_references_is_ordered_within_its_context():
     chain = (schema(":.eu:a", n, n, references=reference("x", "a", n % 3000 + 1)) for n in range(1, 3001))
-    assert [each.id for each in targets_first(replayed(*chain).snapshot.versions)] == [*range(3000, 0, -1)]
+    assert [version.id for version in targets_first(replayed(*chain).snapshot.versions)] == [
+        *range(3000, 0, -1)
+    ]

@@ -36,7 +36,7 @@ def record(name: str = "Order", /, **types: object) -> dict[str, Any]:
     return {
         "type": "record",
         "name": name,
-        "fields": [{"name": key, "type": each} for key, each in types.items()],
+        "fields": [{"name": key, "type": kind} for key, kind in types.items()],
     }
 
 
@@ -56,15 +56,19 @@ def random_type(chance: Random, names: list[str], depth: int = 3) -> Any:
             return chance.choice([*names, "lib.Money", "lib.State"])
         case "union":
             branches = [random_type(chance, names, depth - 1) for _ in range(chance.randint(1, 3))]
-            return [each for each in branches if not isinstance(each, list)]
+            return [branch for branch in branches if not isinstance(branch, list)]
         case "logical":
             return _decorated(chance, {"type": chance.choice(PRIMITIVES)}, logicalType=["date", "decimal"])
         case "array" | "map":
             key = "items" if kind == "array" else "values"
             return _decorated(chance, {"type": kind, key: random_type(chance, names, depth - 1)})
-    names.append(name := chance.choice([each for each in _NAMES if each not in names] or _NAMES))
+    names.append(name := chance.choice([unused for unused in _NAMES if unused not in names] or _NAMES))
     if kind == "record":
-        content = {"fields": [_field(chance, each, names, depth - 1) for each in chance.sample("abcd", 2)]}
+        content = {
+            "fields": [
+                _field(chance, field_name, names, depth - 1) for field_name in chance.sample("abcd", 2)
+            ]
+        }
     else:
         content = {"symbols": ["A", *chance.sample("BCD", 2)]} if kind == "enum" else {"size": 2}
     schema = {
@@ -88,7 +92,9 @@ def _field(chance: Random, name: str, names: list[str], depth: int) -> dict[str,
 
 def _decorated(chance: Random, schema: dict[str, Any], **choices: list) -> dict[str, Any]:
     choices |= {"doc": _VALUES, "z": _VALUES, "connect.name": _VALUES}
-    more = {key: deepcopy(chance.choice(each)) for key, each in choices.items() if chance.random() < 0.25}
+    more = {
+        key: deepcopy(chance.choice(options)) for key, options in choices.items() if chance.random() < 0.25
+    }
     entries = list((schema | more).items())
     return dict(chance.sample(entries, len(entries)))
 

@@ -31,18 +31,20 @@ def valid(schema: object) -> Schema | None:
 
 def our_answers(pair: tuple[object, object]) -> list[str]:
     old, new = map(valid, pair)
-    texts = [each.printed() if each else "invalid" for each in (old, new)]
+    texts = [schema.printed() if schema else "invalid" for schema in (old, new)]
     if old is None or new is None:
         return [*texts, "invalid", "invalid"]
-    return texts + ["INCOMPATIBLE" if new.check(old, each).refusals else "COMPATIBLE" for each in Direction]
+    return texts + [
+        "INCOMPATIBLE" if new.check(old, direction).refusals else "COMPATIBLE" for direction in Direction
+    ]
 
 
 async def javas_answers(pairs: list[tuple[object, object]]) -> list[list[str]]:
     program = str(Path(__file__).with_name("AvroOracle.java"))
     command = java(await fetched("java-avro"), program, options=SHORT_LIVED)
-    lines = "\n".join("\t".join(map(json.dumps, (REFERENCED, *each))) for each in pairs)
+    lines = "\n".join("\t".join(map(json.dumps, (REFERENCED, *pair))) for pair in pairs)
     output = subprocess.check_output(command, input=lines, timeout=300, encoding="utf-8")
-    return [each.split("\t") for each in output.splitlines()]
+    return [line.split("\t") for line in output.splitlines()]
 
 
 def generated_pairs(count: int) -> list[tuple[object, object]]:
@@ -57,5 +59,5 @@ async def test_generated_pairs_get_javas_answers() -> None:
     for pair, answer in zip(pairs, answers, strict=True):
         for ours, javas in zip(our_answers(pair), answer, strict=True):
             assert javas in (ours, "thrown"), json.dumps(pair)  # a field that matches twice gets no verdict
-    outcomes = Counter(each[2] for each in answers)
-    assert min(outcomes[each] for each in ("COMPATIBLE", "INCOMPATIBLE", "invalid")) > len(pairs) / 12
+    outcomes = Counter(answer[2] for answer in answers)
+    assert min(outcomes[outcome] for outcome in ("COMPATIBLE", "INCOMPATIBLE", "invalid")) > len(pairs) / 12

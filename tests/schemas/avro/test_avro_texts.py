@@ -84,7 +84,7 @@ def test_referenced_types_stay_names_and_are_compared() -> None:
     assert json.loads(old.printed()) == union
     assert old.record_names() == ("lib.Money", "Order")
     new = avro(union, {"state": enum("A", namespace="lib"), "money": record("lib.Money", state="State")})
-    assert [(each.field, each.rule) for each in new.check(old, BACKWARD).refusals] == [
+    assert [(refusal.field, refusal.rule) for refusal in new.check(old, BACKWARD).refusals] == [
         ("$.state", "MISSING_ENUM_SYMBOLS")
     ]
     with pytest.raises(InvalidSchemaError, match='in the reference "money"'):

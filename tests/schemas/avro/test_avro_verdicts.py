@@ -21,7 +21,7 @@ def decimal(precision: int, scale: int) -> dict:
     return {"type": "bytes", "logicalType": "decimal", "precision": precision, "scale": scale}
 
 
-MILLIS, MICROS = ({"type": "long", "logicalType": f"timestamp-{each}"} for each in ("millis", "micros"))
+MILLIS, MICROS = ({"type": "long", "logicalType": f"timestamp-{unit}"} for unit in ("millis", "micros"))
 RENAMED = record("Line") | {"fields": [{"name": "b", "type": "int", "aliases": ["a"]}]}
 
 
@@ -83,15 +83,15 @@ def follow(finding: Finding, old: object, field: dict) -> None:
         case "Keep the symbols _, or give the enum a default.":
             kind["symbols"] += value
         case "Remove the symbols _.":
-            kind["symbols"] = [each for each in kind["symbols"] if each not in value]
+            kind["symbols"] = [symbol for symbol in kind["symbols"] if symbol not in value]
         case remedy if remedy.startswith("Give the field a default."):
-            next(each for each in kind["fields"] if each["name"] == inner)["default"] = 0
+            next(field for field in kind["fields"] if field["name"] == inner)["default"] = 0
         case "Keep the field.":
-            kind["fields"] += [each for each in old["fields"] if each["name"] == inner]
+            kind["fields"] += [field for field in old["fields"] if field["name"] == inner]
         case "Remove the aliases _.":
-            next(each for each in kind["fields"] if each["name"] == inner)["aliases"].remove(*value)
+            next(field for field in kind["fields"] if field["name"] == inner)["aliases"].remove(*value)
         case "Remove the fields _.":
-            kind["fields"] = [each for each in kind["fields"] if each["name"] not in value]
+            kind["fields"] = [field for field in kind["fields"] if field["name"] not in value]
         case _:
             pytest.fail(finding.remedy)
 
@@ -109,7 +109,7 @@ def test_following_the_remedies_passes(direction: Direction) -> None:
             {"type": "map", "values": "int"},
         ),
         *(enum("AB"), enum("AC"), enum("AB", name="a.Other"), RENAMED, record("Line", a="int", b="int")),
-        *(record("Row", c="int"), *({"type": "fixed", "name": "Hash", "size": each} for each in (1, 2))),
+        *(record("Row", c="int"), *({"type": "fixed", "name": "Hash", "size": size} for size in (1, 2))),
     ]
     seen = set()
     for old, new in product(types, repeat=2):

@@ -7,18 +7,18 @@ from itertools import product
 from random import Random
 from typing import Any
 
-DRAFT_4, DRAFT_6, DRAFT_7 = (f"http://json-schema.org/draft-0{each}/schema#" for each in "467")
-DRAFT_2019, DRAFT_2020 = (f"https://json-schema.org/draft/{each}/schema" for each in ("2019-09", "2020-12"))
-INTEGER, NUMBER, STRING, NULL = ({"type": each} for each in ("integer", "number", "string", "null"))
+DRAFT_4, DRAFT_6, DRAFT_7 = (f"http://json-schema.org/draft-0{number}/schema#" for number in "467")
+DRAFT_2019, DRAFT_2020 = (f"https://json-schema.org/draft/{date}/schema" for date in ("2019-09", "2020-12"))
+INTEGER, NUMBER, STRING, NULL = ({"type": kind} for kind in ("integer", "number", "string", "null"))
 
 _SCALARS = [None, True, False, -1, 0, 1, 2, 3, 4, 0.5, 1.5, "", "a", "b", "ab", "abc"]
 _INNER = [None, 0, 1, 1.5, "a", "abc", [], [1], {}, {"a": 1}]
 DOCUMENTS = [
     *_SCALARS,
     *([], {}, [1, 1, 1], [1, "a", None], {"a": 1, "b": 1, "c": 1}),
-    *([each] for each in _INNER),
-    *({name: each} for name in ("a", "b", "ab", "c") for each in _INNER),
-    *(each for a, b in product((1, "a", None), repeat=2) for each in ([a, b], {"a": a, "b": b})),
+    *([item] for item in _INNER),
+    *({name: value} for name in ("a", "b", "ab", "c") for value in _INNER),
+    *(document for a, b in product((1, "a", None), repeat=2) for document in ([a, b], {"a": a, "b": b})),
 ]
 _THEMES = {
     "number": "minimum maximum exclusiveMinimum exclusiveMaximum multipleOf",
@@ -58,8 +58,8 @@ class _Generator:
     def change(self, schema: dict, theme: str, depth: int) -> None:
         keys = self.chance.choice([_THEMES[theme], _THEMES[theme], _GENERAL, " ".join(schema) or "type"])
         key = self.chance.choice(keys.split())
-        for each in ("if", key) if key in ("then", "else") and "if" not in schema else (key,):
-            schema[each] = self._value(each, theme, depth - 1)
+        for keyword in ("if", key) if key in ("then", "else") and "if" not in schema else (key,):
+            schema[keyword] = self._value(keyword, theme, depth - 1)
 
     def _value(self, key: str, theme: str, depth: int) -> Any:
         def some(choices: Any) -> list:
@@ -79,12 +79,12 @@ class _Generator:
             case "required":
                 return some("ab")
             case "dependentRequired":
-                return {each: some("abc") for each in some("ab")}
+                return {name: some("abc") for name in some("ab")}
             case "dependentSchemas":
-                return {each: self.schema(depth, theme) for each in some("ab")}
+                return {name: self.schema(depth, theme) for name in some("ab")}
             case "properties" | "patternProperties":
                 names = "ab" if key == "properties" else ["^a", "b$", "^(?!a)"]
-                return {each: self.schema(depth) for each in some(names)}
+                return {pattern: self.schema(depth) for pattern in some(names)}
             case "prefixItems":
                 return [self.schema(depth) for _ in some("ab")]
             case "anyOf" | "oneOf" | "allOf":

@@ -16,14 +16,14 @@ from tests.schemas.json_schema.generation import DOCUMENTS, random_pair
 
 def accepted(schema: dict) -> set[int]:
     validator = Draft202012Validator(schema)
-    return {index for index, each in enumerate(DOCUMENTS) if validator.is_valid(each)}
+    return {index for index, document in enumerate(DOCUMENTS) if validator.is_valid(document)}
 
 
 def test_verdicts_agree_with_documents() -> None:
     outcomes: Counter[str] = Counter()
     for seed in range(scaled(400)):
         pair = random_pair(Random(seed))
-        old, new = (parsed(SchemaType.JSON, each) for each in pair)
+        old, new = (parsed(SchemaType.JSON, schema) for schema in pair)
         before, after = map(accepted, pair)
         for direction, lost in ((BACKWARD, before - after), (FORWARD, after - before)):
             verdict = new.check(old, direction)

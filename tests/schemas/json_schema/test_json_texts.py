@@ -43,7 +43,7 @@ def test_record_names_are_titles() -> None:
 def is_tolerated(error: ValidationError) -> bool:
     """Duplicates, empty lists of names or values, and draft 4's flags without a bound are harmless."""
     if error.context:
-        failed = {each.relative_schema_path[0] for each in error.context if not is_tolerated(each)}
+        failed = {cause.relative_schema_path[0] for cause in error.context if not is_tolerated(cause)}
         return len(failed) < len(error.validator_value)
     if error.validator == "minItems":
         return error.absolute_path[-1] in ("enum", "required")
@@ -54,7 +54,7 @@ def is_tolerated(error: ValidationError) -> bool:
 def test_validity_is_that_of_the_metaschema(draft: str) -> None:
     library = validator_for({"$schema": draft})
     for chance in map(Random, range(scaled(60))):
-        inner = {key: each for key, each in random_pair(chance)[1].items() if key != "$schema"}
+        inner = {key: value for key, value in random_pair(chance)[1].items() if key != "$schema"}
         schema = {"$schema": draft, "not": damaged(chance, inner)}
         errors = library(library.META_SCHEMA).iter_errors(schema)
         is_valid = all(map(is_tolerated, errors))
@@ -116,9 +116,9 @@ REFERENCES = {
 
 @pytest.mark.parametrize("case", REFERENCES)
 def test_a_change_behind_a_reference_is_seen(case: str) -> None:
-    old, new = (schema_of(*REFERENCES[case](each)) for each in (INTEGER, NUMBER))
+    old, new = (schema_of(*REFERENCES[case](kind)) for kind in (INTEGER, NUMBER))
     assert new.check(old, BACKWARD) == Verdict()
-    assert [(each.field, each.rule) for each in new.check(old, FORWARD).refusals] == [
+    assert [(refusal.field, refusal.rule) for refusal in new.check(old, FORWARD).refusals] == [
         ("$.x", "TYPE_NARROWED")
     ]
 

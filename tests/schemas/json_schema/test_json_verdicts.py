@@ -95,7 +95,7 @@ def test_a_reader_may_loosen_but_not_tighten(rule: str) -> None:
     assert judged(tight, loose) == judged(loose, tight, FORWARD) == Verdict()
     assert rules(judged(loose, tight).refusals) == rules(judged(tight, loose, FORWARD).refusals) == [rule]
     writer, reader = map(Draft202012Validator, TIGHTENINGS[rule])
-    assert any(writer.is_valid(each) and not reader.is_valid(each) for each in DOCUMENTS)
+    assert any(writer.is_valid(document) and not reader.is_valid(document) for document in DOCUMENTS)
 
 
 def follow(finding: Finding, old: dict, new: dict) -> None:
@@ -181,17 +181,17 @@ def test_the_lenient_policy_lets_optional_properties_come_and_go(make) -> None:
         assert judged(make(a=STRING), make(b=INTEGER), direction, lenient=True) == Verdict()
     assert rules(judged(make(), make("a", a=STRING), lenient=True).refusals) == ["REQUIRED_ATTRIBUTE_ADDED"]
     assert rules(judged(make(a=STRING), make(a=NULL), lenient=True).refusals) == ["TYPE_CHANGED"]
-    old, new = ({"type": "object", "anyOf": [make(a=each)]} for each in (STRING, NULL))
+    old, new = ({"type": "object", "anyOf": [make(a=kind)]} for kind in (STRING, NULL))
     assert rules(judged(old, new, lenient=True).refusals) == ["TYPE_CHANGED"]
 
 
 def test_a_pass_inside_a_failed_cycle_is_forgotten() -> None:
     def tree(leaf: dict, *more: dict) -> dict:
-        a, b = ({"$ref": f"#/$defs/{each}"} for each in "ab")
+        a, b = ({"$ref": f"#/$defs/{name}"} for name in "ab")
         parts = {"a": closed(b=b, leaf=leaf), "b": closed(back=closed(a=a))}
         return closed(first={"anyOf": [a, *more]}, second=b) | {"$defs": parts}
 
-    assert [each.field for each in judged(tree(NUMBER), tree(INTEGER, {})).refusals] == [
+    assert [refusal.field for refusal in judged(tree(NUMBER), tree(INTEGER, {})).refusals] == [
         "$.second.back.a.leaf"
     ]
 
@@ -236,11 +236,11 @@ def test_generated_schemas_evolve_as_their_types_do(generator: str) -> None:
 def test_a_union_of_events_gains_events_and_keeps_each_apart(is_tagged: bool) -> None:
     def events(**types: type) -> dict:
         make = partial(msgspec.defstruct, tag=True) if is_tagged else make_dataclass
-        return derived_schema(Union[*(make(name, [("x", each)]) for name, each in types.items())])
+        return derived_schema(Union[*(make(name, [("x", kind)]) for name, kind in types.items())])
 
     old, new = events(Paid=int, Sent=str), events(Lost=int, Sent=str, Paid=float)
     assert judged(old, new) == Verdict()
-    assert [each.remedy for each in judged(new, old).refusals] == [
+    assert [refusal.remedy for refusal in judged(new, old).refusals] == [
         'Keep a branch for "Lost".',
         'Set "type" to "number".',
     ]

@@ -24,11 +24,11 @@ OTHERS = ["deprecated = true", 'json_name = "(a)"', '(confluent.field_meta).tags
 def test_only_the_custom_options_are_removed(options):
     def file(options):
         brackets = f"[{', '.join(options)}]" if options else ""
-        statements = "".join(f"option {each};\n" for each in options)
+        statements = "".join(f"option {option};\n" for option in options)
         return f"message M {{ {statements} string option = 1 {brackets}; /* option (a) = 1; */ }}"
 
     plain = without_custom_options(file(options))
-    assert "".join(plain.split()) == "".join(file([each for each in options if each in OTHERS]).split())
+    assert "".join(plain.split()) == "".join(file([option for option in options if option in OTHERS]).split())
     assert plain.count("\n") == len(options)
 
 

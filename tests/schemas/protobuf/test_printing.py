@@ -197,7 +197,7 @@ def test_a_nested_message_after_a_map_keeps_the_index_that_its_writer_uses():
     ):
         schema = ProtobufSchema(form, {})
         nested = served(schema).message_type[0].nested_type
-        assert [each.name for each in nested] == names
+        assert [message.name for message in nested] == names
         assert nested[names.index("LinesBySkuEntry")].options.map_entry
         assert schema.record_names() == ("shop.Order", "shop.Order.Line", "shop.Empty")
 
@@ -213,7 +213,7 @@ def test_confluents_options_need_no_import_in_any_package():
 def test_confluents_tags_may_be_a_list():
     text = "option (confluent.file_meta)@; message A { optional int32 a = 1 [(confluent.field_meta)@]; }"
     spellings = '.tags = [\n"PII", "a,b"\n]', ' = {tags: ["PII", "a,b"]}'
-    assert len({ProtobufSchema(text.replace("@", each), {}).printed() for each in spellings}) == 1
+    assert len({ProtobufSchema(text.replace("@", spelling), {}).printed() for spelling in spellings}) == 1
 
 
 def test_the_sdks_text_never_changes_and_is_the_same_schema_as_its_file():

@@ -19,7 +19,7 @@ def verdict(old: str, new: str, direction: Direction = BACKWARD) -> Verdict:
     syntax = 'syntax = "proto2";' if "required" in old + new or "default" in new else 'syntax = "proto3";'
     head = 'edition = "2023";' if "features" in old + new else syntax
     head += "package p; message P {} message Q {} enum E { Z = 0; }"
-    before, after = (Types(compiled({"a.proto": f"{head} message M {{ {each} }}"})) for each in (old, new))
+    before, after = (Types(compiled({"a.proto": f"{head} message M {{ {body} }}"})) for body in (old, new))
     return compare(after, before, direction)
 
 
@@ -74,7 +74,7 @@ def test_a_harmless_change_passes(old, new):
 def test_a_change_of_values_passes_with_a_warning(old, new, rule):
     found = verdict(old, new)
     assert not found.refusals
-    assert [(each.field, each.rule) for each in found.warnings] == [("M.a", rule)]
+    assert [(warning.field, warning.rule) for warning in found.warnings] == [("M.a", rule)]
 
 
 REFUSED = [
@@ -123,7 +123,7 @@ REFUSED_FORWARD = [
 
 @pytest.mark.parametrize(
     ("direction", "old", "new", "expected", "remedy", "mended"),
-    [(BACKWARD, *each) for each in REFUSED] + [(FORWARD, *each) for each in REFUSED_FORWARD],
+    [(BACKWARD, *case) for case in REFUSED] + [(FORWARD, *case) for case in REFUSED_FORWARD],
 )
 def test_a_refusal_names_a_change_that_passes(direction, old, new, expected, remedy, mended):
     (finding,) = verdict(old, new, direction).refusals
@@ -160,4 +160,4 @@ def test_packages_and_references_count():
     (added,) = ProtobufSchema("message M {} message N {}", {}).check(old, FORWARD).refusals
     assert added.remedy == "Declare the message in a referenced schema."
     assert referring.check(old, FORWARD) == Verdict()
-    assert [each.field for each in using("float").check(referring, BACKWARD).refusals] == ["q.N.a"]
+    assert [refusal.field for refusal in using("float").check(referring, BACKWARD).refusals] == ["q.N.a"]

@@ -38,7 +38,7 @@ def file_of(fields: Fields, syntax: str) -> FileDescriptorProto:
     file.enum_type.add(name="E", value=[{"name": f"V{abs(n)}", "number": n} for n in (0, -1, 7)])
     file.message_type.add(name="N").field.add(name="n", number=1, type="TYPE_INT32", label="LABEL_OPTIONAL")
     oneofs = sorted({place for _, place in fields.values()} & {"x", "y"})
-    message = file.message_type.add(name="M", oneof_decl=[{"name": each} for each in oneofs])
+    message = file.message_type.add(name="M", oneof_decl=[{"name": oneof} for oneof in oneofs])
     for number, (kind, place) in fields.items():
         has_label = place == "repeated" or (place, syntax) == ("required", "proto2")
         message.field.add(
@@ -63,7 +63,7 @@ def plain(value) -> list:
         return [{"n": value.n}]
     if isinstance(value, str | bytes | int | float):
         return [value.encode() if isinstance(value, str) else value]
-    return [item for each in value for item in plain(each)]
+    return [item for member in value for item in plain(member)]
 
 
 def outcome(written: Fields, read: Fields, syntax: str) -> tuple[Verdict, bool]:

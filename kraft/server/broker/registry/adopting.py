@@ -62,10 +62,11 @@ class Adoption:
                     self._refused.add(change.place)
                     raise
             case PutConfig():
-                scope, config = checked_scope(change.scope), change.config and checked_config(change.config)
-                return [] if shard.configs.get(scope) == config else [
-                    record_of(Kind.CONFIG, scope, config)
-                ], ""
+                scope = checked_scope(change.scope)
+                config = None if change.config is None else checked_config(change.config)
+                if shard.configs.get(scope) == config:
+                    return [], ""
+                return [record_of(Kind.CONFIG, scope, config)], ""
             case ReserveIds():
                 return reserve_ids(shard, context_of(checked_scope(change.context)), change.highest), ""
 
@@ -82,16 +83,21 @@ class Adoption:
     async def _schema_of(
         self, change: PutVersion, schema_id: SchemaId, *, is_preview: bool = False
     ) -> tuple[StoredSchema, str]:
-        """Records may use a schema that the parser refuses. Only its own text then finds the schema.
+        """The schema to store, and the parser's reason if the parser refuses the text.
 
-        Karapace sorts the keys of each text that it writes again, so one id can have several spellings.
-        In Protobuf, the order decides the message indexes of records.
+        Records may use a refused schema, so that schema is stored too. Its forms are digests of the plain
+        text, and only that very text finds the schema in a lookup.
+
+        One id can come in several spellings, because Karapace sorts the keys of each text that it writes
+        again. A text with the normalized form of the id's stored text therefore counts as the same schema.
+        Protobuf is an exception: there the order decides the message indexes of records.
         """
         shard, content = self._shard, change.content
-        forms, flaw = Forms(digest(content.schema), digest(content.schema)), ""
+        plain_forms = Forms(digest(content.schema), digest(content.schema))
+        forms, flaw = plain_forms, ""
         known = shard.schemas.get(schema_id)
-        # A refused schema has these plain forms. Each further import parses it again, and names its flaw.
-        if known is not None and known.content == content and known.forms != forms:
+        # A stored text is parsed again only if it has plain forms, so that each import names a refused text.
+        if known is not None and known.content == content and known.forms != plain_forms:
             forms = known.forms
         elif known is not None or not is_preview:
             try:
@@ -100,7 +106,7 @@ class Adoption:
                 if error.code is not Code.INVALID_SCHEMA or isinstance(error, MissingParserError):
                     raise
                 flaw = error.message
-        known = shard.schemas.get(schema_id)
+        known = shard.schemas.get(schema_id)  # the state may have changed during the parse
         if known and known.forms.normalized == forms.normalized and content.schema_type != "PROTOBUF":
             forms = known.forms
         return adopted_schema(content, change.guid, forms), flaw

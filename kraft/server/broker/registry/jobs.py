@@ -131,8 +131,8 @@ def _result(job: Job) -> Parsed | Findings | WrittenValues | ReadValues | str:
         case Check():
             verdicts = _verdicts(schema, job)
             return Findings(
-                _lines(job, [each for verdict in verdicts for each in verdict.refusals]),
-                _lines(job, [each for verdict in verdicts for each in verdict.warnings]),
+                _lines(job, [finding for verdict in verdicts for finding in verdict.refusals]),
+                _lines(job, [finding for verdict in verdicts for finding in verdict.warnings]),
             )
         case Serialize() if isinstance(schema, AvroSchema):
             return schema.resolved()
@@ -146,25 +146,30 @@ def _result(job: Job) -> Parsed | Findings | WrittenValues | ReadValues | str:
 def _resolved_digest(schema: Schema) -> str:
     try:
         return digest(schema.resolved(normalize=True)) if isinstance(schema, AvroSchema) else ""
-    except InvalidSchemaError:  # so no client could send that text
+    except InvalidSchemaError:  # the written-out text is invalid, so no client can send it
         return ""
 
 
 def _written(job: Write) -> WrittenValues:
-    write, values, size = _writer(job.source), list[bytes | None](), 0
+    write = _writer(job.source)
+    values: list[bytes | None] = []
+    size = 0
     for document in job.documents:
         try:
             value = document and write(document)
         except MISFITS as error:
             return WrittenValues(values, str(error)[:MAX_MESSAGE_LENGTH] or type(error).__name__)
-        if (size := size + len(value or b"")) > job.max_bytes:
+        size += len(value or b"")
+        if size > job.max_bytes:
             return WrittenValues(values, f"the encoded data pass {job.max_bytes:,} bytes")
         values.append(value)
     return WrittenValues(values)
 
 
 def _read(job: Read) -> ReadValues:
-    read, documents, size = _reader(job.source), list[bytes](), 0
+    read = _reader(job.source)
+    documents: list[bytes] = []
+    size = 0
     for value in job.values:
         try:
             documents.append(read(value))
@@ -172,7 +177,8 @@ def _read(job: Read) -> ReadValues:
             return ReadValues(documents, str(error)[:MAX_MESSAGE_LENGTH] or type(error).__name__)
         if len(documents[-1]) > MAX_DOCUMENT_BYTES:
             return ReadValues(documents[:-1], f"the JSON has more than {MAX_DOCUMENT_BYTES:,} bytes")
-        if (size := size + len(documents[-1])) >= job.max_bytes:
+        size += len(documents[-1])
+        if size >= job.max_bytes:
             break
     return ReadValues(documents)
 
@@ -208,10 +214,12 @@ def _verdicts(schema: Schema, job: Check) -> list[Verdict]:
         return [
             Verdict((Finding("schema", "OLD_SCHEMA_INVALID", f"the old text is invalid: {error}", remedy),))
         ]
-    directions = (each for each in Direction if job.level.startswith((each, "FULL")))
-    return [schema.check(old, each, lenient=job.lenient) for each in directions]
+    directions = (direction for direction in Direction if job.level.startswith((direction, "FULL")))
+    return [schema.check(old, direction, lenient=job.lenient) for direction in directions]
 
 
 def _lines(job: Check, findings: list[Finding]) -> tuple[str, ...]:
-    lines = (f"Against version {job.number}: {each}"[:MAX_MESSAGE_LENGTH] for each in findings[:MAX_FINDINGS])
+    lines = (
+        f"Against version {job.number}: {finding}"[:MAX_MESSAGE_LENGTH] for finding in findings[:MAX_FINDINGS]
+    )
     return tuple(dict.fromkeys(lines))

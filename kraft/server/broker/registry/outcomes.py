@@ -45,4 +45,5 @@ class KeptOutcomes:
         self._outcomes[key] = outcome
         self._size += ENTRY_BYTES + len(outcome)
         while self._size > MAX_BYTES:
-            self._size -= ENTRY_BYTES + len(self._outcomes.popitem(last=False)[1])
+            _, evicted = self._outcomes.popitem(last=False)
+            self._size -= ENTRY_BYTES + len(evicted)

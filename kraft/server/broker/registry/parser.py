@@ -47,7 +47,7 @@ class MissingParserError(RegistryError):
 
 def guid_of(content: Content) -> str:
     """See `identity.guid_of`."""
-    references = [(each.name, each.subject, each.version) for each in content.references]
+    references = [(reference.name, reference.subject, reference.version) for reference in content.references]
     metadata = msgspec.to_builtins(content.metadata)
     return str(identity.guid_of(content.schema, references, metadata, content.rule_set))
 
@@ -80,8 +80,10 @@ class Parser:
         """Check the plan's schema against each version, up to the first version that refuses it."""
         level, lenient = str(plan.config.compatibility_level), plan.config.compatibility_policy == "LENIENT"
         warnings: tuple[str, ...] = ()
-        for version in () if level == "NONE" else versions:
-            if (stored := shard.schemas.get(version.schema_id)) is not None:  # or deleted meanwhile
+        if level == "NONE":
+            return Findings()
+        for version in versions:
+            if (stored := shard.schemas.get(version.schema_id)) is not None:  # None after a deletion
                 old = source_of(shard, version.schema_id.context, stored.content)
                 found = await self._run(Check(plan.source, old, version.number, level, lenient), Findings)
                 warnings = (warnings + found.warnings)[:MAX_FINDINGS]

@@ -1,7 +1,8 @@
 """Proves that no other broker has changed the registry, before a read is answered.
 
-A coordinator learns of its successor late, and so does a broker of the registry's creation. A stale "not
-found" would fail a consumer, since serializers do not ask twice. So the broker asks those that would know.
+A coordinator learns late that a successor was elected. Likewise, a broker learns late that the registry's
+topic was created. Either would answer "not found" for a schema that exists, and that would fail a consumer,
+since deserializers do not ask twice. So the broker asks other brokers for the topic's newest leader epoch.
 """
 
 from __future__ import annotations
@@ -34,28 +35,37 @@ def known_epoch(base: BrokerBase) -> int | None:
 async def confirm_unused(base: BrokerBase) -> None:
     """Raise KafkaError unless all unfenced brokers agree that the registry has no topic."""
     image = base.metadata.image
-    brokers = (each.broker_id for each in image.brokers.values() if not each.fenced)
-    await _call_roll(base, brokers if allows(image, Level.SCHEMAS) else (), UNUSED, lambda silent: not silent)
+    brokers = (broker.broker_id for broker in image.brokers.values() if not broker.fenced)
+    asked = brokers if allows(image, Level.SCHEMAS) else ()  # below that level, no registry can exist
+    await _call_roll(base, asked, UNUSED, lambda silent: not silent)
 
 
 async def confirm_leadership(base: BrokerBase) -> None:
-    """Raise KafkaError if the silent replicas could have elected a successor, and committed its records."""
+    """Raise KafkaError unless it is certain that no successor has committed a record.
+
+    A replica is silent until it has answered that it knows no newer epoch. A successor must be an eligible
+    replica, and commits only with the minimum of in-sync replicas, all of which know its epoch. For example,
+    with three replicas and a minimum of two, one answer is enough: the silent replica cannot commit alone.
+    """
     replica, topic = base.replicas.get(SCHEMAS, 0), base.replicas.topics.get(SCHEMAS)
-    if replica is None or topic is None or not isinstance(role := replica.role, LeaderRole):
+    if replica is None or topic is None or not isinstance(replica.role, LeaderRole):
         raise KafkaError(ErrorCode.NOT_COORDINATOR)
     (partition,) = topic.partitions
-    eligible, min_isr = (
-        {*role.maximal, *partition.elr},
-        min(replica.settings.min_insync_replicas, len(partition.replicas)),
-    )
-    await _call_roll(
-        base, partition.replicas, role.epoch, lambda silent: len(silent) < min_isr or not silent & eligible
-    )
+    eligible = {*replica.role.maximal, *partition.elr}
+    min_isr = min(replica.settings.min_insync_replicas, len(partition.replicas))
+
+    def are_harmless(silent: set[int]) -> bool:
+        could_lead = not silent.isdisjoint(eligible)
+        could_commit = len(silent) >= min_isr
+        return not (could_lead and could_commit)
+
+    await _call_roll(base, partition.replicas, replica.role.epoch, are_harmless)
 
 
 async def _call_roll(
     base: BrokerBase, brokers: Iterable[int], epoch: int, is_harmless: Callable[[set[int]], bool]
 ) -> None:
+    """Ask all brokers at once. Return as soon as the brokers that have not confirmed `epoch` are harmless."""
     if known_epoch(base) != epoch:
         raise KafkaError(ErrorCode.NOT_COORDINATOR)
     silent = set(brokers) - {base.identity.node_id}
@@ -66,7 +76,7 @@ async def _call_roll(
     async def ask(broker_id: int) -> None:
         answers.put_nowait((broker_id, await _epoch_of(base, broker_id)))
 
-    calls = [asyncio.create_task(ask(each)) for each in sorted(silent)]
+    calls = [asyncio.create_task(ask(broker_id)) for broker_id in sorted(silent)]
     try:
         for _ in calls:
             broker_id, known = await answers.get()

@@ -1,4 +1,4 @@
-"""The registry as any broker offers it: takes commands to the coordinator, and rides out a failover."""
+"""The registry as any broker offers it: takes commands to the coordinator, and repeats them in a failover."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ RETRY_SECONDS: Final = 20.0
 """Time for which a command is repeated. Covers the replacement of a paused broker."""
 CALL_SECONDS: Final = 2 * WALL_SECONDS
 MAX_PENDING_BYTES: Final = 32 << 20
-"""Limit of the unanswered reads of one broker's callers, and of their other commands."""
+"""Limit of one broker's unanswered commands. Reads and other commands are counted apart."""
 COMMAND_BYTES: Final = 32 << 10
 """The weight of a command beside its body. Keeps the commands below the calls that a link allows."""
 
@@ -57,6 +57,7 @@ class RegistryService:
         self._parser = Parser(context.run_job or self._workers.run)
         self._api = RestApi(context.access, self._parser)
         self._pending: Counter[bool] = Counter()
+        """The bytes of the unanswered reads (True), and of the other commands (False)."""
         self._is_closed = False
 
     async def request(self, caller: AuditedCaller, request: RegistryRequest) -> RegistryResponse:
@@ -86,18 +87,19 @@ class RegistryService:
     # -- the way to the coordinator ---------------------------------------------------------------
 
     async def _send(self, command: Command) -> Any:
-        method, body = (
-            (command.request.method, command.request.body) if isinstance(command, Ask) else ("", b"")
-        )
-        is_read = method == "GET" or isinstance(command, Find)
+        method, weight = "GET", COMMAND_BYTES
+        if isinstance(command, Ask):
+            method = command.request.method
+            weight += len(command.request.body)
+        is_read = method == "GET"
         if self._pending[is_read] >= MAX_PENDING_BYTES:
             raise RegistryError(Code.TIMEOUT, "Too many requests wait for the registry. Try again.")
-        self._pending[is_read] += COMMAND_BYTES + len(body)
+        self._pending[is_read] += weight
         try:
             # A second DELETE of `latest` would take another version.
             return await self._repeat(command, may_run_twice=method != "DELETE")
         finally:
-            self._pending[is_read] -= COMMAND_BYTES + len(body)
+            self._pending[is_read] -= weight
 
     async def _repeat(self, command: Command, *, may_run_twice: bool) -> Any:
         monotonic = self._base.clock.monotonic
@@ -176,5 +178,5 @@ def _find(shard: RegistryShard, command: Find) -> FoundSchema | None:
         source = source_of(shard, ids[0].context, schema.content)
     except RegistryError:  # an adopted schema may lack a reference, which a parser then names
         source = Source(schema.content.schema_type, schema.content.schema)
-    subjects = dict.fromkeys(subject for each in ids for subject, _ in shard.holders[each])
+    subjects = dict.fromkeys(subject for schema_id in ids for subject, _ in shard.holders[schema_id])
     return FoundSchema(ids[0], schema, source, tuple(subjects))

@@ -1,6 +1,7 @@
 """Validates the schema ids of produced records, for the topics that ask for it.
 
-Only accepted tags are remembered, so a schema counts from the moment of its registration.
+A tag is the bytes by which a record names its schema: an id or a GUID. Only accepted tags are remembered, and
+no refusals, so a schema counts from the moment of its registration.
 """
 
 from __future__ import annotations
@@ -73,9 +74,11 @@ class SchemaValidation:
         return LongPreparation(records, header, config, now_ms)
 
     def _is_known(self, replica: LocalReplica, records: Buffer, header: BatchHeader) -> bool:
+        """Whether one step shows that all records have tags that were accepted before."""
         count = header.record_count
         try:
-            if count > WORK_PER_STEP or (header.size > 4 * AT_ONCE and header.compression):
+            is_slow_to_unpack = header.compression and header.size > 4 * AT_ONCE
+            if count > WORK_PER_STEP or is_slow_to_unpack:
                 return False
             section = records_section(header, records, limit=_SCANNED_AT_ONCE)
             for rule in replica.settings.schema_rules:
@@ -98,6 +101,7 @@ class SchemaValidation:
                     self._count += 1
 
     async def _belongs(self, tag: bytes, topic: str, rule: SchemaRule) -> bool:
+        """Whether the tag's schema is registered under a subject that the rule allows for the topic."""
         if (schema := schema_of(tag)) is None:
             return False
         scope = min(rule.subjects(topic, ()), default="")  # none if the subject depends on the schema

@@ -30,7 +30,9 @@ class _Worker:
 
     def __init__(self) -> None:
         # The node's own variables may hold the cluster's secret.
-        environment = {k: v for k, v in os.environ.items() if not k.startswith(("KAFKA_", "KRAFT_"))}
+        environment = {
+            name: value for name, value in os.environ.items() if not name.startswith(("KAFKA_", "KRAFT_"))
+        }
         ours, theirs = socket.socketpair()
         with ours, theirs:
             self._child = subprocess.Popen(

@@ -105,14 +105,19 @@ class Call(msgspec.Struct):
         return in_any_context(self.shard, subject) if searches else subject
 
     def change(self, needs: AclOperation, scope: str, description: str, records: list[LogRecord]) -> None:
-        """Write records, and then the line of the audit log. An attempt that must be repeated has no line."""
+        """Check the caller's right, write the records, and then write the change into the audit log.
+
+        A write that fails in a failover is repeated. Its line comes last, so that a change has one line.
+        """
         self.rights.require(needs, scope)
         self.visit.write(records)
         self.rights.require(needs, scope, description)
 
     def shows(self, version: Version) -> bool:
         """Whether the parameters `deleted` and `deletedOnly` select a version."""
-        return self.flag("deletedOnly") == version.is_deleted or (version.is_deleted and self.flag("deleted"))
+        if version.is_deleted:
+            return self.flag("deleted") or self.flag("deletedOnly")
+        return not self.flag("deletedOnly")
 
     def described(self, version: Version) -> dict[str, Any]:
         """A version with its schema."""
@@ -132,7 +137,11 @@ class Call(msgspec.Struct):
         return described
 
     async def page(self, items: Iterable[object]) -> bytes:
-        """The part of a list that `offset` and `limit` select, made in steps. None stands for no item."""
+        """The part of a list that `offset` and `limit` select, as JSON.
+
+        The list is made in steps, one for each item. A caller gives None in place of an item that it leaves
+        out, so that a long run of hidden subjects cannot hold the event loop.
+        """
         offset, limit = integer(self.text("offset") or "0"), integer(self.text("limit") or "-1")
         if offset is None or limit is None:
             raise RegistryError(Code.BAD_REQUEST, "offset and limit must be numbers.")
@@ -141,11 +150,14 @@ class Call(msgspec.Struct):
 
 def _encoded(items: Iterable[object], offset: int, limit: int) -> Steps[bytes]:
     parts: list[bytes] = []
-    size = 0
+    size = skipped = 0
     for item in items:
-        if item is not None and (offset := offset - 1) < 0:
+        if item is not None and skipped < offset:
+            skipped += 1
+        elif item is not None:
             parts.append(msgspec.json.encode(item))
-            if (size := size + len(parts[-1])) > MAX_LIST_BYTES:
+            size += len(parts[-1])
+            if size > MAX_LIST_BYTES:
                 raise RegistryError(
                     Code.TOO_LARGE, f"The list is too long. Use limit={len(parts) - 1} and offset."
                 )

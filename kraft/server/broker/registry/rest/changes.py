@@ -20,7 +20,7 @@ from kraft.server.broker.registry.rest.call import Call, context_named, version_
 _ALTER_CONFIGS: Final = AclOperation.ALTER_CONFIGS
 _CONFIG_FIELDS: Final = {
     "compatibility": "compatibility_level",
-    **{each.encode_name: each.name for each in msgspec.structs.fields(Config)},
+    **{field.encode_name: field.name for field in msgspec.structs.fields(Config)},
 }
 
 
@@ -35,7 +35,7 @@ class _ModeBody(msgspec.Struct):
 async def delete_subject(call: Call, name: str) -> list[int]:
     """Returns the numbers of the deleted versions."""
     subject, permanent = _deletable(call, name), call.flag("permanent")
-    numbers = [each.number for each in versions_of(call.shard, subject, deleted=permanent)]
+    numbers = [version.number for version in versions_of(call.shard, subject, deleted=permanent)]
     records = deleting.delete_subject(call.shard, subject, permanent=permanent)
     call.change(AclOperation.DELETE, subject, f"{_verb(call)} the subject {subject}", records)
     return numbers
@@ -53,7 +53,8 @@ async def delete_version(call: Call, name: str, text: str) -> int:
 
 def _deletable(call: Call, name: str) -> str:
     """A delete follows no alias, which another user may have set."""
-    call.rights.require(AclOperation.DELETE, subject := checked_subject(name, call.context))
+    subject = checked_subject(name, call.context)
+    call.rights.require(AclOperation.DELETE, subject)
     return subject
 
 
@@ -73,7 +74,8 @@ async def delete_context(call: Call, name: str) -> None:
 def _scope(call: Call, name: str, needs: AclOperation = AclOperation.DESCRIBE) -> str:
     """Anybody may read the settings of a context, which all subjects inherit."""
     scope = call.scope(name)
-    if bare(scope) or needs is not AclOperation.DESCRIBE:
+    reads_context = needs is AclOperation.DESCRIBE and not bare(scope)
+    if not reads_context:
         call.rights.require(needs, scope)
     return scope
 
@@ -84,7 +86,8 @@ def _shown(scope: str) -> str:
 
 async def config(call: Call, name: str = "") -> Config:
     """A scope's own config, or with `defaultToGlobal` the config that applies. Either has a level."""
-    applied = config_in(call.shard, scope := _scope(call, name))
+    scope = _scope(call, name)
+    applied = config_in(call.shard, scope)
     if not name or call.flag("defaultToGlobal"):
         return applied
     if (own := call.shard.configs.get(scope)) is None:
@@ -95,25 +98,30 @@ async def config(call: Call, name: str = "") -> Config:
 
 async def put_config(call: Call, name: str = "") -> dict[str, Any]:
     """Change the given fields, and return them, or else the level that applies. A null removes its field."""
-    check_writable(call.shard, scope := _scope(call, name, _ALTER_CONFIGS))
+    scope = _scope(call, name, _ALTER_CONFIGS)
+    check_writable(call.shard, scope)
     body = call.decoded(_ConfigBody, Code.INVALID_LEVEL)
     level = body.compatibility_level if body.compatibility is None else body.compatibility
     given = checked_config(replace(Config(**body.given()), compatibility_level=level))
+    # Only the raw body tells a field that is null from a field that is absent.
     named = call.decoded(dict[str, msgspec.Raw], Code.INVALID_LEVEL)
     changed = {field: getattr(given, field) for key, field in _CONFIG_FIELDS.items() if key in named}
     merged = checked_config(replace(call.shard.configs.get(scope, Config()), **changed))
-    words = (f"{key}={each}" if isinstance(each, str | bool | None) else key for key, each in changed.items())
+    words = (
+        f"{key}={value}" if isinstance(value, str | bool | None) else key for key, value in changed.items()
+    )
     if not changed:
         return {"compatibility": config_in(call.shard, scope).compatibility_level}
     change = f"configure {_shown(scope)}: {', '.join(words)}"
     record = record_of(Kind.CONFIG, scope, merged if merged.given() else None)
     call.change(_ALTER_CONFIGS, scope, change, [record])
-    return {key.removesuffix("Level"): each for key, each in msgspec.to_builtins(given).items()}
+    return {key.removesuffix("Level"): value for key, value in msgspec.to_builtins(given).items()}
 
 
 async def delete_config(call: Call, name: str = "") -> Config:
     """Returns the config that applied."""
-    check_writable(call.shard, scope := _scope(call, name, _ALTER_CONFIGS))
+    scope = _scope(call, name, _ALTER_CONFIGS)
+    check_writable(call.shard, scope)
     before = config_in(call.shard, scope)
     _remove(call, Kind.CONFIG, scope, is_stored=scope in call.shard.configs)
     return before
@@ -143,7 +151,8 @@ async def put_mode(call: Call, name: str = "") -> dict[str, Mode]:
 
 async def delete_mode(call: Call, name: str = "") -> dict[str, Mode]:
     """Returns the mode that applied."""
-    before = mode_in(call.shard, scope := _scope(call, name, _ALTER_CONFIGS))
+    scope = _scope(call, name, _ALTER_CONFIGS)
+    before = mode_in(call.shard, scope)
     _remove(call, Kind.MODE, scope, is_stored=scope in call.shard.modes)
     return {"mode": before}
 

@@ -27,7 +27,7 @@ from kraft.server.broker.registry.parser import guid_of
 from kraft.server.broker.registry.rest.call import Call, version_number
 
 ATTEMPTS: Final = 10
-"""Checks of one registration, while deletes or configs keep outdating them."""
+"""Attempts of one registration. A delete or a new config during the check causes another attempt."""
 
 
 class _Body(msgspec.Struct, rename="camel"):
@@ -58,9 +58,9 @@ async def _read(call: Call, subject: str) -> tuple[_Body, Proposal]:
     if len(content.schema.encode()) > MAX_SCHEMA_BYTES:
         raise RegistryError(Code.TOO_LARGE, f"A schema has at most {MAX_SCHEMA_BYTES} bytes.")
     contracts.check_size((content.metadata, content.rule_set))
-    for each in content.references:
-        target = checked_subject(each.subject, context_of(subject))
-        await call.visit.turns.finish(call.rights.require_version(target, each.version))
+    for reference in content.references:
+        target = checked_subject(reference.subject, context_of(subject))
+        await call.visit.turns.finish(call.rights.require_version(target, reference.version))
     return body, Proposal(subject, content, call.flag("normalize"))
 
 
@@ -83,7 +83,8 @@ async def find(call: Call, name: str) -> dict[str, Any]:
 
 async def check(call: Call, name: str, text: str | None = None) -> dict[str, Any]:
     """Check a schema against one version, or against those that a registration would be checked against."""
-    _, proposal = await _read(call, subject := call.subject(name))
+    subject = call.subject(name)
+    _, proposal = await _read(call, subject)
     plan = plan_of(call.shard, proposal)
     if text is None:
         versions = registering.predecessors(call.shard, plan)
@@ -93,7 +94,8 @@ async def check(call: Call, name: str, text: str | None = None) -> dict[str, Any
         versions = [find_version(call.shard, subject, number)]
     else:
         raise RegistryError(Code.NO_VERSION, f"Version {number} not found.")
-    await _check_flaws(call, plan, parsed := await call.parser.parse(plan.source))
+    parsed = await call.parser.parse(plan.source)
+    await _check_flaws(call, plan, parsed)
     found = await _findings(call, plan, parsed, versions)
     call.warnings = found.warnings
     return {
@@ -121,9 +123,11 @@ async def register(call: Call, name: str) -> dict[str, Any]:
 
 async def _find_or_add(call: Call, plan: Plan, wanted_id: int | None) -> Version | None:
     """Returns None if the plan is outdated."""
-    if (found := look_up(call.shard, plan, None)) is None:
+    found = look_up(call.shard, plan, None)
+    if found is None:  # the parser runs only if no version has this very text
         parsed = await call.parser.parse(plan.source, normalize=plan.normalize)
-        if (found := look_up(call.shard, plan, parsed.forms)) is None:
+        found = look_up(call.shard, plan, parsed.forms)
+        if found is None:
             await _check_flaws(call, plan, parsed)
             _check_mode(call, plan, wanted_id)
             return await _add(call, plan, parsed)
@@ -196,7 +200,8 @@ async def _import(call: Call, plan: Plan, wanted_id: int, guid: str | None) -> V
     """Ids are shared by all subjects, so only an administrator of the cluster may choose an id."""
     call.rights.require(AclOperation.ALTER, "")
     parsed = await call.parser.parse(plan.source)
-    if plan_of(call.shard, proposal := plan.proposal) != plan:
+    proposal = plan.proposal
+    if plan_of(call.shard, proposal) != plan:  # the state has changed during the parse
         return None
     text = parsed.text if registering.is_descriptor(plan.content) else plan.content.schema
     given = proposal.content

@@ -20,14 +20,18 @@ async def subjects(call: Call) -> bytes:
     if call.flag("withSettings"):
         scopes = sorted({*call.shard.configs, *call.shard.modes})
         return await call.page(
-            (each or ":.:") if not bare(each) or call.rights.sees(each) else None for each in scopes
+            (scope or ":.:") if not bare(scope) or call.rights.sees(scope) else None for scope in scopes
         )
 
     def is_listed(subject: str) -> bool:
         shown = list(map(call.shows, call.shard.versions.get(subject, ())))
-        return any(shown) and (all(shown) or not call.flag("deletedOnly")) and call.rights.sees(subject)
+        # With `deletedOnly`, a subject counts only if all its versions are soft-deleted.
+        is_selected = any(shown) and (all(shown) or not call.flag("deletedOnly"))
+        return is_selected and call.rights.sees(subject)
 
-    return await call.page(each if is_listed(each) else None for each in _subjects(call, ANY_CONTEXT))
+    return await call.page(
+        subject if is_listed(subject) else None for subject in _subjects(call, ANY_CONTEXT)
+    )
 
 
 async def schemas(call: Call) -> bytes:
@@ -37,8 +41,8 @@ async def schemas(call: Call) -> bytes:
         for subject in _subjects(call, ""):
             stored = call.shard.versions.get(subject, ()) if call.rights.sees(subject) else ()
             shown = list(filter(call.shows, stored))
-            for each in shown[-1:] if call.flag("latestOnly") else shown:
-                yield call.described(each) if each.schema_id in call.shard.schemas else None
+            for version in shown[-1:] if call.flag("latestOnly") else shown:
+                yield call.described(version) if version.schema_id in call.shard.schemas else None
             yield None
 
     return await call.page(items())
@@ -53,7 +57,7 @@ async def contexts(call: Call) -> bytes:
     """List the default context, and those with a subject that the caller sees."""
     named = (context for context in sorted(call.shard.counters) if context)
     found = (subject for context in named for subject in finding.subjects_with(call.shard, context))
-    names = (context_of(each)[1:-1] if call.rights.sees(each) else None for each in found)
+    names = (context_of(subject)[1:-1] if call.rights.sees(subject) else None for subject in found)
     return await call.page(chain(["."], _distinct(names)))
 
 
@@ -68,7 +72,7 @@ async def versions(call: Call, name: str) -> bytes:
     found = finding.find_versions(call.shard, call.subject(name), deleted=deleted)
     sign = -1 if call.flag("deletedAsNegative") else 1
     return await call.page(
-        each.number * (sign if each.is_deleted else 1) for each in filter(call.shows, found)
+        version.number * (sign if version.is_deleted else 1) for version in filter(call.shows, found)
     )
 
 
@@ -76,7 +80,8 @@ async def version(call: Call, name: str, text: str) -> dict[str, Any]:
     """One version with its schema."""
     subject, number = call.read_subject(name, needs=None), version_number(text)
     await call.visit.turns.finish(call.rights.require_version(subject, number))
-    deleted = call.flag("deleted") and not (number == LATEST and finding.versions_of(call.shard, subject))
+    means_live_version = number == LATEST and bool(finding.versions_of(call.shard, subject))
+    deleted = call.flag("deleted") and not means_live_version
     return await call.formatted(finding.find_version(call.shard, subject, number, deleted=deleted))
 
 
@@ -89,15 +94,17 @@ async def referenced_by(call: Call, name: str, text: str) -> bytes:
     """List the ids that refer to a version."""
     target = finding.find_version(call.shard, call.subject(name), version_number(text), deleted=True)
     referrers = _visible(call, referrers_of(call.shard, target))
-    return await call.page(_distinct(each and each.schema_id.number for each in referrers))
+    return await call.page(_distinct(referrer and referrer.schema_id.number for referrer in referrers))
 
 
 async def latest_with_metadata(call: Call, name: str) -> dict[str, Any]:
     """The newest version that has all the given properties."""
     wanted = set(zip(call.query.get("key", ()), call.query.get("value", ()), strict=False))
-    for each in reversed(finding.find_versions(call.shard, call.subject(name), deleted=call.flag("deleted"))):
-        if properties_of(call.shard.schemas[each.schema_id].content).items() >= wanted:
-            return await call.formatted(each)
+    for candidate in reversed(
+        finding.find_versions(call.shard, call.subject(name), deleted=call.flag("deleted"))
+    ):
+        if properties_of(call.shard.schemas[candidate.schema_id].content).items() >= wanted:
+            return await call.formatted(candidate)
     raise RegistryError(Code.NO_SCHEMA, "Schema not found.")
 
 
@@ -106,10 +113,12 @@ async def by_id(call: Call, text: str) -> dict[str, Any]:
     holder = await _holder(call, text)
     described = await call.formatted(holder)
     scope = call.scope(call.text("subject"))
+    # `find_id` may search several contexts. A newer record could then lead the search to another schema.
+    is_context_certain = scope in (holder.subject, holder.schema_id.context) or len(call.shard.counters) == 1
     if call.flag("fetchMaxId"):
         described["maxId"] = call.shard.counters[holder.schema_id.context]
-    elif scope in (holder.subject, holder.schema_id.context) or len(call.shard.counters) == 1:
-        call.visit.rests_on(holder)  # otherwise newer records could lead to another context
+    elif is_context_certain:
+        call.visit.rests_on(holder)
     return described
 
 
@@ -121,13 +130,15 @@ async def text_of_id(call: Call, text: str) -> bytes:
 async def subjects_of_id(call: Call, text: str) -> bytes:
     """List the subjects that have an id."""
     holders = _visible(call, finding.holders_of(call.shard, (await _holder(call, text)).schema_id))
-    return await call.page(_distinct(each and each.subject for each in holders))
+    return await call.page(_distinct(holder and holder.subject for holder in holders))
 
 
 async def versions_of_id(call: Call, text: str) -> bytes:
     """List the versions that have an id."""
     holders = _visible(call, finding.holders_of(call.shard, (await _holder(call, text)).schema_id))
-    return await call.page(each and {"subject": each.subject, "version": each.number} for each in holders)
+    return await call.page(
+        holder and {"subject": holder.subject, "version": holder.number} for holder in holders
+    )
 
 
 async def by_guid(call: Call, guid: str) -> dict[str, Any]:
@@ -141,7 +152,9 @@ async def ids_of_guid(call: Call, guid: str) -> bytes:
     """List the ids of a GUID in all contexts."""
     ids = finding.find_guid(call.shard, guid)
     await _first_readable(call, ids)
-    return await call.page({"context": each.context[1:-1] or ".", "id": each.number} for each in ids)
+    return await call.page(
+        {"context": schema_id.context[1:-1] or ".", "id": schema_id.number} for schema_id in ids
+    )
 
 
 async def _holder(call: Call, text: str) -> Version:
@@ -153,15 +166,19 @@ async def _holder(call: Call, text: str) -> Version:
 
 async def _first_readable(call: Call, ids: list[SchemaId], preferred: str = "") -> Version:
     named = filter(None, [finding.holder_in(call.shard, ids[0], preferred)])
-    holders = chain(named, *(finding.holders_of(call.shard, each) for each in ids))
+    holders = chain(named, *(finding.holders_of(call.shard, schema_id) for schema_id in ids))
     return await call.visit.turns.finish(call.rights.first_readable(holders))
 
 
 def _visible(call: Call, found: Iterable[Version]) -> Iterator[Version | None]:
-    return (each if call.shows(each) and call.rights.sees(each.subject) else None for each in found)
+    """The versions, with None for each hidden version; see `Call.page`."""
+    return (
+        version if call.shows(version) and call.rights.sees(version.subject) else None for version in found
+    )
 
 
 def _distinct(items: Iterable[object]) -> Iterator[object]:
+    """The items, with None for each repetition; see `Call.page`."""
     seen = set()
     for item in items:
         yield None if item in seen else item

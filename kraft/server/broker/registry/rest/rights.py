@@ -71,6 +71,7 @@ class Rights:
         raise RegistryError(Code.DENIED, message)
 
     def _readable_through(self, version: Version) -> Steps[str | None]:
+        """A subject that the caller sees: the version's own, or one that refers to the version."""
         if self.sees(version.subject):
             return version.subject
         for user in users_of(self._shard, version):
