@@ -50,8 +50,10 @@ def python_pattern(pattern: str) -> PythonPattern:
     with _explained(pattern):
         translated = PythonPattern(_translation(pattern))
         translated.original, translated.needs_regex = pattern, not _is_for_re(translated)
-        compile_text = _compile_with_regex if translated.needs_regex else re.compile
-        translated.search = compile_text(str(translated)).search
+        if translated.needs_regex:  # older releases of `regex` ignore the flag `a` of a group
+            translated.search = _compile_with_regex(f"(?a){translated}").search
+        else:
+            translated.search = re.compile(str(translated)).search
     return translated
 
 
@@ -86,7 +88,7 @@ def _compile_with_regex(text: str) -> Any:
     try:
         return regex.compile(text)
     except regex.error as error:
-        raise re.error(error.msg) from None
+        raise re.error(str(error).partition(" at position ")[0]) from None
 
 
 def _is_for_re(text: str) -> bool:
