@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from chaos.bucket.ledger import Branch, Instant, PartitionLedger
-from chaos.bucket.objects import ObjectReader
+from chaos.bucket.objects import ObjectReader, catalog_in
 from chaos.bucket.world import World
 from chaos.cluster.checks.convergence import stored_records
 from chaos.cluster.checks.invariants import ViolationError
@@ -14,7 +14,7 @@ from kafkawire.aliases import TopicIdPartition
 from logstore.remote.remote_log import RemoteLog
 from metadata.image import SHARE_GROUP_STATE
 from metadata.records import BucketRecord
-from replication.backups.catalog import Catalog, decode_catalog
+from replication.backups.catalog import Catalog
 from replication.backups.names import CatalogName, data_number
 
 _SHARE_SNAPSHOT = b"\x00\x00"
@@ -59,7 +59,7 @@ class CatalogJudge:
         self._since_expiry.add(name)
         if url != self._url or CatalogName.parse(name) is None:
             return
-        catalog, copies = decode_catalog(name, self._world.stores.ever_put[name]), {}
+        catalog, copies = catalog_in(self._world.stores.ever_put, name), {}
         for topic_id, topic in catalog.topics.items():
             for index, remote in enumerate(topic.partitions):
                 ledger, is_behind = self._ledgers[topic_id, index], index in topic.behind
@@ -68,6 +68,9 @@ class CatalogJudge:
                 copies[topic_id, index] = self._copies[key]
         until = self._instant(catalog, copies) if catalog.name.is_whole else self._world.instant
         objects = {name}.union(*(each.objects for each in copies.values()))
+        if catalog.base is not None:
+            objects.add(catalog.base.object_name)
+            self._world.exercised["catalogs with a base"] += 1
         self.judged[name] = JudgedCatalog(catalog, copies, objects, until)
         self._world.exercised["whole catalogs" if catalog.name.is_whole else "partial catalogs"] += 1
 

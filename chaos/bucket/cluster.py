@@ -14,6 +14,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Generic, TypeVar
 
+from chaos.bucket.objects import catalog_in
 from chaos.bucket.world import LATENCY, World
 from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.clients.clients import ClientContext, Recorder, SimulatedClient
@@ -25,7 +26,7 @@ from chaos.cluster.watched import WatchedCluster
 from chaos.simulation.disk import DiskConditions
 from kraft.client.cluster import ClusterClient
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, STORE_URL
-from replication.backups.catalog import Catalog, decode_catalog
+from replication.backups.catalog import Catalog
 
 T = TypeVar("T")
 
@@ -105,7 +106,7 @@ class BucketCluster(WatchedCluster):
     def catalog(self) -> Catalog | None:
         """The newest committed catalog."""
         name = self.image.bucket.catalog
-        return decode_catalog(name, self.store.objects[name]) if name else None
+        return catalog_in(self.store.objects, name) if name else None
 
     def start(self) -> None:
         """Start all machines, and wait until the brokers serve."""

@@ -20,6 +20,7 @@ from kraft.server.broker.bucket.rounds import member
 from kraft.server.broker.bucket.rounds import round as rounds
 from kraft.server.broker.bucket.upkeep import expiry
 from kraft.server.broker.bucket.upload import uploader
+from kraft.server.object_store import catalog_writing
 from logstore.remote import building, spans
 from logstore.remote.reads import cache
 from logstore.remote.upload import basis, growth, merging, packing
@@ -73,6 +74,7 @@ SMALL_LIMITS: tuple[Replacement, ...] = (
     (uploader, "RENEWED_BYTES", 500),
     (member, "UPLOAD_BUDGET", UPLOAD_BUDGET),
     (rounds, "UPLOAD_BUDGET", UPLOAD_BUDGET),
+    (catalog_writing, "SMALLEST_BASE", 1200),
     (building, "SYNCED_BYTES", 1500),
     (expiry, "MIN_ROUNDS_PER_RUN", 1),
     (expiry, "NAMES_PER_DELETE", 8),

@@ -14,6 +14,13 @@ from kafkawire.records import read_header
 from logstore.remote.extents import Extent
 from logstore.remote.remote_log import RemoteLog
 from logstore.remote.spans import Span
+from replication.backups.catalog import Catalog, base_of, decode_catalog
+
+
+def catalog_in(objects: Mapping[str, bytes], name: str) -> Catalog:
+    """The catalog `name`. Its base, if any, is among the objects too."""
+    base = base_of(name, objects[name])
+    return decode_catalog(name, objects[name], b"" if base is None else objects[base.object_name])
 
 
 class ObjectReader:
@@ -65,5 +72,5 @@ class ObjectReader:
     def reached(self, log: RemoteLog) -> set[str]:
         """The names of the objects that a remote log needs."""
         extents = [extent for each in self.spans(log.spans) for extent in (each.content, each.aborted)]
-        names = {each.object_name for each in (*extents, log.producers) if each is not None}
+        names = {each.object_name for each in (*extents, *log.producer_layers) if each is not None}
         return names if log.renewal is None else names | self.reached(log.renewal)

@@ -46,6 +46,8 @@ _COUNT = Struct(">i")
 _ENTRY = Struct(">qhiqiqiq")
 _GAP = Struct(">qq")
 _NONE = -1
+_ID_BYTES = 8
+ENTRY_BYTES: Final = _ENTRY.size
 
 
 class CorruptSnapshotError(Exception):
@@ -67,8 +69,19 @@ def encode_snapshot(states: Iterable[ProducerState]) -> bytes:
         )
         for state in states
     ]
+    return join_entries(entries)
+
+
+def join_entries(entries: list[bytes]) -> bytes:
+    """The content of a `.snapshot` file with these encoded producers."""
     body = _COUNT.pack(len(entries)) + b"".join(entries)
     return _PREFIX.pack(_VERSION, crc32c(body)) + body
+
+
+def split_entries(data: bytes) -> dict[bytes, bytes]:
+    """The encoded producers of a verified `.snapshot` file, by their encoded ids."""
+    positions = range(_PREFIX.size + _COUNT.size, len(data), ENTRY_BYTES)
+    return {data[at : at + _ID_BYTES]: data[at : at + ENTRY_BYTES] for at in positions}
 
 
 def decode_snapshot(data: bytes) -> list[ProducerState]:

@@ -1,9 +1,13 @@
 """A catalog: the cluster's metadata, and the remote log of each partition, at one moment.
 
-    "KRFTCTLG", format uint32, CRC-32C uint32 of all that follows, a `Catalog` in MessagePack and zlib
+A catalog's object begins with "KRFTCTLG", the format, and the CRC-32C of the rest, each number a uint32.
 
-A catalog refers only to the objects of its predecessor, to objects with its own number, and to those of a
-topic that is being restored. So an older object that a catalog lacks is not needed by any later catalog.
+- In format 1, the rest is the `Catalog` in MessagePack, compressed by zlib.
+- In format 2, the rest names a base, and has the differences of that MessagePack from the base.
+
+Expiry relies on one rule. A catalog refers only to the objects of its predecessor, to objects with its own
+number, and to the objects of a topic that is being restored. So if a catalog lacks an older object, no later
+catalog needs that object.
 """
 
 from __future__ import annotations
@@ -15,15 +19,20 @@ from typing import Final
 
 import msgspec
 from crc32c import crc32c
+from msgspec.structs import replace
 
 from kafkawire.aliases import Buffer, TopicIdPartition
-from logstore.remote.extents import BucketError, DamagedObjectError
+from logstore.remote.extents import BucketError, DamagedObjectError, Extent
 from logstore.remote.remote_log import RemoteLog
+from replication.backups.differences import Part, assemble, differences
 from replication.backups.names import CatalogName
 
-BUCKET_FORMAT: Final = 1
+BUCKET_FORMAT: Final = 2
+"""The newest format that this release reads."""
 MAX_CATALOG_BYTES: Final = 1 << 30
 
+_STANDS_ALONE: Final = 1
+_HAS_BASE: Final = 2
 _MAGIC: Final = b"KRFTCTLG"
 _HEAD: Final = Struct(">8sII")
 
@@ -36,6 +45,8 @@ class CatalogTopic(msgspec.Struct, frozen=True, omit_defaults=True):
     behind: tuple[int, ...] = ()
     is_pending: bool = False
     """Whether the topic is being restored alone, and was never uploaded whole. The metadata then lack it."""
+    left_out_ends: tuple[int, ...] | None = None
+    """The partitions' end offsets if the topic has `backup.enable=false`. Its remote logs are then empty."""
 
 
 class Catalog(msgspec.Struct, frozen=True):
@@ -54,6 +65,10 @@ class Catalog(msgspec.Struct, frozen=True):
     """The number of the last catalog with each deleted topic. `deleted_topics.py` explains the keys."""
     defaults: Mapping[str, str] = {}
     """The topics' defaults from the static keys of the broker that has written the catalog."""
+    repacked_ms: int = 0
+    """The time at which the last finished repacking began. Records removed before then are in no object."""
+    base: Extent | None = None
+    """The base that the catalog's object needs. The stored field is always nil: the reader fills it in."""
 
     def remote_log(self, key: TopicIdPartition) -> RemoteLog | None:
         """A partition's remote log, or None."""
@@ -65,14 +80,71 @@ class Catalog(msgspec.Struct, frozen=True):
         return (each for topic in self.topics.values() for each in topic.partitions)
 
 
+class _Differences(msgspec.Struct, array_like=True):
+    """The body of format 2. `parts` is a list of `Part` in MessagePack and zlib."""
+
+    base: Extent
+    parts: bytes
+
+
 def encode_catalog(catalog: Catalog) -> bytes:
-    """The bytes of a catalog's object."""
-    body = zlib.compress(msgspec.msgpack.encode(catalog), 1)
-    return _HEAD.pack(_MAGIC, BUCKET_FORMAT, crc32c(body)) + body
+    """The bytes of a catalog's object that needs no base."""
+    return _with_head(_STANDS_ALONE, encode_base(catalog))
 
 
-def decode_catalog(name: str, data: Buffer) -> Catalog:
-    """Raises DamagedObjectError, or BucketError for a newer format."""
+def encode_base(catalog: Catalog) -> bytes:
+    """The bytes of a base for this catalog and its successors."""
+    return zlib.compress(_content(catalog), 1)
+
+
+def encode_differences(catalog: Catalog, base: Extent, base_data: Buffer) -> bytes:
+    """The bytes of a catalog's object that needs the extent `base`, whose bytes are `base_data`."""
+    parts = differences(_decompressed(base_data), _content(catalog))
+    body = _Differences(base, zlib.compress(msgspec.msgpack.encode(parts), 1))
+    return _with_head(_HAS_BASE, msgspec.msgpack.encode(body))
+
+
+def base_of(name: str, data: Buffer) -> Extent | None:
+    """The base that `decode_catalog` needs for this object, if any. Raises as `decode_catalog` does."""
+    version, body = _checked_body(name, data)
+    try:
+        return msgspec.msgpack.decode(body, type=_Differences).base if version == _HAS_BASE else None
+    except msgspec.DecodeError as error:
+        raise DamagedObjectError(f"{name} is damaged: {error}") from None
+
+
+def decode_catalog(name: str, data: Buffer, base_data: Buffer = b"") -> Catalog:
+    """The catalog in the object `name`. Raises DamagedObjectError, or BucketError for a newer format."""
+    version, body = _checked_body(name, data)
+    try:
+        if version == _HAS_BASE:
+            stored = msgspec.msgpack.decode(body, type=_Differences)
+            parts = msgspec.msgpack.decode(_decompressed(stored.parts), type=list[Part])
+            content, base = assemble(_decompressed(base_data), parts, MAX_CATALOG_BYTES), stored.base
+        else:
+            content, base = _decompressed(body), None
+        catalog = replace(msgspec.msgpack.decode(content, type=Catalog), base=base)
+    except (zlib.error, msgspec.DecodeError, ValueError) as error:
+        raise DamagedObjectError(f"{name} is damaged: {error}") from None
+    if str(catalog.name) != name:
+        raise DamagedObjectError(f"{name} is damaged: it has the content of {catalog.name}")
+    return catalog
+
+
+def _content(catalog: Catalog) -> bytes:
+    return msgspec.msgpack.encode(replace(catalog, base=None))
+
+
+def _decompressed(data: Buffer) -> bytes:
+    return zlib.decompressobj().decompress(data, MAX_CATALOG_BYTES)
+
+
+def _with_head(version: int, body: bytes) -> bytes:
+    return _HEAD.pack(_MAGIC, version, crc32c(body)) + body
+
+
+def _checked_body(name: str, data: Buffer) -> tuple[int, memoryview]:
+    """The format of a catalog's object, and the bytes behind its head."""
     if len(data) < _HEAD.size or data[: len(_MAGIC)] != _MAGIC:
         raise DamagedObjectError(f"{name} is damaged: it does not begin like a catalog")
     _, version, checksum = _HEAD.unpack_from(data)
@@ -84,11 +156,4 @@ def decode_catalog(name: str, data: Buffer) -> Catalog:
     body = memoryview(data)[_HEAD.size :]
     if crc32c(body) != checksum:
         raise DamagedObjectError(f"{name} is damaged or cut: the checksum is wrong")
-    try:
-        plain = zlib.decompressobj().decompress(body, MAX_CATALOG_BYTES)
-        catalog = msgspec.msgpack.decode(plain, type=Catalog)
-    except (zlib.error, msgspec.DecodeError) as error:
-        raise DamagedObjectError(f"{name} is damaged: {error}") from None
-    if str(catalog.name) != name:
-        raise DamagedObjectError(f"{name} is damaged: it has the content of {catalog.name}")
-    return catalog
+    return version, body

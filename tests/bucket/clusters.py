@@ -7,7 +7,7 @@ from pathlib import Path
 
 from kafkawire.private.backups import CREATE_BACKUP, DESCRIBE_BACKUPS, CreateBackup
 from kafkawire.private.call import Nothing
-from replication.backups.catalog import decode_catalog
+from replication.backups.catalog import base_of, decode_catalog
 from replication.backups.names import CATALOGS
 from tests.mirrors.sides import Side, running_side
 from tests.waiting import FAILED_REQUESTS, until
@@ -46,4 +46,6 @@ class BucketCluster(Side):
 
     def catalog(self, point):
         path = next(self.folder.glob(f"{CATALOGS}/{point.number:012}-{point.time_ms}-*"))
-        return decode_catalog(f"{CATALOGS}/{path.name}", path.read_bytes())
+        name, data = f"{CATALOGS}/{path.name}", path.read_bytes()
+        base = base_of(name, data)
+        return decode_catalog(name, data, (self.folder / base.object_name).read_bytes() if base else b"")

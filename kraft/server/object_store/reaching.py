@@ -22,8 +22,8 @@ async def reached_extents(
         if number % LOGS_PER_STEP == 0:
             await asyncio.sleep(0)
         for copy in filter(None, (log, log.renewal)):
-            if copy.producers is not None:
-                yield copy.producers
+            for layer in copy.producer_layers:
+                yield layer
             spans = list(copy.spans)
             while spans:
                 span = spans.pop()

@@ -11,7 +11,7 @@ from kafkawire.aliases import Buffer
 from kafkawire.steps import Done, advance
 from kraft.server.object_store.store import ObjectStore
 from logstore.remote.extents import Extent, MissingObjectError, Reading
-from replication.backups.catalog import Catalog, decode_catalog
+from replication.backups.catalog import Catalog, base_of, decode_catalog
 from replication.backups.names import CATALOGS, CatalogName
 
 T = TypeVar("T")
@@ -26,7 +26,10 @@ async def list_catalogs(store: ObjectStore) -> list[CatalogName]:
 
 async def read_catalog(store: ObjectStore, name: str) -> Catalog:
     """The catalog with this object name."""
-    return await asyncio.to_thread(decode_catalog, name, await store.get(name))
+    data = await store.get(name)
+    base = base_of(name, data)
+    base_data = b"" if base is None else await read_extent([store], base)
+    return await asyncio.to_thread(decode_catalog, name, data, base_data)
 
 
 async def read_extent(stores: Sequence[ObjectStore], extent: Extent) -> Buffer:

@@ -112,7 +112,7 @@ async def _check(catalog: Catalog, read: ReadExtent, piece: _Piece) -> list[Dama
     if (reached > log.start_offset or start > reached) and (flaw := _discontinuity(log, reached, start)):
         name = str(catalog.name)
         faults[name] = _Fault(min(reached, start), max(reached, start), name, f"{name} {flaw}")
-    for extent in filter(None, (span.content, span.aborted) if span else (log.producers,)):
+    for extent in filter(None, (span.content, span.aborted) if span else log.producer_layers):
         if reason := piece.page_fault or await _extent_fault(read, piece, extent):
             faults.setdefault(extent.object_name, _Fault(start, end, extent.object_name, reason))
     topic = catalog.topics[piece.topic_id].name

@@ -16,10 +16,11 @@ from logstore.remote.upload.packing import Packer
 
 
 class Draft(NamedTuple):
-    """A remote log without its new index pages and its `snapshot`, which is empty without producers."""
+    """A remote log that still lacks its new index pages, and the new layer of its producers' state."""
 
     remote: RemoteLog
-    snapshot: bytes
+    producer_layer: bytes
+    """Empty if the log's stored layers have the state already."""
 
 
 class Drafts:
@@ -28,8 +29,10 @@ class Drafts:
     def __init__(self, packer: Packer, stored: Set[str]) -> None:
         self._packer = packer
         self._stored = stored
-        self._safe: Draft | None = None
+        self._last_stored: Draft | None = None
+        """The newest draft whose remote segments are all stored."""
         self._waiting: deque[tuple[Draft, str | None]] = deque()
+        """The later drafts, each with the object of its newest segment."""
         self._placed: Draft | None = None
         self._needed: set[str] = set()
 
@@ -39,21 +42,27 @@ class Drafts:
         self._confirm()
 
     def _confirm(self) -> None:
-        while self._waiting and ((name := self._waiting[0][1]) is None or name in self._stored):
-            self._safe, _ = self._waiting.popleft()
+        while self._waiting:
+            draft, object_name = self._waiting[0]
+            if object_name is not None and object_name not in self._stored:
+                return
+            self._last_stored = draft
+            self._waiting.popleft()
 
     def place(self) -> None:
-        """Give the index pages and the snapshot of the last draft to the packer."""
-        self._placed = draft = self._waiting[-1][0] if self._waiting else self._safe
+        """Give the index pages and the producers' layer of the last draft to the packer."""
+        self._placed = draft = self._waiting[-1][0] if self._waiting else self._last_stored
         self._needed = {name for _, name in self._waiting if name is not None}
         if draft is None:
             return
         spans = draft.remote.spans
         settled = len(spans) - len(small_tail(spans, 0))
         pages = folded(spans[:settled], lambda page: self._need(self._packer.add_page(page)))
-        producers = self._need(self._packer.add_snapshot(draft.snapshot)) if draft.snapshot else None
-        remote = replace(draft.remote, spans=pages + spans[settled:], producers=producers)
-        self._placed = Draft(remote, draft.snapshot)
+        remote = replace(draft.remote, spans=pages + spans[settled:])
+        if draft.producer_layer:
+            layer = self._need(self._packer.add_snapshot(draft.producer_layer))
+            remote = remote.with_producer_layers((*remote.producer_layers, layer))
+        self._placed = Draft(remote, draft.producer_layer)
 
     def _need(self, extent: Extent) -> Extent:
         self._needed.add(extent.object_name)

@@ -10,6 +10,7 @@ A remote segment lies within one local segment, so `segment.ms` limits the time 
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -22,6 +23,8 @@ from logstore.epochs import NO_EPOCH
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import control_of, note_batch
 from logstore.producers.snapshots import encode_snapshot
+from logstore.remote.extents import Extent
+from logstore.remote.producer_layers import NextLayer, next_layer
 from logstore.remote.remote_log import RemoteLog
 from logstore.remote.spans import Span
 from logstore.remote.upload.basis import (
@@ -65,9 +68,18 @@ class Growth:
     The log must keep its leader epoch between steps. After an error, only the earlier drafts are of use.
     """
 
-    def __init__(self, view: LogView, remote: RemoteLog, producers: ProducerStates, end: int) -> None:
+    def __init__(
+        self,
+        view: LogView,
+        remote: RemoteLog,
+        producers: ProducerStates,
+        end: int,
+        stored_layers: Mapping[Extent, bytes],
+    ) -> None:
+        """`stored_layers` are the layers of an earlier state of the producers, on which drafts may build."""
         self._view = view
         self._producers = producers
+        self._stored_layers = stored_layers
         self._epochs = epochs_after(self._view, remote)
         self._end = end
         self.remote = remote
@@ -77,17 +89,21 @@ class Growth:
         producers, remote = self._producers, self.remote
         producers.forget_replicated(remote.end_offset)
 
-        def encode() -> bytes:
+        def encode() -> NextLayer:
             kept = [
-                each
-                for each in producers
-                if each.transaction_start is not None or self._view.knows_producer(each.producer_id)
+                producer
+                for producer in producers
+                if producer.transaction_start is not None or self._view.knows_producer(producer.producer_id)
             ]
-            return encode_snapshot(kept) if kept else b""
+            return next_layer(list(self._stored_layers.values()), encode_snapshot(kept) if kept else b"")
 
-        snapshot = encode() if len(producers) <= PRODUCERS_PER_STEP else (yield from in_thread(encode))
-        epochs = epochs_within(self._epochs, remote.start_offset, remote.end_offset)
-        return Draft(replace(remote, epochs=epochs, undecided_from=producers.first_undecided()), snapshot)
+        layer = encode() if len(producers) <= PRODUCERS_PER_STEP else (yield from in_thread(encode))
+        remote = replace(
+            remote.with_producer_layers(list(self._stored_layers)[: layer.kept]),
+            epochs=epochs_within(self._epochs, remote.start_offset, remote.end_offset),
+            undecided_from=producers.first_undecided(),
+        )
+        return Draft(remote, layer.content)
 
     def add_segment(self, packer: Packer, most_bytes: int) -> LogSteps[Span | None]:
         """Add a segment with up to `most_bytes` of new batches; None if compaction has left no batch.
@@ -156,14 +172,16 @@ class Growth:
                 raise OvertakenError if offset < self._view.start_offset else _damaged(offset)
             if header.producer_id >= 0:
                 marker = control_of(data, position, header)
-                if ended := note_batch(self._producers, header, marker, base_offset, segment.written_ms):
-                    aborted.append(ended)
+                transaction = note_batch(self._producers, header, marker, base_offset, segment.written_ms)
+                if transaction is not None:
+                    aborted.append(transaction)
             if base_offset > offset:
                 gap = range(offset, base_offset)
             timestamp = max(timestamp, header.largest_timestamp)
             lowest = offset = next_offset
             position += header.size
-            if (work := work + header.batch_length + _BATCH_COST) >= _BYTES_PER_STEP:
+            work += header.batch_length + _BATCH_COST
+            if work >= _BYTES_PER_STEP:
                 work = 0
                 yield None
         return _Verified(first.base_offset, header, gap, timestamp, aborted)

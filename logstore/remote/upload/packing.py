@@ -1,7 +1,8 @@
 """Places extents in new objects.
 
-An object stays for as long as any of its extents is needed. So a large remote segment has its own object, and
-so have the index pages, which live long. Everything else shares an object, which saves requests.
+An object stays for as long as any of its extents is needed. So a large remote segment has its own object.
+The index pages of a round live long, and share an object without records. All small extents of a round share
+another object, which saves requests. Most of them are soon merged, and repacking later moves the rest out.
 """
 
 from __future__ import annotations
@@ -51,15 +52,12 @@ class Packer:
 
     def add_segment(self, batches: bytes, checksum: int, aborted: bytes) -> tuple[Extent, Extent | None]:
         """Place a remote segment and its transaction index in one object."""
-        if len(batches) >= LARGE_BYTES:
-            self.closed.append(target := NewObject(self._new_name()))
-        else:
-            target = self._shared("tails")
+        target = self._target_for(batches)
         return target.add(batches, checksum), target.add(aborted) if aborted else None
 
     def add_snapshot(self, data: bytes) -> Extent:
-        """Place the state of a partition's producers."""
-        return self._shared("tails").add(data)
+        """Place a layer of the state of a partition's producers."""
+        return self._target_for(data).add(data)
 
     def add_page(self, data: bytes) -> Extent:
         """Place an index page."""
@@ -69,6 +67,15 @@ class Packer:
         """Close the shared objects."""
         self.closed.extend(self._open.values())
         self._open.clear()
+
+    def own_object(self) -> NewObject:
+        """A new object that nothing else shares. Fill the object before the closed objects are taken."""
+        own = NewObject(self._new_name())
+        self.closed.append(own)
+        return own
+
+    def _target_for(self, data: bytes) -> NewObject:
+        return self.own_object() if len(data) >= LARGE_BYTES else self._shared("records")
 
     def _shared(self, kind: str) -> NewObject:
         if kind in self._open and self._open[kind].size >= SHARED_BYTES:

@@ -6,6 +6,7 @@ import asyncio
 import functools
 from itertools import cycle
 
+from chaos.bucket.objects import catalog_in
 from chaos.mirrors.operators import call
 from kafkawire.apis import ApiKey
 from kafkawire.private.backups import CREATE_BACKUP, DESCRIBE_BACKUPS, CreateBackup
@@ -14,7 +15,6 @@ from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
 from metadata.controller.commands import all_commands as commands
 from metadata.records import ConfigResourceType
-from replication.backups.catalog import decode_catalog
 from tests.chaos.children import in_a_child
 
 _SCRIPTS = {}
@@ -121,8 +121,8 @@ def restart(cluster, *node_ids):
 
 
 def points(cluster):
-    objects = sorted(cluster.store.objects.items())
-    return [decode_catalog(name, data) for name, data in objects if name.endswith(".whole")]
+    objects = cluster.store.objects
+    return [catalog_in(objects, name) for name in sorted(objects) if name.endswith(".whole")]
 
 
 def ends(catalog, name="t"):

@@ -22,6 +22,7 @@ from logstore.remote.remote_log import RemoteLog
 from logstore.remote.spans import segments_from
 from logstore.steps import run
 from metadata.image import EMPTY_IMAGE, PartitionImage
+from metadata.levels import CLUSTER_VERSION, NEWEST_LEVEL
 from metadata.records import BucketRecord
 from replication.backups.catalog import Catalog, CatalogTopic, decode_catalog, encode_catalog
 from replication.backups.cleaning import cleanable_end, purgeable_end
@@ -34,6 +35,7 @@ from tests.broker.disks.test_log_cleaner import Hosted
 from tests.broker.lone_broker import lone_broker
 
 NOW_MS = 1_700_000_000_000
+IMAGE = replace(EMPTY_IMAGE, features={CLUSTER_VERSION: NEWEST_LEVEL})
 PUT_SECONDS = 0.1
 COMPACTED = LogConfig(cleanup_policy="compact", segment_bytes=400, delete_retention_ms=0)
 
@@ -82,7 +84,7 @@ class Leader:
         configuration = BrokerConfiguration(1, dict(settings))
         base = replace(lone_broker(self)._base, replicas=self.hosted, configuration=configuration)
         self.access = BucketAccess(base, self._open)
-        self.access.metadata_received(replace(EMPTY_IMAGE, bucket=BucketRecord(self.store.url)))
+        self.access.metadata_received(replace(IMAGE, bucket=BucketRecord(self.store.url)))
         self.run(self.access.claim(self.store.url))
         self.store.requests.clear()
         self.store.puts = 0
@@ -134,7 +136,7 @@ class Leader:
         self.access.offer(decode_catalog(str(name), encode_catalog(Catalog(name, "c", topics, b""))))
         self.number += 1
         bucket = BucketRecord(self.store.url, str(name), self.number)
-        self.access.metadata_received(replace(EMPTY_IMAGE, bucket=bucket))
+        self.access.metadata_received(replace(IMAGE, bucket=bucket))
         for replica in self.replicas:
             replica.log.remote = self.access.remote_log(replica.key) or RemoteLog()
             assert not replica.retention_holds

@@ -14,6 +14,7 @@ from logstore.disk.page_cache import PageCache
 from logstore.epochs import EpochCache
 from logstore.producers.replay import control_of
 from logstore.producers.snapshots import decode_snapshot
+from logstore.remote.producer_layers import merge_layers
 from logstore.segments.aborted import AbortedTransactions
 from tests.bucket.upload import leaders
 from tests.bucket.upload.leaders import COMPACTED, Leader, clean, elect, end_transaction, retain, write
@@ -133,7 +134,8 @@ class History:
         (committed, aborted, _), (expected, _, undecided) = outcomes(data, start), outcomes(written, start)
         assert table(committed) == table(expected)
         assert self.config.compacts or (committed == expected and written.endswith(data))
-        states = decode_snapshot(store.read(remote.producers)) if remote.producers else []
+        snapshot = merge_layers([store.read(layer) for layer in remote.producer_layers])
+        states = decode_snapshot(snapshot) if snapshot else []
         assert {each.producer_id for each in states if each.transaction_start is not None} == undecided
         index = b"".join(store.read(each.aborted) for each in store.segments(remote) if each.aborted)
         hidden = {

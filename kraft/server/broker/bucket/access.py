@@ -123,6 +123,10 @@ class BucketAccess(Part):
             raise BucketError(_NO_BUCKET)
         return await read_extent(stores, extent)
 
+    async def read_producer_layers(self, remote: RemoteLog, topic_id: bytes) -> list[bytes]:
+        """The verified layers of the producers' state of a remote log, for `merge_layers`."""
+        return [bytes(await self.read(layer, topic_id)) for layer in remote.producer_layers]
+
     async def finish(self, reading: Reading[T], topic_id: bytes | UUID) -> T:
         """The result of a reading. Small extents, such as index pages, are cached."""
 

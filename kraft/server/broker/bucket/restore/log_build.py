@@ -18,6 +18,7 @@ from logstore.disk.storage import StorageError, StorageFullError
 from logstore.producers.snapshots import CorruptSnapshotError
 from logstore.remote.building import LogBuilder
 from logstore.remote.extents import BucketError
+from logstore.remote.producer_layers import merge_layers
 from logstore.remote.remote_log import RemoteLog
 from logstore.steps import BlockingCall
 from logstore.validation import OffsetsOutOfOrder
@@ -114,17 +115,15 @@ class LogBuild:
         return await self._source.committed_producers(skips=skips)
 
     async def _begin(self, remote: RemoteLog, now_ms: int, *, skips: bool) -> LogBuilder:
-        snapshot = (
-            None if remote.producers is None else await self._source.read(remote.producers, skips=skips)
-        )
+        found = [await self._source.read(layer, skips=skips) for layer in remote.producer_layers]
+        layers = [bytes(data) for data in found if data is not None]
+        snapshot = await _in_thread(partial(merge_layers, layers)) if len(layers) == len(found) else b""
         config = self._access.base.configuration.log_config(self._access.image, self.topic)
         is_tiered = self._state.needs_objects and config.remote_storage_enable
         self._directory = self._directories.built.choose((self.topic, self._index), self._access.token())
         self._check_room(0 if is_tiered else remote.size)
         builder = await _in_thread(partial(self._create, config, remote, now_ms))
-        await _in_thread(
-            partial(builder.begin_at_end if is_tiered else builder.begin, bytes(snapshot or b""))
-        )
+        await _in_thread(partial(builder.begin_at_end if is_tiered else builder.begin, snapshot))
         self._next_offset = remote.end_offset if is_tiered else 0
         return builder
 

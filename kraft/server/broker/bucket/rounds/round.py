@@ -26,6 +26,7 @@ from kraft.server.broker.bucket.rounds.cutter import Cutter
 from kraft.server.broker.bucket.rounds.lost_catalog import check_covers, earlier_catalog, is_lost
 from kraft.server.broker.bucket.rounds.member import UPLOAD_BUDGET
 from kraft.server.broker.bucket.rounds.takeover import adopt_newer_catalog
+from kraft.server.object_store.catalog_writing import encode_with_base
 from kraft.server.object_store.secrets import metadata_of, split_metadata
 from kraft.server.stepping.pace import in_turns
 from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
@@ -35,12 +36,13 @@ from metadata.controller.bucket.bucket import check_commit
 from metadata.controller.bucket.urls import dependent_topic
 from metadata.controller.commands.bucket_commands import CommitCatalog, ConfirmMetadata
 from metadata.image import MetadataImage
+from metadata.levels import Level, allows
 from replication.backups import rounds
 from replication.backups.catalog import Catalog, CatalogTopic, decode_catalog, encode_catalog
 from replication.backups.deleted_topics import deleted_topics
 from replication.backups.lineage import successor_mark
 from replication.backups.moments import Cut, Obstacle, judge
-from replication.backups.names import CatalogName
+from replication.backups.names import CatalogName, data_name
 from replication.backups.topic_defaults import static_defaults
 
 UPLOAD_TIMEOUT: Final = UPLOAD_BUDGET + 155
@@ -235,7 +237,13 @@ class Rounds:
         catalog = Catalog(
             name, cluster_id, topics, metadata, secrets, rounds.origins(image), deleted, defaults
         )
-        data, store = await asyncio.to_thread(encode_catalog, catalog), await access.store()
+        store = await access.store()
+        if allows(image, Level.CHECKED_BACKUPS):
+            old_base = None if before is None else before.base
+            new_base_name = data_name(name.number, access.token())
+            catalog, data = await encode_with_base(store, catalog, old_base, new_base_name)
+        else:
+            data = await asyncio.to_thread(encode_catalog, catalog)
         point, revives = str(name) if name.is_whole else "", rounds.revives(image, before, catalog)
         # Expiry must not take a skipped catalog for this catalog's ancestor.
         revives |= name.number != expected or (

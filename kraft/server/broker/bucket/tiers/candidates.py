@@ -18,6 +18,7 @@ from kraft.server.stepping.pace import in_turns
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.producers.snapshots import CorruptSnapshotError
 from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
+from logstore.remote.producer_layers import merge_layers
 from logstore.remote.remote_log import RemoteLog
 from metadata.controller.commands.bucket_commands import RaiseLeaderEpoch
 from replication.partition import LocalReplica
@@ -124,9 +125,7 @@ class Candidates(Part):
 
     async def _producers(self, replica: LocalReplica, remote: RemoteLog) -> bytes:
         try:
-            return (
-                bytes(await self._access.read(remote.producers, replica.key[0])) if remote.producers else b""
-            )
+            return merge_layers(await self._access.read_producer_layers(remote, replica.key[0]))
         except (DamagedObjectError, MissingObjectError):
             if remote.undecided_from is not None:  # its records would pass for committed
                 raise

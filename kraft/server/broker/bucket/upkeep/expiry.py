@@ -85,6 +85,8 @@ class Expiry:
         known_pages: set[Extent] = set()
         for name in plan.roots:
             catalog = await read_catalog(store, name)
+            if catalog.base is not None:
+                reached.add(catalog.base.object_name)
             read = partial(read_extent, [store, *[await self._access.open(url) for url in catalog.origins]])
             async for extent in reached_extents(read, catalog.remote_logs(), known_pages):
                 reached.add(extent.object_name)

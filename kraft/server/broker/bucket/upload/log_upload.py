@@ -18,6 +18,7 @@ from kraft.server.stepping.runner import StepPolicy, run_steps
 from logstore.producers.producers import ProducerStates
 from logstore.producers.snapshots import decode_snapshot
 from logstore.remote.extents import DamagedObjectError, Extent, MissingObjectError, Reading
+from logstore.remote.producer_layers import merge_layers
 from logstore.remote.remote_log import RemoteLog
 from logstore.remote.spans import without_head
 from logstore.remote.upload.basis import (
@@ -33,6 +34,7 @@ from logstore.remote.upload.drafts import Drafts
 from logstore.remote.upload.growth import Growth
 from logstore.remote.upload.local_reads import producers_at
 from logstore.steps import LogSteps, guarded
+from metadata.levels import Level, allows
 from replication.backups.cuts import PartitionCut
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
@@ -44,12 +46,12 @@ _DECODED_AT_ONCE: Final = 32 << 10
 
 
 class Round(NamedTuple):
-    """The means that the logs of a round share. `snapshots` are the known bytes of producers' states."""
+    """The means that the logs of a round share. `producer_layers` has the bytes of recently stored layers."""
 
     access: BucketAccess
     puts: Puts
     pace: Pace
-    snapshots: Mapping[Extent, bytes]
+    producer_layers: Mapping[Extent, bytes]
 
 
 def leads_as_cut(replica: LocalReplica, cut: PartitionCut) -> bool:
@@ -104,7 +106,14 @@ class LogUpload:
             raise OvertakenError
         producers = await self._producers(remote)
         self._check()
-        return Growth(self._view, remote, producers, end)
+        may_add_layer = self.damaged_at is None and allows(self._round.access.image, Level.CHECKED_BACKUPS)
+        return Growth(view, remote, producers, end, self._known_layers(remote) if may_add_layer else {})
+
+    def _known_layers(self, remote: RemoteLog) -> dict[Extent, bytes]:
+        """The layers of the producers' state with their bytes. Empty unless this broker has all of them."""
+        known = self._round.producer_layers
+        has_all = all(layer in known for layer in remote.producer_layers)
+        return {layer: known[layer] for layer in remote.producer_layers} if has_all else {}
 
     async def _kept_end(self) -> int:
         self._check()
@@ -127,25 +136,29 @@ class LogUpload:
 
     async def _producers(self, remote: RemoteLog) -> ProducerStates:
         """The state at the end of `remote`. A new leader prefers its own log, which costs no request."""
-        offset, extent = remote.end_offset, remote.producers
+        offset = remote.end_offset
         local = partial(producers_at, self._view, offset)
-        if not remote.spans or offset != self._previous.end_offset or self.damaged_at is not None:
+        is_stored_state_void = not remote.spans or offset != self._previous.end_offset
+        if is_stored_state_void or self.damaged_at is not None:
             states = await self._run(local())
             states.forget_deleted_gap(max(remote.start_offset, self._view.first_segment_offset))
             if states.incomplete:
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a batch before offset {offset} is damaged")
             return states
-        if extent is None:
+        if remote.producers is None:
             return ProducerStates()
-        data = self._round.snapshots.get(extent)
+        layers = list(self._known_layers(remote).values())
         # Compaction may have removed the local batches of a transaction that is open in the bucket.
-        if data is None and remote.undecided_from is None:
+        if not layers and remote.undecided_from is None:
             states = await self._run(local())
             if not states.incomplete and states.first_undecided() is None:
                 return states
-        data = data or bytes(await self._round.access.read(extent, self.replica.key[0]))
-        decode = partial(decode_snapshot, data)
-        return ProducerStates(decode() if len(data) <= _DECODED_AT_ONCE else await in_disk_thread(decode))
+        layers = layers or await self._round.access.read_producer_layers(remote, self.replica.key[0])
+
+        def decode() -> ProducerStates:
+            return ProducerStates(decode_snapshot(merge_layers(layers)))
+
+        return decode() if sum(map(len, layers)) <= _DECODED_AT_ONCE else await in_disk_thread(decode)
 
     def _check(self) -> None:
         if not leads_as_cut(self.replica, self.cut):

@@ -52,8 +52,8 @@ class Uploader:
         self._clock = access.base.clock
         self._turns = UploadTurns(access)
         self._lock = asyncio.Lock()
-        self._snapshots: dict[Extent, bytes] = {}
-        """The producers' states of the last results."""
+        self._producer_layers: dict[Extent, bytes] = {}
+        """The bytes of the producers' layers in the last round's results."""
         self._attempt: tuple[str, str, int] | None = None
         """The bucket, its catalog, and the next catalog's number in the last round."""
         self._uncommitted: dict[TopicIdPartition, RemoteLog] = {}
@@ -93,7 +93,7 @@ class Uploader:
                     self._attempt, self._uncommitted = attempt, {}
                 puts = Puts(store, Packer(lambda: data_name(number, access.token())), group)
                 pace = Pace(self._clock.monotonic, SHORTEST_UPLOAD_TURN, BACKGROUND_TURN)
-                shared = Round(access, puts, pace, self._snapshots)
+                shared = Round(access, puts, pace, self._producer_layers)
                 works = {
                     replica.key: self._plan(shared, replica, cuts[replica.key], remote)
                     async for replica, remote in in_turns(logs.items(), self._clock)
@@ -142,14 +142,15 @@ class Uploader:
         self._access.note_problem(PROBLEM, puts.failure or min(turns.failures, default=None))
 
     async def _collect(self, works: Mapping[TopicIdPartition, _Work]) -> dict[TopicIdPartition, Uploaded]:
-        results, snapshots = {}, {}
+        results, layers = {}, {}
         async for key, work in in_turns(works.items(), self._clock):
             remote, _ = results[key] = self._result(work)
             self._uncommitted[key] = remote
             for log in filter(None, (remote, remote.renewal)):
-                if log.producers is not None and log.producers in self._snapshots:
-                    snapshots[log.producers] = self._snapshots[log.producers]
-        self._snapshots = snapshots
+                for layer in log.producer_layers:
+                    if layer in self._producer_layers:
+                        layers[layer] = self._producer_layers[layer]
+        self._producer_layers = layers
         return results
 
     def _result(self, work: _Work) -> Uploaded:
@@ -165,8 +166,8 @@ class Uploader:
     def _outcome(self, upload: LogUpload | None) -> Uploaded | None:
         if upload is None or (draft := upload.drafts.outcome) is None:
             return None
-        if draft.remote.producers is not None:
-            self._snapshots[draft.remote.producers] = draft.snapshot
+        if draft.producer_layer:
+            self._producer_layers[draft.remote.producer_layers[-1]] = draft.producer_layer
         if self._access.damaged.get(upload.replica.key) == upload.damaged_at:
             self._access.damaged.pop(upload.replica.key, None)
         needed_end = min(upload.replica.covered_end(), upload.cut.end_offset)
