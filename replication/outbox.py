@@ -9,6 +9,7 @@ from kafkawire.aliases import TopicIdPartition
 from logstore.log import Log, LogSlice
 from logstore.segments.loads import StartLoad, catalog_not_loaded, load_at_once
 from replication.follower import FollowerRole
+from replication.holds import Holds
 
 if TYPE_CHECKING:
     from logstore.remote.reads.reader import RemoteReader
@@ -40,8 +41,8 @@ class PendingWork(Generic[P]):
         self.unsynced: dict[P, None] = {}
         self.awake: dict[P, bool | None] = {}
         """True marks a partition without an event since its last idle check."""
-        self.held_commits: dict[P, None] | None = None
-        """While a backup's cut holds all high watermarks, the partitions whose commits wait."""
+        self.holds: Holds[P] = Holds()
+        """The holds on the commits of all replicas. Placing a hold here visits no replica."""
         self.moved: dict[P, FollowerRole] = {}
         """The followers whose fetch offsets have moved to tiered storage."""
         self._wake = wake

@@ -1,5 +1,8 @@
 """One replica of a partition: takes its role from the metadata, serves clients, and leads or follows.
 
+This is Kafka's replication protocol, with the handling of damaged logs. Features such as mirrors, backups and
+full disks act on a replica only through its named holds (`replication.holds`).
+
 Synchronous and without a clock: events carry `now` (monotonic seconds). Effects show at once in the log, in
 `PendingWork` (work for the shell) and through the waiters, `DelayedProduce` and `Watcher`.
 """
@@ -32,16 +35,13 @@ from replication.damaged_replicas import (
 )
 from replication.fetches.fetch_messages import ReplicaHealth
 from replication.follower import FollowerRole, OfflineRole, agreed_end
-from replication.full_replicas import replicas_to_drop, why_no_room, withholds_records
+from replication.holds import Holds
 from replication.isr import CommittedIsr, IsrChange, PendingExpand, PendingShrink
 from replication.leader import RETRY_ISR_AFTER, BrokerEpochs, LeaderRole, ReplicaRole
-from replication.mirrors.promoted import forget_copied_producers, promoted_start
-from replication.mirrors.rules import due_cut, read_only_error, takes_markers
 from replication.missed_purges import COPY_ANEW, has_missed_purges
 from replication.outbox import PendingWork
 from replication.settings import ReplicationSettings
 from replication.sync_schedule import SyncSchedule
-from replication.tiers.limits import covered_end, tail_start
 from replication.waiting import DelayedProduce, ProducePurgatory, Watcher
 
 _NO_OFFSET_IS_NEW = 2**63 - 1
@@ -82,10 +82,6 @@ class LocalReplica:
         """Whether the latest metadata have this replica in the ISR."""
         self.confirmed_start: int | None = None
         """The leader's log start, once this follower has reached the high watermark of the current leader."""
-        self.is_full = False
-        """Whether the log's disk is full."""
-        self.reports_full = False
-        """Whether the log's disk is full, and the cluster's feature level lets other nodes learn of that."""
         self.health: int = ReplicaHealth.INTACT
         """The log's health, as far as the cluster's feature level lets other nodes learn of it."""
         self.local_id, self.outbox = local_id, outbox
@@ -97,8 +93,6 @@ class LocalReplica:
         """The range of offsets that was set aside for the next truncation."""
         self.postponed_image: PartitionImage | None = None
         """The image whose role the replica takes after the syncs that its log owes."""
-        self.withholds_acknowledgements = False
-        """Whether the log has a second copy that may count after a power cut, and lacks new records."""
         self.role: ReplicaRole = OfflineRole(-1)
         self.high_watermark = min(max(high_watermark, log.local_start_offset), log.end_offset)
         """The offset below which records are committed. Only `_set_high_watermark` changes it."""
@@ -108,13 +102,13 @@ class LocalReplica:
         """The produce requests that wait for the high watermark."""
         self.watchers: dict[Watcher[LocalReplica], None] = {}
         """An ordered set: each follower's `ReplicaSession`, and the waiting requests of clients."""
-        self.retention_holds: dict[object, int] = {}
-        """Offsets from which retention must spare the records, for dead letters or a running upload."""
+        self.holds: Holds[LocalReplica] = Holds()
         self._syncs = SyncSchedule(log)
         self.activity: PartitionActivity[LocalReplica] = PartitionActivity(outbox.awake)
 
     def __repr__(self) -> str:
-        return f"<{self.topic}-{self.index} {self.role!r} hw={self.high_watermark} end={self.log.end_offset}>"
+        state = f"{self.role!r} hw={self.high_watermark} end={self.log.end_offset} holds={self.holds.names}"
+        return f"<{self.topic}-{self.index} {state}>"
 
     @property
     def index(self) -> int:
@@ -146,20 +140,11 @@ class LocalReplica:
         return self.log.end_offset
 
     def deletable_end(self) -> int:
-        """The offset below which retention may delete records. A mirror deletes only what its source has."""
-        end = self.high_watermark if self.settings.mirrored is None else self.log.start_offset
-        if self.settings.has_bucket:  # DeleteRecords frees space even while the store is away
-            end = min(end, max(self.uploaded_end(), self.log.start_offset))
-        return min((end, *self.retention_holds.values()))
-
-    def uploaded_end(self) -> int:
-        """The offset below which the committed catalog has this log's records; 0 if none is known there."""
-        remote = self.log.remote
-        return 0 if remote is None else self.log.agreed_end(remote)
-
-    def covered_end(self) -> int:
-        """See `replication.tiers.limits`."""
-        return covered_end(self.log, self.high_watermark, is_mirrored=self.settings.mirrored is not None)
+        """The offset below which retention may delete records: they are committed, and no hold needs them."""
+        end = self.high_watermark
+        for hold in self.holds.all:
+            end = min(end, hold.deletable_end(self))
+        return end
 
     def notify_watchers(self) -> None:
         """Tell the followers' sessions and the waiting requests that this replica has changed.
@@ -182,10 +167,8 @@ class LocalReplica:
         """Take the role that the metadata gives this replica. A stale image changes nothing."""
         if image.partition_epoch < self.partition_epoch or image.leader_epoch < self.role.epoch:
             return
-        if image.leader == self.local_id:
-            self._begin_at_promoted_start()
-        cut = due_cut(self.settings.mirrored, self.index, self.log, image.leader_epoch)
-        waits = (cut is not None and not self._cut_for_mirror(cut)) or self._must_wait_to_lead(image)
+        is_held = any(hold.delays_role(self, image) for hold in self.holds.all)
+        waits = is_held or self._must_wait_to_lead(image)
         self.postponed_image = image if waits else None
         if image.leader == self.local_id and not waits:
             self._lead(image, broker_epochs, now)
@@ -215,9 +198,8 @@ class LocalReplica:
         """
         self._configured = settings
         self.settings = replace(settings, sync_before_acknowledging=True) if self._is_new_copy else settings
-        self.forget_deleted_transactions()
-        if settings.promotion is not None and settings.forgets_copied_producers:
-            forget_copied_producers(self.log.producers, settings.promotion, self.index)
+        for hold in self.holds.all:
+            hold.configured(self)
         self.outbox.awake[self] = None
         self.sync_if_required()
 
@@ -244,8 +226,8 @@ class LocalReplica:
             role = LeaderRole(
                 self.local_id, image.leader_epoch, self.log.end_offset, committed, broker_epochs
             )
-            if self.is_full:
-                role.full.add(self.local_id)
+            for hold in self.holds.all:
+                hold.began_to_lead(self, role)
             role.lacks_producers = self.log.producers.incomplete and self.log.config.keeps_manifest
             self._set_role(role)
             self.notify_watchers()
@@ -293,15 +275,12 @@ class LocalReplica:
     ) -> LogAppendInfo | LongPreparation:
         """Append one batch, as `Log.append_as_leader`, and wake the fetches that wait for records.
 
-        Also raises the errors of `check_append`, and KAFKA_STORAGE_ERROR while too many disks are full,
-        unless the batch is a coordinator's, or `uses_reserve`. A mirrored topic raises POLICY_VIOLATION.
+        Also raises the errors of `check_append` and of the holds. With `uses_reserve`, a full disk does not
+        refuse the batch.
         """
         leader = self.check_append(acks)
-        mirrored = self.settings.mirrored
-        if mirrored is not None and not (origin is Origin.COORDINATOR and takes_markers(mirrored)):
-            raise read_only_error(self.topic, mirrored)
-        if leader.full:  # some replica's disk is full
-            self._check_room(leader, now, uses_reserve=uses_reserve or origin is Origin.COORDINATOR)
+        if self.holds.on_appends:
+            self._check_holds(leader, origin, now, uses_reserve)
         if (
             leader.lacks_producers
             and origin is not Origin.COORDINATOR
@@ -320,6 +299,10 @@ class LocalReplica:
             if self.watchers:
                 self.notify_watchers()
         return appended
+
+    def _check_holds(self, leader: LeaderRole, origin: Origin | None, now: float, uses_reserve: bool) -> None:
+        for hold in self.holds.on_appends:
+            hold.check_append(self, leader, origin, now, uses_reserve)
 
     def await_commit(self, next_offset: int, deadline: float, waiter: DelayedProduce[LocalReplica]) -> bool:
         """Whether `next_offset` is committed; if not, `waiter` is called on commit, on failure, or by
@@ -416,7 +399,7 @@ class LocalReplica:
             raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE)
         return self.log.last_stable_offset(self.high_watermark) if read_committed else self.high_watermark
 
-    # -- mirrors -----------------------------------------------------------------------------------
+    # -- logs that copy another cluster --------------------------------------------------------------
 
     def append_mirrored(
         self, batches: bytearray, now: float, *, uses_reserve: bool = False, may_wait: bool = False
@@ -426,10 +409,9 @@ class LocalReplica:
         See `Log.append_as_follower` for `may_wait`.
         """
         leader, first_offset = self.check_append(-1), self.log.end_offset
-        if self.settings.mirrored is None:
-            violated("only a mirrored topic takes the batches of another cluster", replica=self)
-        if leader.full:
-            self._check_room(leader, now, uses_reserve=uses_reserve)
+        if not self.settings.takes_copies:
+            violated("only a read-only topic takes the batches of another cluster", replica=self)
+        self._check_holds(leader, None, now, uses_reserve)
         try:
             self.log.append_as_follower(batches, may_wait=may_wait, new_from=_NO_OFFSET_IS_NEW)
         finally:  # a full disk may have taken some of the batches
@@ -441,31 +423,7 @@ class LocalReplica:
                 self._advance_high_watermark(leader, now)
                 self.notify_watchers()
 
-    def _begin_at_promoted_start(self) -> None:
-        """Delete the records that the promoting leader had deleted. See `replication.mirrors.promoted`."""
-        start = min(promoted_start(self.settings, self.index), self.log.end_offset)
-        if start > self.log.requested_start:
-            self._set_high_watermark(max(self.high_watermark, start))
-            self.log.request_start(start)
-
-    def forget_deleted_transactions(self) -> None:
-        """Close the copied transactions that have no record left.
-
-        No marker may ever end such a transaction. The source may have deleted the marker before it was
-        copied, and a leader that has never had the records cannot abort them at a promotion. The transaction
-        would then hold back `read_committed` for ever. A restart may bring the transaction back from a
-        snapshot, so the rule also holds after the promotion.
-        """
-        settings, end = self.settings, self.log.start_offset
-        if settings.stop_offsets is not None:
-            end = min(end, settings.stop_offsets.get(self.index, 0))
-        elif settings.mirrored is None or takes_markers(settings.mirrored):
-            return
-        producers = self.log.producers
-        if not producers.incomplete and producers.close_transactions_before(end):
-            self.notify_watchers()
-
-    def _cut_for_mirror(self, offset: int) -> bool:
+    def truncate_between_epochs(self, offset: int) -> bool:
         """Truncate between two leader epochs. A log that would be incomplete afterwards is emptied.
 
         False while the log owes syncs that come first.
@@ -482,41 +440,6 @@ class LocalReplica:
         self._empty(0)
         return True
 
-    # -- full disks --------------------------------------------------------------------------------
-
-    def note_disk(self, broker_id: int, is_full: bool) -> None:
-        """Record at the leader whether the disk of a replica is full."""
-        leader = self.role
-        if (
-            isinstance(leader, LeaderRole)
-            and is_full != (broker_id in leader.full)
-            and broker_id in leader.replicas
-        ):
-            leader.full ^= {broker_id}
-            if why_no_room(leader, self.settings.min_insync_replicas) is None:
-                leader.reserve_taken = 0
-            self.outbox.awake[self] = None
-            self.notify_watchers()
-
-    def _check_room(self, leader: LeaderRole, now: float, *, uses_reserve: bool) -> None:
-        """Refuse a client's records if they have no room. A full leader begins to hand over."""
-        if self.reports_full:
-            self._drop_full_replicas(leader, now, is_written_to=True)
-        reason = why_no_room(leader, self.settings.min_insync_replicas)
-        if reason is not None and not uses_reserve:
-            raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, reason)
-
-    def _drop_full_replicas(self, leader: LeaderRole, now: float, *, is_written_to: bool = False) -> None:
-        min_isr = self.settings.min_insync_replicas
-        leaving = replicas_to_drop(leader, min_isr, self.log.end_offset, is_written_to=is_written_to)
-        if leaving and now >= leader.retry_isr_at:
-            leader.isr = PendingShrink(leader.isr.committed, leaving)
-            self.outbox.want_isr_change(self)
-
-    def withholds_records_from(self, leader: LeaderRole, follower_id: int, offset: int) -> bool:
-        """Whether a full follower gets no records; see `withholds_records`."""
-        return withholds_records(leader, self.settings.min_insync_replicas, self.log, follower_id, offset)
-
     # -- damaged logs ------------------------------------------------------------------------------
 
     def note_health(self, broker_id: int, health: int, now: float) -> None:
@@ -529,10 +452,9 @@ class LocalReplica:
             leader.damaged[broker_id] = health
             if health == ReplicaHealth.BEYOND_REPAIR != before and broker_id != self.local_id:
                 self.log.integrity.mark_all_unverified()
-        leaving = damaged_to_drop(leader, self.log, self.settings.min_insync_replicas)
-        if leaving and now >= leader.retry_isr_at:
-            leader.isr = PendingShrink(leader.isr.committed, leaving)
-            self.outbox.want_isr_change(self)
+        self.propose_to_remove(
+            leader, damaged_to_drop(leader, self.log, self.settings.min_insync_replicas), now
+        )
 
     # -- the leader's end of replication ------------------------------------------------------------
 
@@ -608,11 +530,15 @@ class LocalReplica:
         return None
 
     def _check_fetch_offset(self, offset: int, *, is_empty: bool) -> None:
-        """Refuse an offset outside the log, or one that the follower skips (`replication.tiers.heads`)."""
+        """Refuse an offset outside the log, or one that the follower must skip."""
         log = self.log
         if not log.start_offset <= offset <= log.end_offset:
             raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
-        if offset < (tail_start(log, self.covered_end()) if is_empty else log.local_start_offset):
+        first_served = log.local_start_offset
+        if is_empty:
+            for hold in self.holds.all:
+                first_served = max(first_served, hold.start_of_new_copy(self))
+        if offset < first_served:
             raise KafkaError(ErrorCode.OFFSET_MOVED_TO_TIERED_STORAGE)
 
     def _advance_high_watermark(self, leader: LeaderRole, now: float) -> None:
@@ -622,10 +548,11 @@ class LocalReplica:
             return
         settings = self.settings
         end = leader.committed_end(self.durable_end(), now, settings.replica_lag_time_max, settings.join_wait)
-        if end <= self.high_watermark or self.withholds_acknowledgements:
+        if end <= self.high_watermark:
             return
-        if (held := self.outbox.held_commits) is not None:
-            held[self] = None
+        if self.holds.on_commits or self.outbox.holds.on_commits:
+            for hold in self.holds.on_commits or self.outbox.holds.on_commits:
+                hold.waiting[self] = None
             return
         for broker, follower in leader.followers.items():
             if follower.end_offset < end and broker in leader.maximal:
@@ -642,7 +569,7 @@ class LocalReplica:
             self.notify_watchers()
 
     def resume_commits(self, now: float) -> None:
-        """Raise the high watermark after `PendingWork.held_commits` or `withholds_acknowledgements`."""
+        """Raise the high watermark after the release of a `CommitHold`."""
         if isinstance(self.role, LeaderRole):
             self._advance_high_watermark(self.role, now)
 
@@ -651,6 +578,12 @@ class LocalReplica:
         return leader.in_sync < self.settings.min_insync_replicas and leader.in_sync < len(leader.replicas)
 
     # -- ISR changes -------------------------------------------------------------------------------
+
+    def propose_to_remove(self, leader: LeaderRole, leaving: frozenset[int], now: float) -> None:
+        """Ask the controller to remove replicas from the ISR, unless proposals are backing off."""
+        if leaving and now >= leader.retry_isr_at:
+            leader.isr = PendingShrink(leader.isr.committed, leaving)
+            self.outbox.want_isr_change(self)
 
     def isr_change(self, local_broker_epoch: int) -> IsrChange | None:
         """The ISR change to send to the controller, or None if it is obsolete."""
@@ -700,14 +633,16 @@ class LocalReplica:
             self._advance_high_watermark(leader, now)
 
     def _proposes_to_add(self, leader: LeaderRole, broker: int, now: float) -> bool:
-        """As `LeaderRole.proposes_to_add`. A follower with a full disk must have the whole log."""
+        """As `LeaderRole.proposes_to_add`. A hold may demand more than the high watermark."""
         if (
             leader.damaged
             and awaits_new_copy(leader, self.log, broker)
             and not self._is_under_min_isr(leader)
         ):
             return False
-        joins_at = self.log.end_offset if broker in leader.full else self.high_watermark
+        joins_at = self.high_watermark
+        for hold in self.holds.all:
+            joins_at = max(joins_at, hold.offset_to_join(self, leader, broker))
         has_all = bool(leader.damaged) and is_stuck_at_uncommitted(leader, self.log, broker)
         return leader.proposes_to_add(broker, joins_at, now, has_all=has_all)
 
@@ -760,10 +695,9 @@ class LocalReplica:
         """
         if isinstance(self.role, LeaderRole):
             violated("a leader never copies records", replica=self)
-        is_mirrored = self.settings.mirrored is not None
         if len(records):
-            # Committed batches may be of any age, and so may all batches of a mirror.
-            new_from = _NO_OFFSET_IS_NEW if is_mirrored else leader_high_watermark
+            # Committed batches may be of any age, and so may all batches from another cluster.
+            new_from = _NO_OFFSET_IS_NEW if self.settings.takes_copies else leader_high_watermark
             self.log.append_as_follower(
                 records,
                 newest_epoch=self.role.epoch,
@@ -777,8 +711,8 @@ class LocalReplica:
             self._set_high_watermark(committed)
         if leader_start > self.log.start_offset:
             self.log.request_start(min(leader_start, self.high_watermark))
-        if is_mirrored or self.settings.stop_offsets is not None:
-            self.forget_deleted_transactions()
+        for hold in self.holds.all:
+            hold.replicated(self)
         has_caught_up_once = self.high_watermark >= leader_high_watermark or self.confirmed_start is not None
         if has_caught_up_once:
             self.confirmed_start = leader_start  # lets consumers read here (see `check_readable`)
@@ -891,10 +825,9 @@ class LocalReplica:
         self.purgatory.expire(self, now)
         if self._syncs.is_due(now):
             self.outbox.want_sync(self)
+        for hold in self.holds.all:
+            hold.tick(self, now)
         leader = self.role
-        if isinstance(leader, LeaderRole) and leader.full:
-            self._drop_full_replicas(leader, now)
-            self.notify_watchers()  # records that were withheld from a full follower may be due
         if not isinstance(leader, LeaderRole) or leader.is_at_rest(self.high_watermark, self.log.end_offset):
             if not self._syncs.has_deadline:
                 self.activity.note_idle_check(self)

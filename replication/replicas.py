@@ -30,12 +30,14 @@ from replication.due_changes import DueChanges, Urgency
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.throttles import ByteBudget
 from replication.follower import FollowerRole
+from replication.full_replicas import note_own_disk
 from replication.leader import LeaderRole
 from replication.leaderless import LeaderlessReplicas
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 from replication.tiers.best_copy import Candidacy, is_candidate
+from replication.topic_holds import configure_replica, place_topic_holds
 
 OPENED_TOGETHER: Final = 16
 """Logs that are opened in one task of a thread."""
@@ -228,14 +230,12 @@ class Replicas:
         self._notify_fetchers()
 
     def _note_disk(self, partition: LocalReplica) -> None:
-        partition.is_full = self._is_full is not None and self._is_full(partition)
-        partition.note_disk(self.local_id, partition.is_full)
-        reports_full = partition.is_full and allows(self._image, Level.SELF_MANAGEMENT)
-        if reports_full != partition.reports_full:
-            partition.reports_full = reports_full
-            if isinstance(role := partition.role, FollowerRole):
-                self.fetchers[role.leader_id].follow(partition)
-                self._fetchers_changed[role.leader_id] = None
+        is_full = self._is_full is not None and self._is_full(partition)
+        may_report = allows(self._image, Level.SELF_MANAGEMENT)
+        has_news = note_own_disk(partition, is_full=is_full, may_report=may_report)
+        if has_news and isinstance(role := partition.role, FollowerRole):
+            self.fetchers[role.leader_id].follow(partition)
+            self._fetchers_changed[role.leader_id] = None
 
     def report_health(self, partition: LocalReplica, health: int, now: float) -> None:
         """Tell the leader of a log's `ReplicaHealth`. Each report lets the leader decide again."""
@@ -437,6 +437,7 @@ class Replicas:
             self._remove(partition)
         else:
             partition.log.config = self._settings.log_config(self._image, opened.topic)
+            place_topic_holds(partition, partition.settings)
             self._note_disk(partition)
             for observer in self.on_added:
                 observer(partition)
@@ -468,7 +469,7 @@ class Replicas:
         if due.configs:
             # Configuration first: an ISR must be read with the min.insync.replicas under which it was made.
             partition.log.config = self._settings.log_config(self._image, partition.topic)
-            partition.configure(self._settings.replication_settings(self._image, partition.topic))
+            configure_replica(partition, self._settings.replication_settings(self._image, partition.topic))
         if due.image is not None:
             self._give_role(partition, due.image, self._now)
 

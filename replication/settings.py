@@ -37,3 +37,8 @@ class ReplicationSettings(msgspec.Struct, frozen=True):
     """What the broker validates before it appends a client's batch."""
     has_bucket: bool = False
     """Whether records must be uploaded before retention or compaction may remove them."""
+
+    @property
+    def takes_copies(self) -> bool:
+        """Whether the log's batches come from another cluster, with their offsets and timestamps."""
+        return self.mirrored is not None

@@ -19,6 +19,7 @@ from kraft.server.broker.bucket.reads.remote_reads import RemoteReads
 from kraft.server.broker.bucket.restore import builds
 from kraft.server.broker.bucket.rounds.hold import WatermarkHold
 from kraft.server.broker.bucket.rounds.member import RoundMember
+from kraft.server.broker.bucket.tiers import local_retention
 from kraft.server.broker.bucket.upkeep import expiry
 from kraft.server.broker.bucket.upload import log_upload
 from kraft.server.broker.bucket.upload.uploader import Uploader
@@ -39,6 +40,7 @@ from replication.backups import restored_metadata
 from replication.backups.expiry import ExpiryPlan
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
+from replication.tiers.limits import uploaded_end
 
 _Original = Callable[..., Any]
 
@@ -56,7 +58,7 @@ def _forget_the_head(resume: _Original, content: LogContent, *args: Any) -> None
 
 def _has_closed_segment(has_work: _Original, uploader: Uploader, replica: LocalReplica) -> bool:
     active = replica.log.view.segments[-1]
-    return has_work(uploader, replica) and replica.uploaded_end() < active.base_offset
+    return has_work(uploader, replica) and uploaded_end(replica) < active.base_offset
 
 
 def _stop_at_gap(segments_from: _Original, reader: RemoteReader, offset: int, *args: Any) -> Iterator[Span]:
@@ -108,7 +110,7 @@ async def _delete_known(delete: _Original, store: ObjectStore, plan: ExpiryPlan,
 
 def _only_take_notes(begin: _Original, hold: WatermarkHold, *args: Any) -> Any:
     moment = begin(hold, *args)
-    hold._replicas.outbox.held_commits = None
+    hold._replicas.outbox.holds.release(hold._commits)
     return moment
 
 
@@ -203,13 +205,15 @@ MUTANTS: Mapping[str, Mutant] = {
     "offloading-stops": Mutant(
         "a partition's local deletion stops in silence, here after an election (Aiven's plugin 596, 820)",
         _around(
-            LocalReplica, "covered_end", lambda end, replica: 0 if replica.leader_epoch else end(replica)
+            local_retention,
+            "offloadable_end",
+            lambda end, replica: 0 if replica.leader_epoch else end(replica),
         ),
         small_story(STEADY, "kill", length=0.15),
     ),
     "offloaded-before-upload": Mutant(
         "the local retention does not wait for the bucket (as in Redpanda 29674)",
-        ((LocalReplica, "covered_end", lambda replica: replica.high_watermark),),
+        ((local_retention, "offloadable_end", lambda replica: replica.high_watermark),),
         _OUTAGE,
     ),
     "absent-store-delays-stop": Mutant(
@@ -245,7 +249,7 @@ MUTANTS: Mapping[str, Mutant] = {
                 "cleanable_end",
                 lambda replica: replica.log.last_stable_offset(replica.high_watermark),
             ),
-            (LocalReplica, "uploaded_end", lambda replica: replica.high_watermark),
+            (log_cleaner, "uploaded_end", lambda replica: replica.high_watermark),
         ),
         small_story(workloads=(ACCOUNTS,), backup_interval=3.0),
     ),

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from replication.missed_purges import purge_limit
 from replication.partition import LocalReplica
+from replication.tiers.limits import uploaded_end
 
 
 def cleanable_end(replica: LocalReplica) -> int:
@@ -15,7 +16,7 @@ def cleanable_end(replica: LocalReplica) -> int:
     stable, remote = replica.log.last_stable_offset(replica.high_watermark), replica.log.remote
     if not replica.settings.has_bucket:
         return stable
-    if remote is None or replica.uploaded_end() < remote.end_offset:
+    if remote is None or uploaded_end(replica) < remote.end_offset:
         return 0
     return min(stable, remote.end_offset if remote.undecided_from is None else remote.undecided_from)
 

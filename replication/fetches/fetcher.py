@@ -28,6 +28,7 @@ from replication.fetches.fetch_messages import (
 )
 from replication.fetches.throttles import ByteBudget
 from replication.follower import FollowerRole
+from replication.full_replicas import find_full_disk_hold
 from replication.partition import LocalReplica
 
 FIRST_RETRY_AFTER = 0.02
@@ -216,7 +217,7 @@ class ReplicaFetcher:
             if partition is None:
                 continue
             owed = partition.log.owed
-            if (owed.changes and owed.bars_appends) or partition.withholds_acknowledgements:
+            if (owed.changes and owed.bars_appends) or partition.holds.on_commits:
                 self._give_up(key)
             elif partition.needs_comparison:  # once after a restart
                 self._to_compare[key] = None
@@ -296,7 +297,9 @@ class ReplicaFetcher:
             return
         key, log = partition.key, partition.log
         end, asked = log.end_offset, self._asked.get(key)
-        if not on_stream or settings.sync_before_acknowledging or partition.is_full:
+        full_disk = find_full_disk_hold(partition) if partition.holds.on_appends else None
+        is_full = full_disk is not None and full_disk.is_own_disk
+        if not on_stream or settings.sync_before_acknowledging or is_full:
             mode = FetchMode.ONCE
         elif (
             asked is not None
@@ -312,7 +315,7 @@ class ReplicaFetcher:
         changed.append(
             FetchFrom(*key, role.epoch, end, log.latest_epoch, log.start_offset, mode | partition.health)
         )
-        if partition.reports_full:
+        if full_disk is not None and full_disk.is_reported:
             self._full.append(key)
         rule = settings.follower_throttle
         if rule is not None and rule.covers(partition.index) and not self._is_in_sync(partition):

@@ -29,6 +29,7 @@ from replication.fetches.fetch_messages import (
     with_epoch_starts,
 )
 from replication.fetches.throttles import ByteBudget
+from replication.full_replicas import note_disk_at_leader, withholds_records
 from replication.leader import FollowerProgress, LeaderRole
 from replication.log_starts import record_log_start
 from replication.missed_purges import announced_purges
@@ -188,7 +189,7 @@ class ReplicaSession:
             return
         leader = partition.role
         if isinstance(leader, LeaderRole) and (full or leader.full or asked.health or leader.damaged):
-            partition.note_disk(self.replica_id, key in full)
+            note_disk_at_leader(partition, self.replica_id, key in full)
             partition.note_health(self.replica_id, asked.health, now)
         try:
             diverging = partition.fetched_by(
@@ -428,8 +429,8 @@ class ReplicaSession:
             partition.leads()
             raise KafkaError(ErrorCode.FENCED_LEADER_EPOCH)  # a role lasts for one epoch
         purged_to = announced_purges(leader, partition.log, self.replica_id, offset)  # usually -1
-        fetching.is_withheld = self.replica_id in leader.full and partition.withholds_records_from(
-            leader, self.replica_id, offset
+        fetching.is_withheld = self.replica_id in leader.full and withholds_records(
+            leader, partition.settings.min_insync_replicas, partition.log, self.replica_id, offset
         )
         if fetching.is_withheld:
             records, purged_to = EMPTY_SLICE, -1

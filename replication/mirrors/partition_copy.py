@@ -28,6 +28,7 @@ from logstore.segments.loads import RemoteReadError
 from metadata.records import MirroredTopicRecord
 from replication.fetches.fetcher import BATCHES_PER_STEP
 from replication.mirrors.comparison import are_equal, batch_before, source_headers
+from replication.mirrors.holds import forget_deleted_transactions
 from replication.partition import LocalReplica
 
 FETCH_BYTES: Final = 4 << 20
@@ -322,7 +323,7 @@ class PartitionCopy:
         marker, and show records that the source has aborted.
         """
         replica = self.replica
-        replica.forget_deleted_transactions()
+        forget_deleted_transactions(replica)
         if replica.log.first_undecided() is None:
             return True
         if self.is_current and self._is_passed:  # either may have changed between two steps
@@ -379,7 +380,7 @@ class PartitionCopy:
                 self.problem = None
             if log.start_offset < self._source_start <= replica.high_watermark:
                 self._delete_before(self._source_start)
-            replica.forget_deleted_transactions()
+            forget_deleted_transactions(replica)
 
     def progress(self, now_ms: int, fresh_end: int | None = None) -> PartitionProgress:
         """The copy's state. `fresh_end` replaces the source's end of the last fetch."""

@@ -19,6 +19,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, ControlType, build_control_batch, stamp
 from logstore.producers.producers import RESET_PRODUCER_ID
 from replication.mirrors.comparison import batch_before
+from replication.mirrors.holds import forget_deleted_transactions
 from replication.partition import LocalReplica
 
 
@@ -27,7 +28,7 @@ def append_stop_markers(replica: LocalReplica, stopped_ms: int, now: float, *, r
     log = replica.log
     if log.producers.incomplete:
         raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "the log is damaged, and may hide a transaction")
-    replica.forget_deleted_transactions()
+    forget_deleted_transactions(replica)
     stop_offset = log.end_offset
     needs_reset = resets_producers and log.end_offset > 0
     last = batch_before(replica, stop_offset)

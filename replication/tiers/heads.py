@@ -24,7 +24,7 @@ from logstore.steps import LogSteps, guarded
 from replication.follower import FollowerRole
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
-from replication.tiers.limits import tail_start
+from replication.tiers.limits import offloadable_end, tail_start
 
 MAX_REPLAY_STEPS: Final = 2000
 """Steps after which the head ends at the last producer snapshot instead. They take a few seconds."""
@@ -45,7 +45,7 @@ def find_head(leader: LocalReplica, leader_epoch: int) -> LogSteps[Head]:
     """The head for a follower. Raises KafkaError, after which the follower fetches again; StorageError."""
     leader.check_epoch(leader_epoch)
     role, log = leader.leads(), leader.log
-    view, end = log.view, tail_start(log, leader.covered_end())
+    view, end = log.view, tail_start(log, offloadable_end(leader))
     first = view.segment_at(end)
     replacements = view.replacements
 

@@ -1,13 +1,26 @@
-"""The offsets below which a replica may leave its records to the bucket."""
+"""The offsets below which a replica may leave its records to the bucket, and their holds."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from logstore.log import Log
+from replication.holds import Hold
+from replication.partition import LocalReplica
 
 SMALL_LOG: Final = 1 << 20
 """Bytes of a log that a new follower copies whole. Skipping them would cost more, in syncs."""
+
+
+def uploaded_end(replica: LocalReplica) -> int:
+    """The offset below which the committed catalog has this log's records; 0 if none is known there."""
+    remote = replica.log.remote
+    return 0 if remote is None else replica.log.agreed_end(remote)
+
+
+def offloadable_end(replica: LocalReplica) -> int:
+    """The `covered_end` of a replica's log."""
+    return covered_end(replica.log, replica.high_watermark, is_mirrored=replica.settings.takes_copies)
 
 
 def covered_end(log: Log, high_watermark: int, *, is_mirrored: bool) -> int:
@@ -33,3 +46,24 @@ def tail_start(log: Log, covered: int) -> int:
         return log.local_start_offset
     is_small = not log.has_remote_head and log.size <= min(SMALL_LOG, log.config.segment_bytes)
     return log.local_start_offset if is_small else covered
+
+
+class _Backup(Hold[LocalReplica]):
+    """Keeps records until they are uploaded.
+
+    Records below the log start are exempt, so that DeleteRecords frees space even while the store is away.
+    """
+
+    def deletable_end(self, replica: LocalReplica) -> int:
+        return max(uploaded_end(replica), replica.log.start_offset)
+
+
+class _TieredTopic(Hold[LocalReplica]):
+    """Keeps a new follower from copying the records that it could offload at once (see `heads`)."""
+
+    def start_of_new_copy(self, replica: LocalReplica) -> int:
+        return tail_start(replica.log, offloadable_end(replica))
+
+
+BACKUP: Final = _Backup("backup")
+TIERED_TOPIC: Final = _TieredTopic("tiered topic")

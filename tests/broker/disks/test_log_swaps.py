@@ -115,7 +115,7 @@ async def test_a_stop_at_any_point_loses_no_acknowledged_record(forgetful: str |
         replica, storage, promised = machine.replica(), machine.storage, [5]
 
         def write(machine=machine, replica=replica, promised=promised) -> None:
-            if replica.log.end_offset < 9 or replica.withholds_acknowledgements:
+            if replica.log.end_offset < 9 or replica.holds.on_commits:
                 machine.write(1)
                 machine.sync()
                 promised.append(replica.high_watermark if forgetful else replica.log.end_offset)

@@ -49,7 +49,8 @@ def test_only_the_hold_keeps_a_record_from_a_point_that_lacks_its_cause(holds):
 
     def begin_slowly(hold, token, limit):
         moment = begin(hold, token, limit)
-        hold._replicas.outbox.held_commits = {} if holds else None
+        if not holds:
+            hold._replicas.outbox.holds.release(hold._commits)
         if hold._replicas.local_id == 3:
             cluster.machines[3].process.loop.work(0.03)
         return moment

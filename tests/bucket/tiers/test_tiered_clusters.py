@@ -17,6 +17,7 @@ from logstore.checkpoints import LEADER_EPOCHS
 from logstore.disk.storage import DirectoryNames
 from logstore.manifest import MANIFEST
 from replication.leader import LeaderRole
+from replication.tiers.limits import uploaded_end
 from tests.bucket.rounds.scripts import problems
 from tests.bucket.tiers.scenes import TOPIC, Scene
 from tests.chaos.children import in_a_child
@@ -87,7 +88,7 @@ def replaced_brokers_copy_the_tail_while_the_store_is_away():
     scene = Scene(local_retention_ms=-2, flush_messages=1)
     first, second, third = scene.state.replicas
     scene.produce(range(7))
-    scene.world.until("nothing is uploaded", lambda: scene.replicas[0].uploaded_end() == 7)
+    scene.world.until("nothing is uploaded", lambda: uploaded_end(scene.replicas[0]) == 7)
     scene.set_store(Trouble.AWAY)
     for broker in (second, third, first):
         scene.replace(broker)
@@ -136,7 +137,7 @@ def hold_syncs(scene, replica):
 def a_candidate_that_owes_a_sync_leads_with_the_catalogs_start():
     scene = Scene(2, flush_messages=1, local_retention_ms=-2, **UNCLEAN)
     scene.produce(range(8))
-    scene.world.until("nothing is uploaded", lambda: scene.replicas[0].uploaded_end() == 8)
+    scene.world.until("nothing is uploaded", lambda: uploaded_end(scene.replicas[0]) == 8)
     leader, follower = scene.state.replicas
     scene.stop(follower)
     scene.until_in_sync(1)
@@ -251,7 +252,7 @@ def tiering_is_switched_on_stopped_and_switched_off():
     scene.until_all(0, 4, 4)
     scene.configure(remote_log_copy_disable="true", local_retention_ms=-2)
     scene.produce(range(4, 9))
-    scene.world.until("nothing is uploaded", lambda: scene.replicas[0].uploaded_end() == 9)
+    scene.world.until("nothing is uploaded", lambda: uploaded_end(scene.replicas[0]) == 9)
     scene.replace(scene.state.replicas[1])
     assert set(scene.ranges()) == {(0, 4, 9)}
     scene.configure(remote_storage_enable="false", remote_log_delete_on_disable="true")

@@ -16,7 +16,10 @@ from kafkawire.apis import ApiKey
 from kafkawire.private import mirrors
 from kafkawire.private.mirrors import MirrorSource, MirrorTopics, PutMirror, TopicTruncation
 from kafkawire.protocol.topics.alter_replica_log_dirs import AlterReplicaLogDirsRequest
+from replication.holds import RetentionHold
 from replication.tiers.best_copy import is_ahead
+from replication.tiers.limits import uploaded_end
+from replication.topic_holds import configure_replica
 from tests.bucket.tiers.scenes import CONFIGS, TOPIC, Scene
 from tests.chaos.children import in_a_child
 
@@ -36,7 +39,7 @@ class Copy(Scene):
         return self.cluster.do(partial(call, kind, argument))
 
     def until_uploaded(self, end):
-        self.world.until("the copy lags", lambda: self.replicas[0].uploaded_end() == end)
+        self.world.until("the copy lags", lambda: uploaded_end(self.replicas[0]) == end)
         self.world.until("nothing is offloaded", lambda: self.replicas[0].log.has_remote_head)
         assert self.read(0) == list(range(end))
 
@@ -66,7 +69,7 @@ def test_a_tiered_mirror_of_a_tiered_source_loses_its_disk_is_cut_and_promoted()
 
 def held_story():
     scene = Scene(1, retention_ms=1)
-    scene.replicas[0].retention_holds["a dead letter"] = 2
+    scene.replicas[0].holds.place(RetentionHold("dead letters", 2))
     scene.produce(range(6))
     scene.until_all(2, 6, 6)
 
@@ -85,7 +88,7 @@ def cut_story():
     replica.log.truncate_to(5)
     assert is_ahead(copy.remote, replica)
     mirrored = replace(replica.settings.mirrored, cuts={0: 5}, cut_epoch=replica.leader_epoch + 1)
-    replica.configure(replace(replica.settings, mirrored=mirrored))
+    configure_replica(replica, replace(replica.settings, mirrored=mirrored))
     assert not is_ahead(copy.remote, replica)
 
 

@@ -31,6 +31,7 @@ from replication.backups.names import CatalogName
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
+from replication.topic_holds import place_topic_holds
 from tests.broker.disks.test_log_cleaner import Hosted
 from tests.broker.lone_broker import lone_broker
 
@@ -114,6 +115,7 @@ class Leader:
         log = Log.open(self.storage, f"/data/{len(self.replicas)}", config or LogConfig(), now_ms=NOW_MS)
         settings, outbox = ReplicationSettings(has_bucket=True), PendingWork(lambda: None, lambda _: None)
         self.hosted.partitions[key] = replica = LocalReplica("t", key, log, 1, settings, outbox)
+        place_topic_holds(replica, settings)
         self.replicas.append(replica)
         elect(replica)
         return replica
@@ -139,7 +141,7 @@ class Leader:
         self.access.metadata_received(replace(IMAGE, bucket=bucket))
         for replica in self.replicas:
             replica.log.remote = self.access.remote_log(replica.key) or RemoteLog()
-            assert not replica.retention_holds
+            assert "upload" not in replica.holds.names
         return is_whole
 
     def has_copy(self, replica):

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from chaos.bucket.cluster import scripted_cluster
 from chaos.bucket.stores import StoreFault, Trouble
 from metadata.configs.bucket_keys import STORE_URL
+from replication.topic_holds import configure_replica
 from tests.background import running
 from tests.broker.disks.test_log_cleaner import Broker, offsets
 from tests.bucket.rounds.scripts import append, back_up, create, forked, order, restart, setting
@@ -48,7 +49,7 @@ async def test_a_new_bucket_stops_a_running_cleaning():
 
     def by_key(key):
         if stopped.log.integrity.content.rewriting:
-            stopped.configure(replace(stopped.settings, has_bucket=True))
+            configure_replica(stopped, replace(stopped.settings, has_bucket=True))
         return broker.hosted.partitions.get(key)
 
     broker.hosted.by_key = by_key

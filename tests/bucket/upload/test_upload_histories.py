@@ -16,6 +16,7 @@ from logstore.producers.replay import control_of
 from logstore.producers.snapshots import decode_snapshot
 from logstore.remote.producer_layers import merge_layers
 from logstore.segments.aborted import AbortedTransactions
+from replication.topic_holds import configure_replica
 from tests.bucket.upload import leaders
 from tests.bucket.upload.leaders import COMPACTED, Leader, clean, elect, end_transaction, retain, write
 from tests.example_counts import scaled
@@ -158,7 +159,7 @@ def test_each_restore_point_has_the_records_of_its_cut(config):
         history = History(seed, config)
         for has_bucket, changes in ((False, history.rng.choice((0, 150))), (True, 0)):
             for replica in history.pair:
-                replica.configure(replace(replica.settings, has_bucket=has_bucket))
+                configure_replica(replica, replace(replica.settings, has_bucket=has_bucket))
             for _ in range(changes):
                 history.change()
         for _ in range(25):

@@ -13,6 +13,8 @@ from logstore.remote.remote_log import RemoteLog
 from logstore.steps import run
 from metadata.configs.bucket_keys import COPY_RATE
 from replication.backups.catalog import CatalogTopic
+from replication.tiers.limits import uploaded_end
+from replication.topic_holds import configure_replica
 from tests.bucket.upload.leaders import (
     COMPACTED,
     NOW_MS,
@@ -84,7 +86,7 @@ def test_short_budgets_go_to_all_logs_in_turn(broker):
     for replica in replicas:
         fill(replica, 40)
     assert not any(broker.round(budget=0) for _ in range(10))
-    assert [each.uploaded_end() for each in replicas] == [8] * 5
+    assert [uploaded_end(each) for each in replicas] == [8] * 5
 
 
 def test_the_rate_holds_across_rounds():
@@ -103,7 +105,7 @@ def test_a_failed_put_keeps_the_segments_before_it(broker, failing):
         write(replica, value=bytes(10), producer=7)
     broker.store.on_put = lambda number: number == failing
     assert broker.round() == (failing > 10), "the pages and the snapshot are put again"
-    assert replica.uploaded_end() == min(40, 4 * (failing - 1))
+    assert uploaded_end(replica) == min(40, 4 * (failing - 1))
     assert broker.access.problems == {"upload": "the store is away"}
     assert broker.round()
     assert broker.has_copy(replica)
@@ -158,7 +160,7 @@ def test_a_damaged_batch_is_reported_and_stops_only_its_log(broker, batch, byte)
     path = f"{replica.log.directory}/{batch // 4 * 4:020}.log"
     broker.storage.flip_bit(path, 8 * (batch % 4 * len(intact) // 8 + byte))
     assert not broker.round()
-    assert replica.uploaded_end() <= batch
+    assert uploaded_end(replica) <= batch
     assert intact.startswith(broker.store.batches(replica.log.remote))
     assert replica.log.integrity.has_findings
     assert broker.access.problems["upload"].startswith("t-0: ")
@@ -241,7 +243,7 @@ def test_an_unfinished_repair_keeps_the_records_that_other_replicas_may_have_off
     broker.access.damaged[replica.key], broker.store.puts = 4, 0
     broker.store.on_put = lambda number: number == 3
     assert not broker.round()
-    assert replica.uploaded_end() == 40
+    assert uploaded_end(replica) == 40
 
 
 @small
@@ -300,7 +302,7 @@ def test_a_compacted_log_is_renewed_over_several_whole_rounds(broker):
 
 def test_gaps_count_as_compacted_although_the_log_has_forgotten_its_cleaning(broker):
     fill(replica := broker.host(COMPACTED), 11)
-    replica.configure(replace(replica.settings, has_bucket=False))
+    configure_replica(replica, replace(replica.settings, has_bucket=False))
     clean(replica)
     replica.log.compaction.cleaned_to = 0
     assert broker.round()
@@ -326,7 +328,7 @@ def test_the_cleaner_waits_until_the_bucket_has_the_marker(broker):
 def test_a_leader_that_has_purged_a_tombstone_does_not_continue_an_older_copy(broker):
     purged = broker.host(COMPACTED)
     whole = broker.host(COMPACTED, purged.key)
-    purged.configure(replace(purged.settings, has_bucket=False))
+    configure_replica(purged, replace(purged.settings, has_bucket=False))
     for key, value in ((b"gone", b"v"), (b"gone", None), (b"k", b"v")):
         for replica in (purged, whole):
             write(replica, key, value)

@@ -32,6 +32,7 @@ from metadata.image import MetadataImage
 from replication.backups.cleaning import cleanable_end, purgeable_end
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
+from replication.tiers.limits import uploaded_end
 
 
 class _SettingsChangedError(Exception):
@@ -231,7 +232,7 @@ class LogCleaner(Part):
             self._check_wanted(partition)
             if self._fixed_settings(partition) != relied_on:
                 raise _SettingsChangedError
-            if partition.settings.has_bucket and partition.uploaded_end() < end:  # a new bucket
+            if partition.settings.has_bucket and uploaded_end(partition) < end:  # a new bucket
                 raise _SettingsChangedError
 
         steps = partition.log.compaction.clean(

@@ -29,6 +29,7 @@ from kraft.server.stepping.spread import spread
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.moving import LogCopy
 from logstore.steps import LogSteps, run
+from replication.holds import CommitHold
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
@@ -56,6 +57,9 @@ class _Move(msgspec.Struct):
     @property
     def target(self) -> str:
         return parent_of(self.copy.directory)
+
+
+HOLD: Final = "log move"
 
 
 class _GivenUpError(Exception):
@@ -185,7 +189,9 @@ class LogMoves:
             return is_wanted and has_only_grown and copy.work_left <= MAX_LAST_ROUND_BYTES
 
         await self._take(futures.preparation_steps(replica, copy.directory), move)
-        replica.withholds_acknowledgements = True
+        # From here on either copy may count after a power loss, and the new copy lacks the newest records.
+        if _find_hold(replica) is None:
+            replica.holds.place(CommitHold(HOLD))
         await self._take(copy.steps(), move)
         swap = futures.swap_steps(replica, copy, may_swap)
         try:
@@ -207,8 +213,9 @@ class LogMoves:
     def _acknowledge_again(self, replica: LocalReplica) -> None:
         with self._states.tolerating():
             self._replicas.up_to_date(replica.key)  # the errors of a failed log would blame a healthy disk
-            if replica.withholds_acknowledgements and replica.log.failed is None:
-                replica.withholds_acknowledgements = False
+            hold = _find_hold(replica)
+            if hold is not None and replica.log.failed is None:
+                replica.holds.release(hold)
                 replica.sync_if_required()
                 replica.resume_commits(self._clock.monotonic())
                 self._replicas.resume_after_syncs(replica)
@@ -243,3 +250,7 @@ class LogMoves:
 
 def _name(replica: LocalReplica) -> dict[str, object]:
     return {"topic": replica.topic, "partition": replica.index}
+
+
+def _find_hold(replica: LocalReplica) -> CommitHold[LocalReplica] | None:
+    return next((hold for hold in replica.holds.on_commits if hold.name == HOLD), None)

@@ -9,6 +9,7 @@ from kraft.server.metrics.catalogue import BucketMetrics
 from kraft.server.metrics.exposition import Exposition
 from metadata.configs.bucket_keys import BACKUP_INTERVAL
 from replication.backups.names import CatalogName
+from replication.tiers.limits import uploaded_end
 
 
 async def collect_bucket(broker: BrokerServer, out: Exposition) -> None:
@@ -49,7 +50,7 @@ async def collect_remote_logs(broker: BrokerServer, out: Exposition) -> None:
             if broker.replicas.by_key(replica.key) is replica and (remote := replica.log.remote) is not None:
                 sizes[replica.topic] += remote.size
                 lags[replica.topic] += replica.log.end_offset - max(
-                    replica.uploaded_end(), replica.log.start_offset
+                    uploaded_end(replica), replica.log.start_offset
                 )
     async for topics in out.chunks(sizes):
         rows = [(f'topic="{each}"', (sizes[each], lags[each])) for each in topics]

@@ -9,6 +9,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
 from kraft.server.stepping.budgets import ITEMS_PER_STEP
 from replication.backups.moments import Moment
+from replication.holds import CommitHold
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
@@ -30,12 +31,13 @@ class WatermarkHold:
         self._replicas = replicas
         self._clock = clock
         self._held: _Held | None = None
+        self._commits: CommitHold[LocalReplica] = CommitHold("snapshot point")
 
     def begin(self, token: str, limit: float) -> Moment:
         """Hold, and let no record wait longer than `limit` seconds. Raises KafkaError during another hold."""
         if self._held is not None:
             raise KafkaError(ErrorCode.OPERATION_NOT_ATTEMPTED, "another cut is under way")
-        self._replicas.outbox.held_commits = {}
+        self._replicas.outbox.holds.place(self._commits)
         self._held = _Held(token, Moment(self._replicas), limit, self._clock.monotonic())
         asyncio.get_running_loop().call_later(limit, self._check, self._held)
         return self._held.moment
@@ -50,14 +52,16 @@ class WatermarkHold:
 
     def end(self) -> None:
         """End any hold."""
-        outbox = self._replicas.outbox
-        waiting, outbox.held_commits, self._held = outbox.held_commits, None, None
-        self._resume(list(waiting or ()))
+        self._held = None
+        self._replicas.outbox.holds.release(self._commits)
+        waiting = list(self._commits.waiting)
+        self._commits.waiting.clear()
+        self._resume(waiting)
 
     def _check(self, held: _Held) -> None:
         if held is not self._held:
             return
-        if self._replicas.outbox.held_commits or self._clock.monotonic() >= held.began + LONGEST_IDLE_HOLD:
+        if self._commits.waiting or self._clock.monotonic() >= held.began + LONGEST_IDLE_HOLD:
             self.end()
         else:
             asyncio.get_running_loop().call_later(held.limit, self._check, held)

@@ -13,6 +13,7 @@ from kraft.server.stepping.pace import in_turns
 from logstore.remote.offloading import DueSegments, close_due_segments, offload
 from logstore.segments.loads import Load
 from replication.partition import LocalReplica
+from replication.tiers.limits import offloadable_end
 
 
 async def offload_segments(access: BucketAccess, syncs: LogSyncs) -> None:
@@ -45,7 +46,7 @@ def _limit(access: BucketAccess, replica: LocalReplica) -> int:
     """Dead letters read from the bucket. Only the repair of an object needs uploaded records on disk."""
     if access.base.replicas.by_key(replica.key) is not replica or replica.log.failed is not None:
         return 0
-    return min(replica.covered_end(), access.damaged.get(replica.key, replica.log.end_offset))
+    return min(offloadable_end(replica), access.damaged.get(replica.key, replica.log.end_offset))
 
 
 def _choose(access: BucketAccess, replica: LocalReplica) -> DueSegments | Load | None:

@@ -29,7 +29,9 @@ from logstore.remote.upload.drafts import Drafts
 from logstore.remote.upload.packing import Packer
 from replication.backups.cuts import PartitionCut, Uploaded
 from replication.backups.names import data_name
+from replication.holds import RetentionHold
 from replication.partition import LocalReplica
+from replication.tiers.limits import offloadable_end
 
 RENEWED_BYTES: Final = 64 << 20
 """Bytes that renewals may add to a round, beyond twice its new records."""
@@ -77,7 +79,8 @@ class Uploader:
         No segment is begun after the budget, but puts may outlast it. A partition that the result lacks
         keeps its remote log, and is behind. Failures go to `BucketAccess.note_problem`.
         """
-        access, hold = self._access, object()
+        access = self._access
+        holds: dict[LocalReplica, RetentionHold[LocalReplica]] = {}
         deadline = self._clock.monotonic() + budget_seconds
         attempt = access.image.bucket.url, access.image.bucket.catalog, number
         found = ((access.base.replicas.by_key(key), access.remote_log(key)) for key in cuts)
@@ -86,7 +89,8 @@ class Uploader:
         try:
             for replica, remote in logs.items():
                 needed = access.damaged.get(replica.key, remote.end_offset)
-                replica.retention_holds[hold] = max(cuts[replica.key].start_offset, needed)
+                holds[replica] = RetentionHold("upload", max(cuts[replica.key].start_offset, needed))
+                replica.holds.place(holds[replica])
             store = await access.store()
             async with self._lock, asyncio.TaskGroup() as group:
                 if attempt != self._attempt:
@@ -105,8 +109,8 @@ class Uploader:
         except* StorageError as errors:
             access.base.on_failure(errors.exceptions[0])
         finally:
-            for replica in logs:
-                replica.retention_holds.pop(hold, None)
+            for replica, hold in holds.items():
+                replica.holds.release(hold)
         return results
 
     def _plan(self, shared: Round, replica: LocalReplica, cut: PartitionCut, committed: RemoteLog) -> _Work:
@@ -170,7 +174,7 @@ class Uploader:
             self._producer_layers[draft.remote.producer_layers[-1]] = draft.producer_layer
         if self._access.damaged.get(upload.replica.key) == upload.damaged_at:
             self._access.damaged.pop(upload.replica.key, None)
-        needed_end = min(upload.replica.covered_end(), upload.cut.end_offset)
+        needed_end = min(offloadable_end(upload.replica), upload.cut.end_offset)
         if upload.damaged_at is not None and draft.remote.end_offset < needed_end:
             return None  # any replica may have offloaded the records behind the damage
         return Uploaded(draft.remote, draft.remote.end_offset == upload.cut.end_offset)

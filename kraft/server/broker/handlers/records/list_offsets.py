@@ -41,6 +41,7 @@ from logstore.log import TimestampOffset
 from logstore.steps import guarded
 from metadata.configs.remote_read_keys import SEARCH_TIMEOUT, effective
 from replication.partition import LocalReplica
+from replication.tiers.limits import uploaded_end
 from replication.whole_log import search_by_time
 
 REMOTE_SEARCHES = 8
@@ -223,7 +224,7 @@ def _boundary(partition: LocalReplica, timestamp: int) -> int:
         return log.local_start_offset
     if not log.config.remote_storage_enable:
         return _UNKNOWN
-    uploaded = partition.uploaded_end()
+    uploaded = uploaded_end(partition)
     if log.has_remote_head and uploaded < log.local_start_offset:  # the catalog is not loaded yet
         return _UNKNOWN
     return uploaded - 1 if timestamp == LATEST_TIERED else max(uploaded, log.start_offset)

@@ -26,6 +26,7 @@ from logstore.steps import guarded, in_thread
 from metadata.configs.keys import TOPIC_KEYS, value_of
 from metadata.controller.commands.all_commands import ConfigEntry, CreateTopics, CreateTopicsReply, NewTopic
 from metadata.image import MetadataImage, TopicImage
+from replication.holds import RetentionHold
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
@@ -58,6 +59,7 @@ class DeadLetterWriter:
         self._core = core
         self._events = events
         self._on_archived = on_archived
+        self._hold: RetentionHold[LocalReplica] = RetentionHold("dead letters", 0)
         self.problem: KafkaError | None = None
         """The reason why the latest attempt has failed."""
         self.task = context.tasks.start(self._run())
@@ -74,9 +76,10 @@ class DeadLetterWriter:
     def _hold_retention(self) -> None:
         oldest = next(self._core.dead_records(), None)
         if oldest is not None and not self.yields_retention and self._rights().may_hold(self._replica.topic):
-            self._replica.retention_holds[self] = oldest.offset
+            self._hold.offset = oldest.offset
+            self._replica.holds.place(self._hold)
         else:
-            self._replica.retention_holds.pop(self, None)
+            self._replica.holds.release(self._hold)
 
     async def _run(self) -> None:
         """Write dead letters until no record awaits one."""
@@ -97,7 +100,7 @@ class DeadLetterWriter:
                     self.problem = None
                     backoff.reset()
         finally:
-            self._replica.retention_holds.pop(self, None)
+            self._replica.holds.release(self._hold)
 
     def _report(self, error: KafkaError) -> None:
         if self.problem is None or self.problem.code is not error.code:

@@ -1,0 +1,89 @@
+"""The holds on each replica of a mirrored or promoted topic (see `replication.holds`)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from logstore.log import Origin
+from metadata.image import PartitionImage
+from replication.holds import Hold
+from replication.leader import LeaderRole
+from replication.mirrors.promoted import forget_copied_producers, promoted_start
+from replication.mirrors.rules import due_cut, read_only_error, takes_markers
+from replication.partition import LocalReplica
+
+
+class _Mirror(Hold[LocalReplica]):
+    """Keeps a log equal to its source's log: only the mirror appends, deletes and truncates."""
+
+    checks_appends = True
+
+    def check_append(
+        self, replica: LocalReplica, leader: LeaderRole, origin: Origin | None, now: float, uses_reserve: bool
+    ) -> None:
+        mirrored = replica.settings.mirrored
+        is_copy = origin is None
+        ends_own_transaction = origin is Origin.COORDINATOR and takes_markers(mirrored)
+        if mirrored is not None and not (is_copy or ends_own_transaction):
+            raise read_only_error(replica.topic, mirrored)
+
+    def deletable_end(self, replica: LocalReplica) -> int:
+        return replica.log.start_offset  # the log start follows the source's
+
+    def delays_role(self, replica: LocalReplica, image: PartitionImage) -> bool:
+        _begin_at_promoted_start(replica, image)
+        offset = due_cut(replica.settings.mirrored, replica.index, replica.log, image.leader_epoch)
+        return offset is not None and not replica.truncate_between_epochs(offset)
+
+    def configured(self, replica: LocalReplica) -> None:
+        forget_deleted_transactions(replica)
+
+    def replicated(self, replica: LocalReplica) -> None:
+        forget_deleted_transactions(replica)
+
+
+class _PromotedMirror(Hold[LocalReplica]):
+    """Keeps the former source's transactions and producers from disturbing ours (see `promoted`)."""
+
+    def delays_role(self, replica: LocalReplica, image: PartitionImage) -> bool:
+        _begin_at_promoted_start(replica, image)
+        return False  # an elected replica waits for a new log start anyway
+
+    def configured(self, replica: LocalReplica) -> None:
+        forget_deleted_transactions(replica)
+        settings = replica.settings
+        if settings.promotion is not None and settings.forgets_copied_producers:
+            forget_copied_producers(replica.log.producers, settings.promotion, replica.index)
+
+    def replicated(self, replica: LocalReplica) -> None:
+        forget_deleted_transactions(replica)
+
+
+MIRROR: Final = _Mirror("mirror")
+PROMOTED_MIRROR: Final = _PromotedMirror("promoted mirror")
+
+
+def _begin_at_promoted_start(replica: LocalReplica, image: PartitionImage) -> None:
+    """Let an elected replica delete the records that the promoting leader had deleted."""
+    start = min(promoted_start(replica.settings, replica.index), replica.log.end_offset)
+    if image.leader == replica.local_id and start > replica.log.requested_start:
+        replica.delete_before(start)
+
+
+def forget_deleted_transactions(replica: LocalReplica) -> None:
+    """Close the copied transactions that have no record left.
+
+    No marker may ever end such a transaction. The source may have deleted the marker before it was copied,
+    and a leader that has never had the records cannot abort them at a promotion. The transaction would then
+    hold back `read_committed` for ever. A restart may bring the transaction back from a snapshot, so the rule
+    also holds after the promotion.
+    """
+    settings = replica.settings
+    end = replica.log.start_offset
+    if settings.stop_offsets is not None:
+        end = min(end, settings.stop_offsets.get(replica.index, 0))
+    elif settings.mirrored is None or takes_markers(settings.mirrored):
+        return
+    producers = replica.log.producers
+    if not producers.incomplete and producers.close_transactions_before(end):
+        replica.notify_watchers()
