@@ -1,4 +1,4 @@
-"""Work that partitions leave for their shell."""
+"""The replicas' one port to their shell."""
 
 from __future__ import annotations
 
@@ -21,21 +21,33 @@ def _ignore(*arguments: object) -> None:
     """Do nothing; also the default for logs without checkpoints."""
 
 
-class PendingWork(Generic[P]):
-    """ISR changes to send and logs to sync.
+def _without_bucket(*_: object) -> RemoteReader:
+    raise catalog_not_loaded()
 
-    `awake` has the partitions with running deadlines or recent appends. `wake` is called when new work
-    arrives. `on_truncated` is called right after a truncation, before the next append. `keep_cut` is
-    called before a truncation that may cut committed records, with the offset of the first record that goes.
-    `start_load` runs the load of a fetch's cold read, and then calls back.
+
+class PendingWork(Generic[P]):
+    """The work that replicas leave for the shell, and the services that the shell gives them.
+
+    The work is the ISR changes to send, the logs to sync, and the `awake` replicas, which have running
+    deadlines or recent appends. The services are arguments. Their defaults suit an owner without an event
+    loop, checkpoints or bucket.
+
+    - `wake` is called when new work arrives.
+    - `on_truncated` is called right after a truncation, before the next append.
+    - `set_aside` is called before a truncation that may remove committed records, with the offset of the
+      first record that goes.
+    - `start_load` runs the load of a cold read, and then calls back.
+    - `remote_reader` gives the reader of a log below its local start, for the present step. It raises
+      RemoteReadError.
     """
 
     def __init__(
         self,
         wake: Callable[[], None],
         on_truncated: Callable[[P], None] = _ignore,
-        keep_cut: Callable[[P, int], None] = _ignore,
+        set_aside: Callable[[P, int], None] = _ignore,
         start_load: StartLoad = load_at_once,
+        remote_reader: Callable[[Log, TopicIdPartition], RemoteReader] = _without_bucket,
     ) -> None:
         self.isr_changes: dict[P, None] = {}
         self.unsynced: dict[P, None] = {}
@@ -47,10 +59,9 @@ class PendingWork(Generic[P]):
         """The followers whose fetch offsets have moved to tiered storage."""
         self._wake = wake
         self.on_truncated = on_truncated
-        self.keep_cut = keep_cut
+        self.set_aside = set_aside
         self.start_load = start_load
-        self.remote_readers: list[Callable[[Log, TopicIdPartition], RemoteReader]] = []
-        """Has one item once the broker has a bucket."""
+        self.remote_reader = remote_reader
 
     def want_isr_change(self, partition: P) -> None:
         self.isr_changes[partition] = None
@@ -60,12 +71,6 @@ class PendingWork(Generic[P]):
     def want_sync(self, partition: P) -> None:
         self.unsynced[partition] = None
         self._wake()
-
-    def remote_reader(self, log: Log, key: TopicIdPartition) -> RemoteReader:
-        """The reader of a log below its local start, for the present step. Raises RemoteReadError."""
-        if not self.remote_readers:
-            raise catalog_not_loaded()
-        return self.remote_readers[0](log, key)
 
     def read_ahead(self, records: LogSlice) -> None:
         """Have the records after these loaded while these are sent."""

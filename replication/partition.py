@@ -430,7 +430,7 @@ class LocalReplica:
         """
         log, compacted_to = self.log, self.log.compaction.compacted_to
         self._step_down(OfflineRole(self.role.epoch))
-        if not self.keep_cut(offset):
+        if not self.set_aside(offset):
             return False
         if offset > log.start_offset and offset >= max(compacted_to, log.local_start_offset):
             # Compaction has relied on the outcome of each transaction, so a cut marker counts too.
@@ -779,19 +779,19 @@ class LocalReplica:
         self.log.request_start(offset)
 
     def _keep_committed(self, offset: int) -> bool:
-        """As `keep_cut`, if any of the records may have been committed.
+        """As `set_aside`, if any of the records may have been committed.
 
         The high watermark lags, above all after a kill. So after an unclean election all records count.
         """
         committed_end = self.log.end_offset if self._follows_unclean_election else self.high_watermark
-        return max(offset, self.log.local_start_offset) >= committed_end or self.keep_cut(offset)
+        return max(offset, self.log.local_start_offset) >= committed_end or self.set_aside(offset)
 
-    def keep_cut(self, offset: int) -> bool:
+    def set_aside(self, offset: int) -> bool:
         """Have the records from `offset` on set aside. False while the log owes syncs: call again then."""
         log = self.log
         offset = max(offset, log.local_start_offset)
         if offset < log.end_offset and self._kept != (offset, log.end_offset):
-            self.outbox.keep_cut(self, offset)
+            self.outbox.set_aside(self, offset)
             self._kept = offset, log.end_offset
         return not log.owed.changes
 

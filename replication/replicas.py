@@ -81,7 +81,12 @@ class TopicSettings(Protocol):
 
 
 class Replicas:
-    """The partitions, by their topic's name or id, and one fetcher for each broker that is followed."""
+    """The partitions, by their topic's name or id, and one fetcher for each broker that is followed.
+
+    `on_fetcher` gets each fetcher whose partitions have changed. `on_added` gets each new replica before the
+    replica has a role. `on_late_role` is called when a replica takes a role for which it had to wait, since
+    no new image announces that change.
+    """
 
     def __init__(
         self,
@@ -90,13 +95,13 @@ class Replicas:
         settings: TopicSettings,
         outbox: PendingWork[LocalReplica],
         on_fetcher: Callable[[ReplicaFetcher], None],
+        on_added: Callable[[LocalReplica], None],
+        on_late_role: Callable[[], None],
     ) -> None:
         self.local_id = local_id
         self.outbox = outbox
         self.fetchers: dict[int, ReplicaFetcher] = {}
         self.leaderless = LeaderlessReplicas()
-        self.on_added: list[Callable[[LocalReplica], None]] = []
-        """Observers of each new replica, which are called before the replica has a role."""
         self.is_cut_off = False
         """Whether other brokers have probably taken over the replicated partitions; see `set_cut_off`."""
         self._absent: set[int] = set()
@@ -105,6 +110,8 @@ class Replicas:
         self._host = host
         self._settings = settings
         self._on_fetcher = on_fetcher
+        self._on_added = on_added
+        self._on_late_role = on_late_role
         self._image = EMPTY_IMAGE
         self._now = 0.0
         self._due = DueChanges()
@@ -117,8 +124,6 @@ class Replicas:
         """Replicas whose logs must come from a backup. They count as absent until `resume_unbuilt`."""
         self.candidates: dict[LocalReplica, Candidacy] = {}
         """Elected replicas of tiered topics, which have no role until `let_lead`."""
-        self.on_late_leader: list[Callable[[], None]] = []
-        """Observers of each replica that begins to lead without new metadata."""
         self._to_reconsider: deque[LocalReplica] = deque()
         self._fetchers_changed: dict[int, None] = {}
         self._by_ref: dict[tuple[TopicRef, int], LocalReplica] = {}
@@ -439,8 +444,7 @@ class Replicas:
             partition.log.config = self._settings.log_config(self._image, opened.topic)
             place_topic_holds(partition, partition.settings)
             self._note_disk(partition)
-            for observer in self.on_added:
-                observer(partition)
+            self._on_added(partition)
             self._give_role(partition, wanted.new, self._now)
 
     def _of_topics(self, topics: Iterable[str]) -> Iterator[LocalReplica]:
@@ -481,7 +485,7 @@ class Replicas:
     def let_lead(self, candidate: LocalReplica) -> None:
         """End the wait of one of the `candidates`, which has no pending change. Raises StorageError."""
         candidate.update(self.candidates.pop(candidate).image, self.broker_epoch_if_eligible, self._now)
-        self._report_late_role()
+        self._on_late_role()
 
     def resume_after_syncs(self, partition: LocalReplica) -> None:
         """Go on with whatever has waited for the syncs that a log owed. Raises StorageError."""
@@ -490,13 +494,9 @@ class Replicas:
         if (image := partition.postponed_image) is not None:
             candidacy = self.candidates.get(partition)
             self._give_role(partition, image if candidacy is None else candidacy.image, self._now)
-            self._report_late_role()
+            self._on_late_role()
         partition.notify_watchers()  # the log start may have risen
         self.fetch_again(partition)
-
-    def _report_late_role(self) -> None:
-        for observer in self.on_late_leader:
-            observer()
 
     def _note_candidacy(self, partition: LocalReplica, image: PartitionImage, now: float) -> bool:
         earlier = self.candidates.pop(partition, None)

@@ -66,7 +66,7 @@ def take_remote_log(replica: LocalReplica, remote: RemoteLog, producers: bytes) 
 
     False while the log owes syncs that come first.
     """
-    if not replica.keep_cut(max(replica.log.agreed_end(remote), remote.start_offset)):
+    if not replica.set_aside(max(replica.log.agreed_end(remote), remote.start_offset)):
         return False
     replica.restart_behind(remote, producers)
     return True

@@ -178,7 +178,15 @@ class Broker:
             lambda replica, offset: self.kept.append(range(offset, replica.log.end_offset)),
         )
         settings = Settings(self.broker_id, self.static)
-        self.replicas = Replicas(self.broker_id, self.host, settings, outbox, self.fetchers_told.append)
+        self.replicas = Replicas(
+            self.broker_id,
+            self.host,
+            settings,
+            outbox,
+            self.fetchers_told.append,
+            lambda _: None,
+            lambda: None,
+        )
         self.sessions = ReplicaSessions(1)
 
 

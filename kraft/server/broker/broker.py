@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
+from typing import TYPE_CHECKING
 
 import msgspec
 
+from kafkawire.aliases import TopicIdPartition
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.access.rights import ClientRights
@@ -86,6 +88,7 @@ from kraft.server.stepping.turns import Turns
 from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.client.client import MakePeer
 from kraft.server.transport.server.handlers import Handlers
+from logstore.log import Log
 from metadata.calls import other_metadata
 from metadata.delta import MetadataDelta
 from metadata.image import CONSUMER_OFFSETS, BrokerState, MetadataImage
@@ -93,6 +96,9 @@ from replication.fetches.fetcher import ReplicaFetcher
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
+
+if TYPE_CHECKING:
+    from logstore.remote.reads.reader import RemoteReader
 
 TICK_INTERVAL = 0.1
 """Seconds between calls of `Part.tick`."""
@@ -114,14 +120,6 @@ class _Replication(msgspec.Struct, frozen=True):
     syncs: LogSyncs
 
 
-def _outbox(
-    wake: Callable[[], None], directories: LogDirectories, stalls: StallDetector
-) -> PendingWork[LocalReplica]:
-    on_truncated, keep_cut = directories.checkpoints.log_truncated, directories.cut_records.keep
-    directories.load_observers.append(WatchedLoads(stalls).begin)
-    return PendingWork(wake, on_truncated, keep_cut, start_load)
-
-
 def _replication(
     base: BrokerBase,
     publish: Callable[[MetadataImage], None],
@@ -135,7 +133,6 @@ def _replication(
         partition_bytes=configuration.number("replica.fetch.max.bytes"),
     )
     syncs = LogSyncs(replicas, base.directories, clock, base.stalls, on_synced, base.on_failure)
-    replicas.on_added.append(syncs.take_over)
     return _Replication(
         isr_updates=IsrUpdates(base.identity.node_id, replicas.outbox, base.controller, clock.monotonic),
         followers=ReplicaFetcherManager(
@@ -166,7 +163,7 @@ class _Maintenance(msgspec.Struct, frozen=True):
 
 
 def _maintenance(
-    base: BrokerBase, syncs: LogSyncs, find_spared: Callable[[], Awaitable[SparedRecords]]
+    base: BrokerBase, syncs: LogSyncs, find_spared: Callable[[], Awaitable[SparedRecords]], bucket: Bucket
 ) -> _Maintenance:
     configuration = base.configuration
     durability = Durability(
@@ -181,6 +178,7 @@ def _maintenance(
             producers=configuration.seconds("producer.id.expiration.check.interval.ms"),
         ),
         find_spared,
+        bucket.retain,
         base.on_failure,
     )
     cleaner = LogCleaner(
@@ -255,9 +253,6 @@ def _liveness(
         disk_use=full_disks.disk_use,
     )
     settings = heartbeat_settings(configuration.seconds("broker.heartbeat.interval.ms"), session_timeout)
-    lifecycle = BrokerLifecycle(
-        node_id, base.controller, settings, sources, base.replicas.leaderless, base.directories.expiry
-    )
     isolation = Isolation(
         node_id,
         isolation_timeout(configuration),
@@ -268,7 +263,15 @@ def _liveness(
         base.clock.monotonic,
     )
     lease = CoordinatorLease(isolation_timeout(configuration), isolation, lambda: base.replicas.image_offset)
-    lifecycle.on_reply.append(lease.note_reply)
+    lifecycle = BrokerLifecycle(
+        node_id,
+        base.controller,
+        settings,
+        sources,
+        base.replicas.leaderless,
+        base.directories.expiry,
+        lease.note_reply,
+    )
     contact = ContactWatch(base, isolation, lifecycle, roles_changed)
     return _Liveness(lifecycle, isolation, lease, contact, full_disks)
 
@@ -356,7 +359,11 @@ def _shares(
 
 
 def _context(
-    base: BrokerBase, coordination: _Coordination, maintenance: _Maintenance, network: BrokerNetwork
+    base: BrokerBase,
+    coordination: _Coordination,
+    maintenance: _Maintenance,
+    bucket: Bucket,
+    network: BrokerNetwork,
 ) -> BrokerContext:
     configuration, topics = base.configuration, coordination.internal_topics
     access = AccessControl(configuration.value, lambda: base.metadata.image, base.clock.monotonic)
@@ -365,8 +372,6 @@ def _context(
     registry = Registry(
         RegistryContext(base, access, topics, coordination.lease.has_lapsed, network.run_schema_job)
     )
-    bucket = Bucket(base, maintenance.durability.syncs, network.open_store)
-    maintenance.durability.after_retention.append(bucket.retain)
     return BrokerContext(
         node_id=base.identity.node_id,
         cluster_id=base.identity.cluster_id,
@@ -431,7 +436,14 @@ class BrokerServer:
         links = ControllerLinks(identity.node_id, network.controllers, make_peer, self._heartbeat_now)
         session_timeout = configuration.seconds("broker.session.timeout.ms")
         stalls = _stall_detector(session_timeout, self._stalled)
-        outbox = _outbox(self._outbox_filled, directories, stalls)
+        directories.load_observers.append(WatchedLoads(stalls).begin)
+        outbox: PendingWork[LocalReplica] = PendingWork(
+            self._outbox_filled,
+            directories.checkpoints.log_truncated,
+            directories.cut_records.keep,
+            start_load,
+            self._remote_reader,
+        )
         base = self._base = BrokerBase(
             identity=identity,
             configuration=configuration,
@@ -443,17 +455,26 @@ class BrokerServer:
             controller=ControllerClient(links.peers, clock.monotonic, turns, self._controller_replied),
             stalls=stalls,
             broker_links=BrokerLinks(identity.node_id, make_peer, session_timeout, clock.monotonic),
-            replicas=Replicas(identity.node_id, directories, configuration, outbox, self._fetcher_changed),
+            replicas=Replicas(
+                identity.node_id,
+                directories,
+                configuration,
+                outbox,
+                self._fetcher_changed,
+                self._replica_added,
+                self._late_role,
+            ),
         )
         self._replication = _replication(base, self._publish, self._roles_changed, self._fetcher_changed)
-        self._maintenance = _maintenance(base, self._replication.syncs, self._find_spared)
+        bucket = Bucket(self, base, self._replication.syncs, network.open_store)
+        self._maintenance = _maintenance(base, self._replication.syncs, self._find_spared, bucket)
         self._liveness = _liveness(base, self._replication, self._heartbeat_now, self._roles_changed)
         self._coordination = _coordination(base, self._liveness.lease, self._share_states_pending)
         self._feed = MetadataFeed(links.peers, self, self._leader_changed, links.follow)
         self._latest: MetadataImage | None = None
 
         # The parts that the node, its status and its metrics use.
-        self.context = _context(base, self._coordination, self._maintenance, network)
+        self.context = _context(base, self._coordination, self._maintenance, bucket, network)
         self._clients = ClientService(self.context, self._coordination.producer_ids, network.clients)
         self.dispatcher, self.listeners = self._clients.dispatcher, self._clients.listeners
         self.metadata = base.metadata
@@ -465,8 +486,23 @@ class BrokerServer:
         self.high_watermarks = HighWatermarks(base.replicas, base.broker_links.peer)
         self.on_published: list[Callable[[MetadataDelta], None]] = []
         """Observers outside the broker, which are called after the parts."""
-        self.parts = self._list_parts()
-        self._ticking = [part for part in self.parts if type(part).tick is not Part.tick]
+        self._stages = {stage: asyncio.Event() for stage in Stage}
+        self._listed = self._list_parts()
+        """The parts without those that a `LazyPart` adds, registers and runs."""
+        self._set_parts(self._listed)
+
+    def _set_parts(self, parts: tuple[Part, ...]) -> None:
+        self.parts = parts  # always a new tuple, since a loop over the parts may be under way
+        self._ticking = [part for part in parts if type(part).tick is not Part.tick]
+
+    def insert_parts(self, behind: Part, parts: Sequence[Part]) -> None:
+        """See `PartHost`."""
+        position = self.parts.index(behind) + 1
+        self._set_parts((*self.parts[:position], *parts, *self.parts[position:]))
+
+    async def reached(self, stage: Stage) -> None:
+        """See `PartHost`."""
+        await self._stages[stage].wait()
 
     def _list_parts(self) -> tuple[Part, ...]:
         """All parts. `part.py` says what the order means."""
@@ -511,7 +547,7 @@ class BrokerServer:
     def register(self, handlers: Handlers) -> None:
         """Register the handlers for other brokers."""
         own = msgspec.structs.replace(handlers, calls={})
-        for part in self.parts:
+        for part in self._listed:
             part.register(own)
         for method, handler in own.calls.items():
             handlers.handle(method, self._base.broker_links.registered_only(handler))
@@ -576,7 +612,8 @@ class BrokerServer:
             await self.metadata.changed()
 
     def _start_parts(self, group: asyncio.TaskGroup, stage: Stage) -> None:
-        for part in self.parts:
+        self._stages[stage].set()
+        for part in self._listed:
             if part.runs_from is stage:
                 group.create_task(part.run())
 
@@ -631,6 +668,18 @@ class BrokerServer:
             return
         for part in self.parts:
             part.metadata_received(image)
+
+    def _replica_added(self, replica: LocalReplica) -> None:
+        self._replication.syncs.take_over(replica)
+        for part in self.parts:
+            part.replica_added(replica)
+
+    def _late_role(self) -> None:
+        self._replication.changes.note_late_role()
+        self.context.mirrors.note_late_role()
+
+    def _remote_reader(self, log: Log, key: TopicIdPartition) -> RemoteReader:
+        return self.context.bucket.remote_reader(log, key)
 
     def _roles_changed(self) -> None:
         for part in self.parts:

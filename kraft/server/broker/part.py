@@ -19,6 +19,7 @@ from enum import Enum, auto
 from kraft.server.transport.server.handlers import Handlers
 from metadata.delta import MetadataDelta
 from metadata.image import MetadataImage
+from replication.partition import LocalReplica
 
 
 class Stage(Enum):
@@ -57,6 +58,9 @@ class Part:
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Follow an image that was just published. The local replicas have their new roles already."""
+
+    def replica_added(self, replica: LocalReplica) -> None:
+        """Prepare a new local replica, which has no role yet."""
 
     def roles_changed(self) -> None:
         """Follow local replicas that began or ceased to lead. The image may not be published yet."""

@@ -41,6 +41,7 @@ async def test_a_registration_is_retried_after_a_controller_error() -> None:
             HeartbeatSources(lambda: 0, lambda: False, tuple),
             LeaderlessReplicas(),
             SystemClock(),
+            lambda _sent_at, _offset: None,
         )
         endpoints = (Endpoint("PLAINTEXT", "127.0.0.1", 1),)
         registration = RegisterBroker(1, UUID(int=1), "cluster", endpoints, PeerEndpoint("127.0.0.1", 2))

@@ -65,7 +65,9 @@ class Broker:
         configuration = BrokerConfiguration(1, {})
         self.failures: list[BaseException] = []
         self.metadata = MetadataCache()
-        replicas = Replicas(1, directories, configuration, outbox, lambda _: None)
+        replicas = Replicas(
+            1, directories, configuration, outbox, lambda _: None, lambda _: None, lambda: None
+        )
         self.groups = group_coordinator(
             configuration, clock, replicas, self.metadata, self.failures.append, UUID(int=9)
         )

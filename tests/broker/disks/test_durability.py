@@ -147,11 +147,15 @@ class Broker:
             LogSyncs(self.hosted, self.directories, SystemClock(), self.stalls, lambda _: None, self.failed),  # type: ignore[arg-type]
             DurabilitySettings(NEVER, checkpoints, retention, removal),
             self.find_spared,
+            self.retain_tiered,
             self.failed,
         )
 
     async def find_spared(self) -> SparedRecords:
         return self.spared
+
+    async def retain_tiered(self, spared: SparedRecords) -> None:
+        """This broker has no bucket."""
 
     def failed(self, failure: BaseException) -> None:
         self.failures.append(failure)

@@ -52,7 +52,9 @@ class Machine:
         self.states = DirectoryStates(paths, may_go_offline=True)
         directories = self.directories = LogDirectories(self.storage, paths, clock, states=self.states)
         outbox: PendingWork[LocalReplica] = PendingWork(lambda: None, directories.checkpoints.log_truncated)
-        self.replicas = Replicas(1, directories, configuration, outbox, lambda _: None)
+        self.replicas = Replicas(
+            1, directories, configuration, outbox, lambda _: None, lambda _: None, lambda: None
+        )
         self.moves = LogMoves(self.replicas, directories, clock, lambda: self.rate)
         self.report: LogDirsReport | None = None
         self.watch = DirectoryWatch(

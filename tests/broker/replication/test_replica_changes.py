@@ -66,7 +66,9 @@ class Broker:
         clock = SteppingClock()
         directories = LogDirectories(self.storage, [ROOT], clock)
         outbox = PendingWork(lambda: None, directories.checkpoints.log_truncated)
-        self.replicas = Replicas(1, directories, BrokerConfiguration(1, {}), outbox, lambda _: None)
+        self.replicas = Replicas(
+            1, directories, BrokerConfiguration(1, {}), outbox, lambda _: None, lambda _: None, lambda: None
+        )
         self.published: list[MetadataImage] = []
         self.changes = ReplicaChanges(self.replicas, clock, self._publish, lambda: None)
         self._new = asyncio.Event()

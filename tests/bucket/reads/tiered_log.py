@@ -27,7 +27,7 @@ class TieredLog(Queue):
         self.log.config = replace(self.log.config, segment_bytes=1000)
         self.objects, self.requests, self.failures, self.sequences = {}, [], [], {}
         self.cache = ReadCache(capacity, lambda: None, lambda _, error: self.failures.append(str(error)))
-        self.replica.outbox.remote_readers.append(partial(RemoteReader, self.cache))
+        self.replica.outbox.remote_reader = partial(RemoteReader, self.cache)
 
     def write(self, *times, producer=None):
         """One batch, with a record for each of these times after WALL_MS."""

@@ -80,7 +80,6 @@ class Leader:
         self.loop = ProcessLoop(self.simulator, "broker", self._in_thread)
         self.on_thread = lambda: None
         self.storage = MemoryStorage(random.Random(1))
-        self.hosted.on_added = []
         self.replicas, self.number = [], 1
         configuration = BrokerConfiguration(1, dict(settings))
         base = replace(lone_broker(self)._base, replicas=self.hosted, configuration=configuration)

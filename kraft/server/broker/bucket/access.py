@@ -25,6 +25,7 @@ from metadata.configs.bucket_keys import SECRETS_KEY, STORE_URL
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.backups.catalog import Catalog
 from replication.backups.rounds import is_coordinator
+from replication.partition import LocalReplica
 
 T = TypeVar("T")
 
@@ -61,6 +62,10 @@ class BucketAccess(Part):
         self.image = image
         self._stores.configure(self.base.configuration.store_settings(image))
         self._catalogs.follow(image)
+
+    def replica_added(self, replica: LocalReplica) -> None:
+        """See `Part`."""
+        self._catalogs.update_log(replica)
 
     async def run(self) -> None:
         """See `Part`."""

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.admin.inspector import Inspector
@@ -24,12 +22,12 @@ from kraft.server.broker.bucket.upkeep.upkeep import Upkeep
 from kraft.server.broker.bucket.upload.uploader import Uploader
 from kraft.server.broker.disks.durability import SparedRecords
 from kraft.server.broker.disks.log_syncs import LogSyncs
-from kraft.server.broker.part import Part, Stage
+from kraft.server.broker.part import Part
 from kraft.server.object_store.store import OpenStore
 
 
 class BucketService:
-    """The one list of these parts. `Bucket` calls them in its order, as the broker calls its own parts."""
+    """The one list of these parts. They join the broker's list behind `Bucket`, in this order."""
 
     def __init__(self, base: BrokerBase, syncs: LogSyncs, open_store: OpenStore | None) -> None:
         self._syncs = syncs
@@ -55,22 +53,7 @@ class BucketService:
             BuildReports(base),
         )
 
-    async def run(self) -> None:
-        """Run the parts. Those of the stages after REGISTERED begin when the broker is first unfenced."""
-        async with asyncio.TaskGroup() as group:
-            for part in self.parts:
-                group.create_task(self._run(part))
-
     async def retain(self, spared: SparedRecords) -> None:
         """See `Bucket`."""
         self._log_starts.expire(spared)
         await offload_segments(self.access, self._syncs)
-
-    async def _run(self, part: Part) -> None:
-        base = self.access.base
-        while part.runs_from in {Stage.UNFENCED, Stage.SERVING}:
-            own = base.metadata.image.brokers.get(base.identity.node_id)
-            if own is not None and not own.fenced:
-                break
-            await base.metadata.changed()
-        await part.run()

@@ -83,6 +83,7 @@ class BrokerLifecycle:
         sources: HeartbeatSources,
         leaderless: LeaderlessReplicas,
         clock: Clock,
+        on_reply: Callable[[float, int], None],
     ) -> None:
         self._broker_id = broker_id
         self._controller = controller
@@ -105,7 +106,7 @@ class BrokerLifecycle:
         self._log_dirs_report: LogDirsReport | None = None
         self.on_unregistered: list[Callable[[], None]] = []
         """Called each time that the controller refuses an unregistered broker. May raise to stop the node."""
-        self.on_reply: list[Callable[[float, int], None]] = []
+        self._on_reply = on_reply
         """Called with the time at which a heartbeat was sent, and the metadata offset of its reply."""
         self.removal_advice = ""
         """What an unregistered broker says in place of the controller's advice, if anything."""
@@ -223,8 +224,7 @@ class BrokerLifecycle:
         )
         reply = await self._controller.call(heartbeat, self._settings.timeout)
         assert isinstance(reply, BrokerHeartbeatReply)
-        for observer in self.on_reply:
-            observer(sent_at, reply.metadata_offset)
+        self._on_reply(sent_at, reply.metadata_offset)
         self.unreachable_from = reply.unreachable_from
         if reply.should_shutdown:
             self._may_stop.set()

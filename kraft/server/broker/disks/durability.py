@@ -89,6 +89,7 @@ class Durability(Part):
         syncs: LogSyncs,
         settings: DurabilitySettings,
         find_spared: Callable[[], Awaitable[SparedRecords]],
+        retain_tiered: Callable[[SparedRecords], Awaitable[None]],
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self._replicas = replicas
@@ -103,8 +104,8 @@ class Durability(Part):
         self._events = Events("log")
         self._find_spared = find_spared
         """Asked before each round of retention."""
-        self.after_retention: list[Callable[[SparedRecords], Awaitable[None]]] = []
-        """Further work of each round of retention."""
+        self._retain_tiered = retain_tiered
+        """The tiered topics' share of each round of retention."""
 
     @property
     def _outbox(self) -> PendingWork[LocalReplica]:
@@ -265,8 +266,7 @@ class Durability(Part):
                 )
             await asyncio.sleep(0)
         await self._remove_logs(self._directories.deleted.take())
-        for work in self.after_retention:
-            await work(spared)
+        await self._retain_tiered(spared)
 
     async def _remove_logs(self, gone: list[Deleted]) -> None:
         await self.syncs.settled()  # an earlier sync may still use the files

@@ -27,7 +27,10 @@ class Mirrors(Part):
         self._tasks: asyncio.TaskGroup | None = None
         self._running: dict[str, tuple[Mirror, asyncio.Task[None]]] = {}
         self._has_late_leader = asyncio.Event()
-        context.base.replicas.on_late_leader.append(self._has_late_leader.set)
+
+    def note_late_role(self) -> None:
+        """Look for new partitions to copy: a replica may have begun to lead without a new image."""
+        self._has_late_leader.set()
 
     async def run(self) -> None:
         """See `Part`."""

@@ -95,7 +95,10 @@ class ReplicaChanges(Part):
         self._deadlines_due = asyncio.Event()
         self._unopened = asyncio.Event()
         self._events = Events("broker")
-        replicas.on_late_leader.append(self._roles_pending.set)
+
+    def note_late_role(self) -> None:
+        """Tell the parts, in the next pass, that a replica has taken a role for which it had to wait."""
+        self._roles_pending.set()
 
     def metadata_received(self, image: MetadataImage) -> None:
         """Start applying an image. Small changes complete at once. Raises StorageError."""

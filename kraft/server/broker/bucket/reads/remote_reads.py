@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 from functools import partial
 
-from kafkawire.aliases import Buffer
+from kafkawire.aliases import Buffer, TopicIdPartition
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.reads.problems import ReadProblems
 from kraft.server.broker.part import Part
+from logstore.log import Log
 from logstore.remote.extents import BucketError
 from logstore.remote.reads.cache import ExtentRequest
 from logstore.remote.reads.cached_segment import find_batches
@@ -33,7 +34,10 @@ class RemoteReads(Part):
         self.cache = ReadCache(0, self._has_work.set, self._problems.failed)
         self.metadata_received(access.image)
         self.tick(self._now())
-        access.base.replicas.outbox.remote_readers.append(partial(RemoteReader, self.cache))
+
+    def reader(self, log: Log, key: TopicIdPartition) -> RemoteReader:
+        """See `PendingWork.remote_reader`."""
+        return RemoteReader(self.cache, log, key)
 
     def metadata_received(self, image: MetadataImage) -> None:
         """See `Part`."""

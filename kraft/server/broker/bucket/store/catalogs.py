@@ -43,7 +43,6 @@ class CatalogFollower:
         self._sources: dict[bytes, tuple[RemoteLog, ...]] = {}
         self._loading = asyncio.Lock()
         self._own_due, self._sources_due, self._logs_due = asyncio.Event(), asyncio.Event(), asyncio.Event()
-        base.replicas.on_added.append(self._update)
 
     @property
     def _is_current(self) -> bool:
@@ -150,9 +149,10 @@ class CatalogFollower:
             self._logs_due.clear()
             if self._is_current:  # an older catalog may lack a topic whose restore has ended
                 self._sources = {key: logs for key, logs in self._sources.items() if key in self._restored}
-            await apply_in_turns(map(self._update, self._base.replicas), self._base.clock)
+            await apply_in_turns(map(self.update_log, self._base.replicas), self._base.clock)
             for observer in self.observers:
                 observer()
 
-    def _update(self, replica: LocalReplica) -> None:
+    def update_log(self, replica: LocalReplica) -> None:
+        """Give a local log its remote log."""
         replica.log.remote = self.remote_log(replica.key)
