@@ -12,13 +12,13 @@ from chaos.simulation.planting import Mutant, Replacement, replaced
 from chaos.simulation.scenario import Scenario
 from coordinator.group import shard
 from coordinator.group.mirrored_offsets import due_offsets
+from kafkawire.records import headers
 from kraft.server.broker.mirrors import reports, topic_configs
 from kraft.server.broker.mirrors.context import MirrorContext
 from kraft.server.broker.mirrors.group_sync import GroupSurvey
 from kraft.server.broker.mirrors.source import SourceCluster, SourceError
 from logstore.log import Log
 from metadata import first_ids
-from replication.mirrors.comparison import read_headers
 from replication.mirrors.partition_copy import PartitionCopy
 from replication.mirrors.stopping import append_stop_markers
 from replication.partition import LocalReplica
@@ -46,7 +46,8 @@ def _trimming(wrong_start: Callable[[Log, int, int], int]) -> Replacement:
 
 
 def _end_of_batch(log: Log, start: int, _fetched: int) -> int:
-    return next((each.next_offset for each in read_headers(log, start, start, 1)), start)
+    batch = log.read(start, 1, up_to=log.end_offset).verified()
+    return next((header.next_offset for _, header in headers(batch) if header.base_offset < start), start)
 
 
 def _clamping(wrong_range: Callable[[int, int], tuple[int, int]]) -> Replacement:

@@ -6,21 +6,17 @@ from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.mirrors import RangeComparison
 from kafkawire.records import BatchHeader, headers
-from logstore.log import Log
 from logstore.segments.loads import Load, RemoteReadError
 from logstore.steps import RemoteLoad
 from logstore.validation import comparable_checksum
+from replication.committed_reader import CommittedReader, is_remote
 from replication.partition import LocalReplica
-from replication.whole_log import source_of
-
-if TYPE_CHECKING:
-    from logstore.remote.reads.reader import RemoteReader
 
 MAX_COMPARED: Final = 2000
 """Batches of one comparison."""
@@ -34,9 +30,9 @@ def source_headers(records: Buffer) -> Iterator[tuple[int, BatchHeader]]:
     return headers(records)
 
 
-def read_headers(log: Log | RemoteReader, start: int, end: int, max_bytes: int) -> list[BatchHeader]:
+def read_headers(replica: LocalReplica, start: int, end: int, max_bytes: int) -> list[BatchHeader]:
     """The headers of one verified read. Raises KafkaError, StorageError."""
-    found = log.read(start, max_bytes, up_to=log.end_offset)
+    found, _ = CommittedReader(replica).slice_at(start, max_bytes, replica.log.end_offset)
     batches = islice(headers(found.verified()), MAX_COMPARED) if found.size else ()
     return [header for _, header in batches if header.base_offset < end]
 
@@ -48,9 +44,11 @@ def batch_before(replica: LocalReplica, offset: int) -> BatchHeader | None:
     """
     if offset <= replica.log.start_offset:
         return None
-    if isinstance(source := source_of(replica, offset - 1), Log):
-        return next(iter(read_headers(source, offset - 1, offset, 1)), None)
-    if isinstance(found := replica.log.loads.attempt(offset, partial(source.header_at, offset - 1)), Load):
+    if not is_remote(replica.log, offset - 1):
+        return next(iter(read_headers(replica, offset - 1, offset, 1)), None)
+    reader = CommittedReader(replica)
+    found = reader.attempt(offset, partial(reader.header_at, offset - 1, replica.log.local_start_offset))
+    if isinstance(found, Load):
         if isinstance(found, RemoteLoad):
             found.request()
         raise RemoteReadError(ErrorCode.OFFSET_NOT_AVAILABLE, "the last batch is being read from the bucket")

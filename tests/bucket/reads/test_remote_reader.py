@@ -18,8 +18,8 @@ from logstore.remote.reads.cache import KEPT_FOR, RETRY_BAD_OBJECT_AFTER
 from logstore.remote.reads.cached_segment import BATCHES_PER_STEP, find_batches
 from logstore.segments.loads import MAX_LOADS, RemoteReadError
 from logstore.steps import run
+from replication.committed_reader import CommittedReader
 from replication.mirrors.comparison import batch_before
-from replication.whole_log import search_by_time
 from tests.bucket.reads.tiered_log import TieredLog
 from tests.replication.conftest import WALL_MS
 
@@ -52,7 +52,7 @@ def test_a_tiered_log_answers_as_it_did_from_the_disk(seed: int) -> None:
     def answers(each: TieredLog) -> list[object]:
         each.log.advance_start(start)
         reads = (each.read(offset, 1, read_committed=True) for offset in range(start, end))
-        found = [each.finish(search_by_time(each.replica, *search)) for search in searches]
+        found = [each.finish(CommittedReader(each.replica).search_by_time(*search)) for search in searches]
         return [
             *((read.records.bytes(), read.aborted) for read in reads),
             *found,
@@ -95,7 +95,7 @@ def test_the_cut_part_of_a_span_has_no_records_aborts_or_timestamps() -> None:
     tiered.log.remote = replace(tiered.log.remote, spans=(replace(first, next_offset=1), *others))
     assert list(tiered.offsets_from(0))[:2] == [0, 3]
     assert tiered.read(0, read_committed=True).aborted == []
-    assert tiered.finish(search_by_time(tiered.replica, None, 23)).offset == 0
+    assert tiered.finish(CommittedReader(tiered.replica).search_by_time(None, 23)).offset == 0
 
 
 def test_only_the_first_partition_of_a_fetch_gets_an_oversized_batch() -> None:
@@ -119,8 +119,8 @@ def test_records_that_the_catalog_lacks_are_neither_skipped_nor_out_of_range(cha
     for read in (
         lambda: offsets.extend(tiered.offsets_from(0)),
         lambda: tiered.read(0, read_committed=True),
-        lambda: tiered.finish(search_by_time(tiered.replica, WALL_MS + 4, 20)),
-        lambda: tiered.finish(search_by_time(tiered.replica, None, 20)),
+        lambda: tiered.finish(CommittedReader(tiered.replica).search_by_time(WALL_MS + 4, 20)),
+        lambda: tiered.finish(CommittedReader(tiered.replica).search_by_time(None, 20)),
     ):
         with pytest.raises(RemoteReadError, match="REPLICA_NOT_AVAILABLE"):
             read()
@@ -180,15 +180,15 @@ def test_only_a_sequential_reader_gets_read_ahead() -> None:
 def test_a_search_reads_one_segment_and_a_newer_disk_spares_even_that() -> None:
     """Redpanda 16479."""
     tiered = TieredLog().fill(100).offload(1)
-    assert tiered.finish(search_by_time(tiered.replica, None, 100)).offset == 99
+    assert tiered.finish(CommittedReader(tiered.replica).search_by_time(None, 100)).offset == 99
     assert not tiered.requests
-    assert tiered.finish(search_by_time(tiered.replica, WALL_MS + 50, 100)).offset == 50
+    assert tiered.finish(CommittedReader(tiered.replica).search_by_time(WALL_MS + 50, 100)).offset == 50
     assert (tiered.requested("page"), tiered.requested("data")) == (1, 1)
 
 
 def test_a_search_finds_a_record_that_leaves_the_disk_meanwhile() -> None:
     tiered = TieredLog().fill(20)
-    steps = search_by_time(tiered.replica, WALL_MS + 3, 20)
+    steps = CommittedReader(tiered.replica).search_by_time(WALL_MS + 3, 20)
     next(steps)
     assert tiered.offload().finish(steps).offset == 3
 

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
-from functools import partial
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from coordinator.decision import NO_PRODUCER_ID, LogRecord, Shard, TransactionMarker
-from kafkawire.records import headers, parse_control_record, records
+from kafkawire.records import parse_control_record, records
 from kafkawire.steps import Done, advance
 from kraft.server.stepping.budgets import REPLAYED_BYTES_PER_STEP
 from kraft.server.stepping.runner import StepPolicy
-from logstore.log import Log
 from logstore.steps import LogStep, LogSteps
+from replication.committed_reader import Batch, CommittedReader
 from replication.partition import LocalReplica
 
 REPLAYED_AT_ONCE: Final = 500
@@ -45,27 +44,23 @@ def replay_log(partition: LocalReplica, shard: Shard) -> LogSteps[None]:
     too: either they commit, or the shard is dropped.
     """
     log = partition.log
+    reader = CommittedReader(partition)
     offset = log.start_offset
     while offset < log.end_offset:
-        data, next_offset = yield from log.loads.in_steps(partial(_read, log, offset))
-        if not data:
+        found = yield from reader.read(offset, REPLAYED_BYTES_PER_STEP, up_to=log.end_offset)
+        if not found.batches:
             return
-        yield from _replay_batches(data, offset, shard)
-        offset = next_offset
+        yield from _replay_batches(found.batches, offset, shard)
+        offset = found.next_offset
         yield None
 
 
-def _read(log: Log, offset: int) -> tuple[bytes, int]:
-    part = log.read(offset, REPLAYED_BYTES_PER_STEP, up_to=log.end_offset)
-    return part.verified(), part.next_offset
-
-
-def _replay_batches(data: bytes, start: int, shard: Shard) -> Iterator[None]:
-    for position, header in headers(data):
+def _replay_batches(batches: Sequence[Batch], start: int, shard: Shard) -> Iterator[None]:
+    for header, data, _ in batches:
         if header.is_control:
             if not header.record_count:
                 continue
-            control = parse_control_record(next(records(data, position)))
+            control = parse_control_record(next(records(data, 0)))
             shard.replay_marker(
                 TransactionMarker(
                     control.kind, header.producer_id, header.producer_epoch, control.coordinator_epoch
@@ -75,7 +70,7 @@ def _replay_batches(data: bytes, start: int, shard: Shard) -> Iterator[None]:
         transactional = header.is_transactional
         producer_id = header.producer_id if transactional else NO_PRODUCER_ID
         producer_epoch = header.producer_epoch if transactional else -1
-        for number, record in enumerate(records(data, position), 1):
+        for number, record in enumerate(records(data, 0), 1):
             if number % REPLAYED_AT_ONCE == 0:
                 yield
             if record.offset < start or record.key is None:

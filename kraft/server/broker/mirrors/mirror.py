@@ -48,9 +48,9 @@ from logstore.segments.loads import Load
 from metadata.controller.commands.mirror_commands import SourceTopic
 from metadata.controller.mirrors.topic_states import refusal
 from metadata.records import MirrorRecord
+from replication.committed_reader import CommittedReader
 from replication.mirrors.comparison import MAX_COMPARED, compare, read_headers, source_headers
 from replication.mirrors.partition_copy import FETCH_BYTES, progress_of
-from replication.whole_log import source_of
 
 MAX_PROBLEMS: Final = 10_000
 """Problems in one report."""
@@ -258,8 +258,8 @@ class Mirror:
 
         def read_ours() -> list[BatchHeader] | Load:
             ours = replicas.find(*key)
-            read = partial(read_headers, source_of(ours, asked.start), asked.start, end, max_bytes)
-            return ours.log.loads.attempt(asked.start, read)
+            read = partial(read_headers, ours, asked.start, end, max_bytes)
+            return CommittedReader(ours).attempt(asked.start, read)
 
         return compare(await when_at_hand(read_ours), theirs, asked.start, end)
 

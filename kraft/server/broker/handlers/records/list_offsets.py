@@ -40,9 +40,9 @@ from logstore.disk.storage import StorageError
 from logstore.log import TimestampOffset
 from logstore.steps import guarded
 from metadata.configs.remote_read_keys import SEARCH_TIMEOUT, effective
+from replication.committed_reader import CommittedReader
 from replication.partition import LocalReplica
 from replication.tiers.limits import uploaded_end
-from replication.whole_log import search_by_time
 
 REMOTE_SEARCHES = 8
 """Searches of one request that wait for the bucket at a time."""
@@ -107,14 +107,14 @@ class ListOffsetsHandler:
         self, request: Request, message: ListOffsetsRequest, topic: str, asked: _AskedPartition
     ) -> _Partition:
         def check_wanted() -> None:
-            if partition.role is not role or log.end_offset < end or request.connection.closed:
+            if log.end_offset < end or request.connection.closed:
                 raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
         try:
             partition = self._replica(request, message, topic, asked)
-            role, log, end = partition.role, partition.log, _end(partition, message)
+            log, end = partition.log, _end(partition, message)
             timestamp = None if asked.timestamp == MAX_TIMESTAMP else asked.timestamp
-            steps = search_by_time(partition, timestamp, end)
+            steps = CommittedReader(partition).search_by_time(timestamp, end)
             found = await self._records.search(guarded(steps, check_wanted))
         except KafkaError as error:
             return self._partition(asked.partition_index, known_code(request.version, error.code), _NOTHING)

@@ -12,14 +12,13 @@ from coordinator.share.partition import DeadRecord
 from kafkawire.batches.reader import parse_records
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.records import BatchHeader, DecodedRecord, RawRecord, check_crc, read_header
+from kafkawire.records import BatchHeader, DecodedRecord, RawRecord, read_header
 from kafkawire.task_errors import ERROR_HEADER, TRACEBACK_HEADER, error_headers
-from kraft.server.broker.shares.leader.stored_batches import is_aborted
 from kraft.server.broker.shares.leader.unreadable import can_be_repaired, end_of_unreadable
 from logstore.segments.stored_records import visit_records
 from logstore.steps import LogSteps
+from replication.committed_reader import CommittedReader, is_remote
 from replication.partition import LocalReplica
-from replication.whole_log import is_remote, source_of
 
 PREFIX: Final = "__dlq.errors."
 REJECTED: Final = "Offset rejected by client."
@@ -72,7 +71,7 @@ class DeadLetterReader:
         """The records before this offset have their dead letters, or await a repair."""
         self.damage: KafkaError | None = None
         """The reason why records await a repair."""
-        self._read_committed = read_committed
+        self._reader = CommittedReader(replica, read_committed=read_committed)
         self._replica = replica
         self._group_id = group_id
         self._copies = copies
@@ -88,8 +87,9 @@ class DeadLetterReader:
             if offset >= replica.high_watermark:
                 raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE, f"offset {offset} is not committed yet")
             try:
-                batch = yield from replica.log.loads.in_steps(partial(self._batch_at, offset))
+                batch = yield from self._reader.in_steps(partial(self._batch_at, offset))
             except KafkaError as error:
+                self._reader.check_role()  # a lost leadership is no damage
                 self._pass_unreadable(offset, error)
             else:
                 if batch is None:
@@ -102,16 +102,12 @@ class DeadLetterReader:
     def _batch_at(self, offset: int) -> bytes | None:
         """None if the record is gone. Raises KafkaError if the record is unreadable; StorageError."""
         replica = self._replica
-        if (
-            offset < replica.log.start_offset
-            or not (found := source_of(replica, offset).read(offset, 1, up_to=replica.high_watermark)).size
-        ):
+        if offset < replica.log.start_offset:
             return None
-        batch = found.bytes()
-        header = read_header(batch)
-        if header.size != len(batch) or not check_crc(batch, 0, header):
-            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {offset} is damaged")
-        return None if header.is_control or (self._read_committed and is_aborted(replica, header)) else batch
+        for batch in self._reader.batches_at(offset, 1, up_to=replica.high_watermark).batches:
+            if not batch.header.is_control and not batch.is_aborted:
+                return bytes(batch.data)
+        return None
 
     def _pass_unreadable(self, offset: int, error: KafkaError) -> None:
         in_bucket = is_remote(self._replica.log, offset)

@@ -46,10 +46,9 @@ from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.loading import start_load
 from logstore.disk.storage import StorageError
 from logstore.segments.loads import Load
-from logstore.steps import guarded
+from replication.committed_reader import CommittedReader, is_remote
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
-from replication.whole_log import is_remote, search_by_time
 
 FIRST_BACKOFF: Final = 0.05
 LONGEST_BACKOFF: Final = 1.0
@@ -535,8 +534,8 @@ class SharePartitionDriver:
         end = replica.latest_offset(read_committed=False)
         if reset == "latest":
             return end
-        search = search_by_time(replica, max(0, context.broker.clock.wall_ms() - reset), end)
-        found = await context.records.search(guarded(search, self._check_role))
+        search = CommittedReader(replica).search_by_time(max(0, context.broker.clock.wall_ms() - reset), end)
+        found = await context.records.search(search)
         return end if found is None else found.offset
 
     def _check_role(self) -> None:

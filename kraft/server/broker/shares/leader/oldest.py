@@ -8,8 +8,8 @@ from typing import Final
 from kafkawire.errors import KafkaError
 from logstore.disk.storage import StorageError
 from logstore.segments.loads import Load
+from replication.committed_reader import CommittedReader
 from replication.partition import LocalReplica
-from replication.whole_log import header_at
 
 NO_TIMESTAMP: Final = -1
 _MOST_BATCHES: Final = 8
@@ -21,14 +21,16 @@ def timestamp_at(replica: LocalReplica, offset: int) -> int | Load:
 
     Only the header is read, so the result may be that of an earlier record of the batch.
     """
-    return replica.log.loads.attempt((timestamp_at, offset), partial(_read_timestamp, replica, offset))
+    reader = CommittedReader(replica)
+    offset = max(offset, replica.log.start_offset)
+    return reader.attempt((timestamp_at, offset), partial(_read_timestamp, reader, offset))
 
 
-def _read_timestamp(replica: LocalReplica, offset: int) -> int:
-    log = replica.log
+def _read_timestamp(reader: CommittedReader, offset: int) -> int:
     try:
         for _ in range(_MOST_BATCHES):
-            if (header := header_at(replica, max(offset, log.start_offset), replica.high_watermark)) is None:
+            header = reader.header_at(offset, reader.end)
+            if header is None:
                 break
             if header.record_count and not header.is_control:
                 has_first = not (header.log_append_time or header.has_delete_horizon)

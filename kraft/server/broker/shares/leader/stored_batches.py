@@ -1,11 +1,11 @@
-"""Reads the batches of a share partition, and cuts a batch down to its acquired records.
+"""Reads the batches of a share partition, and shortens a batch to its acquired records.
 
 Fifty workers that each take one record of a large batch would each receive and decode the whole batch.
 Instead the batch is read, decompressed and indexed once. Each worker gets a batch with the original header
 and only its own records, as if compaction had removed the others.
 
-Bytes are judged in the step that reads them. Compaction may remove an aborted transaction from the index at
-any later moment. A batch with a wrong checksum counts as unreadable, because a client would reject its tasks.
+Batches are judged in the step that reads them (see `CommittedReader`). A batch with a wrong checksum counts
+as unreadable, because a client would reject its tasks.
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ from kraft.server.broker.shares.leader.unreadable import can_be_repaired, end_of
 from logstore.disk.storage import StorageError
 from logstore.log import LogSlice
 from logstore.segments.loads import Load
+from replication.committed_reader import CommittedReader, is_remote
 from replication.partition import LocalReplica
-from replication.whole_log import is_remote, source_of
 
 WINDOW: Final = 64 * 1024
-"""Bytes that are read at once. A larger batch stays in its file, unless it is cut."""
-CUT_FROM: Final = 1024
-MAX_CUT_BYTES: Final = 4 * 1024 * 1024
-MAX_CUT_RECORDS: Final = 100_000
-"""Limits of a batch that is cut, before and after decompression. A larger batch would hold the event loop."""
+"""Bytes that are read at once. A larger batch stays in its file, unless it is shortened."""
+SHORTENED_FROM: Final = 1024
+MAX_SHORTENED_BYTES: Final = 4 * 1024 * 1024
+MAX_SHORTENED_RECORDS: Final = 100_000
+"""Limits of a batch that is shortened, also after decompression. A larger one would hold the event loop."""
 MAX_KEPT_BYTES: Final = 64 * 1024 * 1024
 """Limit of the batches that all share partitions of a broker keep between fetches."""
 
@@ -46,14 +46,6 @@ _PARSED_BATCH_BYTES: Final = 600
 _END: Final = attrgetter("end")
 
 Payload = bytes | memoryview | LogSlice
-
-
-def is_aborted(replica: LocalReplica, header: BatchHeader) -> bool:
-    """Whether a batch that is in the log now was aborted. Raises like `Log.aborted_transactions`."""
-    aborted = source_of(replica, header.last_offset).aborted_transactions(
-        header.base_offset, header.next_offset
-    )
-    return header.is_transactional and any(producer_id == header.producer_id for producer_id, _ in aborted)
 
 
 class _Records:
@@ -87,7 +79,7 @@ class StoredBatch(msgspec.Struct, gc=False):
     data: memoryview | LogSlice
     records: _Records | None = None
     is_damaged: bool = False
-    """Whether cutting has failed. The client then gets the stored bytes, and finds the damage itself."""
+    """Whether shortening has failed. The client then gets the stored bytes, and finds the damage itself."""
 
 
 class _Window(msgspec.Struct):
@@ -137,6 +129,7 @@ class StoredBatches:
         self._kept = kept
         self._on_storage_failure = on_storage_failure
         self._read_committed = False
+        self._reader = CommittedReader(replica)
         self._windows: list[_Window] = []
         """At most two, the latest used first. Redeliveries thus do not push out the new records."""
         self.start = self.end = 0
@@ -147,6 +140,7 @@ class StoredBatches:
         """Prepare for one acquisition below `end`."""
         if read_committed != self._read_committed:
             self._read_committed = read_committed
+            self._reader = CommittedReader(self._replica, read_committed=read_committed)
             self.clear()
         self.start, self.end, self.awaited = self._replica.log.start_offset, end, None
 
@@ -171,7 +165,7 @@ class StoredBatches:
             log, read = self._replica.log, partial(self._window_at, offset)
             if self.awaited is not None:
                 return None
-            new = read() if log.integrity.is_fresh(offset) else log.loads.attempt(offset, read)
+            new = read() if log.integrity.is_fresh(offset) else self._reader.attempt(offset, read)
             if not isinstance(new, _Window):
                 self.awaited = new
                 return None
@@ -199,22 +193,14 @@ class StoredBatches:
 
     def _window_at(self, offset: int) -> _Window | None:
         try:
-            found, aborted = self._find(offset, WINDOW)
+            found, aborted = self._reader.slice_at(offset, WINDOW, self.end)
         except KafkaError:  # damage may hide the outcome of a later batch only
-            found, aborted = self._find(offset, 1)
+            found, aborted = self._reader.slice_at(offset, 1, self.end)
         return self._read(offset, found, aborted) if found.size else None
-
-    def _find(self, offset: int, size: int) -> tuple[LogSlice, Collection[int]]:
-        """Batches, and the producers that have aborted a transaction among them."""
-        log = source_of(self._replica, offset)
-        found = log.read(offset, size, up_to=self.end)
-        if not (self._read_committed and found.size):
-            return found, ()
-        return found, {producer_id for producer_id, _ in log.aborted_transactions(offset, found.next_offset)}
 
     def _read(self, offset: int, found: LogSlice, aborted: Collection[int]) -> _Window:
         if found.size > WINDOW:
-            is_checked = found.size <= MAX_CUT_BYTES
+            is_checked = found.size <= MAX_SHORTENED_BYTES
             head = found.file.read_at(found.position, found.size if is_checked else BATCH_OVERHEAD)
             header = read_header(head)
             is_whole = header.size == found.size and (not is_checked or check_crc(head, 0, header))
@@ -239,16 +225,16 @@ class StoredBatches:
         end = first + header.last_offset_delta + 1
         is_deliverable = header.record_count > 0 and not attributes & CONTROL
         if is_deliverable and header.producer_id in aborted:
-            is_deliverable = not is_aborted(self._replica, header)
+            is_deliverable = not self._reader.is_aborted(header)
         return StoredBatch(first, end, header.batch_length + LOG_OVERHEAD, is_deliverable, header, data)
 
     def payload(self, batch: StoredBatch, ranges: Sequence[tuple[int, int]]) -> Payload:
-        """One valid batch that has the acquired ranges: the stored batch, or a cut of it."""
-        if not CUT_FROM <= batch.size <= MAX_CUT_BYTES or batch.is_damaged:
+        """One valid batch that has the acquired ranges: the stored batch, or a shortened copy."""
+        if not SHORTENED_FROM <= batch.size <= MAX_SHORTENED_BYTES or batch.is_damaged:
             return batch.data
         header, count = batch.header, sum([end - first for first, end in ranges])
         # After a compaction, a record's offset no longer tells its position.
-        if not 2 * count <= header.record_count == batch.end - batch.first <= MAX_CUT_RECORDS:
+        if not 2 * count <= header.record_count == batch.end - batch.first <= MAX_SHORTENED_RECORDS:
             return batch.data
         try:
             records = batch.records or self._open(batch)
@@ -262,7 +248,7 @@ class StoredBatches:
         return shortened_batch(plain, count, header.max_timestamp, section, None)
 
     def _open(self, batch: StoredBatch) -> _Records:
-        """Read and decompress a batch. A cut gets a new checksum, so the stored checksum is checked here."""
+        """Read and decompress a batch. Shortening gives a new checksum, so the stored one is checked here."""
         header, added = batch.header, 0
         if isinstance(batch.data, LogSlice):
             data, added = memoryview(batch.data.bytes()), batch.size
@@ -274,7 +260,7 @@ class StoredBatches:
         self._charge(batch, added)
         section = data[BATCH_OVERHEAD:]
         if header.attributes & COMPRESSION_MASK:
-            section = memoryview(decompress(header.compression, section, MAX_CUT_BYTES))
+            section = memoryview(decompress(header.compression, section, MAX_SHORTENED_BYTES))
             self._charge(batch, len(section))
         batch.records = _Records(section)
         return batch.records
