@@ -14,7 +14,7 @@ import signal
 from collections.abc import Iterator
 from multiprocessing.connection import Connection
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -29,10 +29,11 @@ from kraft.server.config.start import Start
 from kraft.server.data_directories import FormatError
 from kraft.server.object_store.opening import open_store, parse_url
 from kraft.server.object_store.reading import list_catalogs
-from kraft.server.object_store.restore_point import open_point
+from kraft.server.object_store.restore_point import find_authority, open_point
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import SECRETS_KEY, STORE_URL
 from metadata.configs.restore_keys import (
+    NEW_AUTHORITY,
     RESTORE_BROKERS,
     RESTORE_GRACE,
     RESTORE_POINT,
@@ -56,6 +57,13 @@ class _Choice(msgspec.Struct, frozen=True):
     at: str
     catalog: str
     warnings: tuple[str, ...] = ()
+
+
+class _Checked(NamedTuple):
+    """The result of the first start's check. `authority` is the certificate authority to keep, if any."""
+
+    choice: _Choice
+    authority: bytes | None
 
 
 class RestoreStart:
@@ -85,8 +93,11 @@ class RestoreStart:
             if (own := config.settings[STORE_URL]) and str(parse_url(str(own))) == url:
                 raise FormatError(f"{STORE_URL}: is the backup itself. Give the new cluster another prefix.")
             if self._choice is None:
-                self._choice = _choose_in_child(config, url, at)
+                self._choice, authority = _check_in_child(config, url, at)
                 self._path.parent.mkdir(parents=True, exist_ok=True)
+                # The stored choice skips this block at the next start, so the authority is stored first.
+                if authority is not None:
+                    _keep_authority(config, authority)
                 replace_file(self._path, msgspec.json.encode(self._choice).decode() + "\n")
         except BucketError as error:
             raise FormatError(f"cannot restore: {str(error).rstrip('.')}.") from None
@@ -116,7 +127,13 @@ def _has_data(directory: str) -> bool:
     return any(name == CLUSTER_PROPERTIES or re.fullmatch(".+-[0-9]+", name) for name in names)
 
 
-def _choose_in_child(config: NodeConfig, url: str, at: str) -> _Choice:
+def _keep_authority(config: NodeConfig, authority: bytes) -> None:
+    from kraft.server.joining.secure_files import SecureFiles  # loads X.509, which only a secure node needs
+
+    SecureFiles(config.metadata_dir).take_over_authority(authority)
+
+
+def _check_in_child(config: NodeConfig, url: str, at: str) -> _Checked:
     """The store's library hangs in a process that is forked after its first request, as by `--processes`."""
     context = multiprocessing.get_context("fork")
     ours, theirs = context.Pipe(duplex=False)
@@ -125,7 +142,7 @@ def _choose_in_child(config: NodeConfig, url: str, at: str) -> _Choice:
         with theirs:
             child.start()
         try:
-            answer: _Choice | str = ours.recv()
+            answer: _Checked | str = ours.recv()
         except EOFError:
             answer = "the check of the backup has ended without a result"
         finally:
@@ -140,12 +157,12 @@ def _answer(pipe: Connection, parent: int, config: NodeConfig, url: str, at: str
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     die_with_parent(parent)
     try:
-        pipe.send(asyncio.run(_choose(config, url, at)))
+        pipe.send(asyncio.run(_check_backup(config, url, at)))
     except BucketError as error:
         pipe.send(str(error))
 
 
-async def _choose(config: NodeConfig, url: str, at: str) -> _Choice:
+async def _check_backup(config: NodeConfig, url: str, at: str) -> _Checked:
     named, number = CatalogName.parse(at), number_in(at)
     is_time = named is None and number is None and not means_newest(at)
     at_ms = _time_ms(at) if is_time else None
@@ -160,7 +177,17 @@ async def _choose(config: NodeConfig, url: str, at: str) -> _Choice:
         raise BucketError(f"the restore point {name.number} has expired. Use --at {kept} or later")
     if not config.settings[WITHOUT_SECURITY]:
         _check_security(config, point.image)
-    return _Choice(url, at, str(name), tuple(_warnings(name)))
+    warnings, authority = list(_warnings(name)), None
+    is_secure = config.is_member and config.requires_tls
+    if is_secure and not config.settings[NEW_AUTHORITY]:
+        if (key := settings.get(SECRETS_KEY)) and not without_secrets:
+            authority = await find_authority(store, names, point.catalog, key)
+        if authority is None:
+            warnings.append(
+                "the restore has no certificate authority from the backup, so each client needs the new "
+                "certificates/ca.pem"
+            )
+    return _Checked(_Choice(url, at, str(name), tuple(warnings)), authority)
 
 
 def _warnings(name: CatalogName) -> Iterator[str]:

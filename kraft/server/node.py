@@ -531,7 +531,12 @@ class Node:
         broker = BrokerServer(
             identity,
             BrokerConfiguration(
-                config.node_id, config.static, self._tls, config.sasl.token_key, config.secrets
+                config.node_id,
+                config.static,
+                self._tls,
+                config.sasl.token_key,
+                config.secrets,
+                _authority_reader(config),
             ),
             LogDirectories(
                 self._storage,
@@ -557,6 +562,14 @@ class Node:
         return Controllers(
             addresses, VoterFile(self._storage, config.metadata_dir), None if is_configured else search
         )
+
+
+def _authority_reader(config: NodeConfig) -> Callable[[], bytes | None] | None:
+    if not (config.is_member and config.requires_tls):
+        return None
+    from kraft.server.joining.secure_files import SecureFiles
+
+    return SecureFiles(config.metadata_dir).authority_for_backup
 
 
 def _configured_servers(config: NodeConfig) -> tuple[Address, ...]:

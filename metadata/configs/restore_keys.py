@@ -12,6 +12,7 @@ RESTORE_POINT: Final = "restore.point"
 RESTORE_BROKERS: Final = "restore.min.brokers"
 WITHOUT_SECRETS: Final = "restore.without.secrets"
 WITHOUT_SECURITY: Final = "restore.without.security"
+NEW_AUTHORITY: Final = "restore.new.authority"
 SKIP_DAMAGED: Final = "restore.skip.damaged.topics"
 RESTORE_GRACE: Final = "restore.grace.ms"
 
@@ -46,6 +47,12 @@ RESTORE: Final = (
         ConfigType.BOOLEAN,
         False,
         "Ours. Restores a cluster that had logins or ACLs onto nodes that do not check them.",
+    ),
+    broker_setting(
+        NEW_AUTHORITY,
+        ConfigType.BOOLEAN,
+        False,
+        "Ours. With `--secure`, makes a new certificate authority instead of keeping that of the backup.",
     ),
     broker_setting(
         SKIP_DAMAGED,

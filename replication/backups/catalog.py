@@ -65,6 +65,8 @@ class Catalog(msgspec.Struct, frozen=True):
     """The number of the last catalog with each deleted topic. `deleted_topics.py` explains the keys."""
     defaults: Mapping[str, str] = {}
     """The topics' defaults from the static keys of the broker that has written the catalog."""
+    authority: bytes | None = None
+    """The certificate authority of a `--secure` cluster, encrypted. 0.10.0 ignores this field."""
     repacked_ms: int = 0
     """The time at which the last finished repacking began. Records removed before then are in no object."""
     base: Extent | None = None

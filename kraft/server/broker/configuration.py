@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 import msgspec
 from msgspec.structs import replace
@@ -84,7 +84,8 @@ class BrokerConfiguration:
     """A broker's settings. `static` holds the text of every key that the node was given.
 
     `tls` has the TLS settings, which include secrets. `token_key` is `delegation.token.secret.key`. `secrets`
-    has the sensitive keys that `static` lacks.
+    has the sensitive keys that `static` lacks. In a `--secure` cluster, `read_authority` reads the
+    certificate authority from the node's files. That function blocks, and returns None after a failure.
     """
 
     def __init__(
@@ -94,7 +95,9 @@ class BrokerConfiguration:
         tls: NodeTls | None = None,
         token_key: Secret | None = None,
         secrets: Mapping[str, Secret] | None = None,
+        read_authority: Callable[[], bytes | None] | None = None,
     ) -> None:
+        self.read_authority = read_authority
         self._secrets = secrets or {}
         self.tls = tls
         self.token_key = token_key

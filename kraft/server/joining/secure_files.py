@@ -14,6 +14,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from kraft.credentials.certificate_folder import (
     CERTIFICATE_DAYS,
     CertificateFolder,
@@ -82,6 +84,23 @@ class SecureFiles:
         folder = self.folder()
         with folder.locked():
             return SharedAuthority(folder).export()
+
+    def authority_for_backup(self) -> bytes | None:
+        """The encoded authority. None if its files are missing or damaged, which the renewal reports."""
+        folder = self.folder()
+        if not folder.has_authority:
+            return None
+        try:
+            with folder.locked():
+                folder.check_files()
+                return msgspec.json.encode(SharedAuthority(folder).export())
+        except (CertificateFolderError, OSError, ValueError):
+            return None
+
+    def take_over_authority(self, encoded: bytes) -> None:
+        """Store the authority of a backup before `found`. An authority that is there already stays."""
+        if not self._layout.trust_store.exists():
+            self.adopt(msgspec.json.decode(encoded, type=Authority))
 
     def fingerprint(self) -> str:
         """The fingerprint that the join token pins."""

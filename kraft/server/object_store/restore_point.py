@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from kafkawire.private.backups import NewerData
 from kraft.server.object_store.newer_data import find_newer_data
 from kraft.server.object_store.reading import read_catalog
-from kraft.server.object_store.secrets import metadata_of
+from kraft.server.object_store.secrets import authority_of, metadata_of
 from kraft.server.object_store.store import ObjectStore
 from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
 from metadata.configs.bucket_keys import SECRETS_KEY
@@ -57,6 +57,22 @@ async def open_point(
             raise BucketError(f"{error}. To go on without the secrets, set {WITHOUT_SECRETS}=true") from None
     _, newest = await _last_intact(store, [each for each in names if each > name]) or (catalog, image)
     return OpenedPoint(catalog, image, newest, await find_newer_data(store, names, catalog))
+
+
+async def find_authority(
+    store: ObjectStore, names: Sequence[CatalogName], chosen: Catalog, key: str
+) -> bytes | None:
+    """The newest certificate authority that the key decrypts, from the chosen catalog on.
+
+    The clients do not go back in time with the restore. After a rollover they trust only the new authority.
+    """
+    later = [name for name in names if name > chosen.name]
+    for name in reversed(later[-TRIED_CATALOGS:]):
+        with contextlib.suppress(BucketError):
+            catalog = await read_catalog(store, str(name))
+            if authority := await asyncio.to_thread(authority_of, catalog, key):
+                return authority
+    return await asyncio.to_thread(authority_of, chosen, key)
 
 
 async def _read(store: ObjectStore, name: CatalogName) -> tuple[Catalog, MetadataImage]:

@@ -1,4 +1,4 @@
-"""The metadata of a catalog, with the secrets encrypted. Both functions are slow, and belong in a thread.
+"""The metadata of a catalog, with the secrets encrypted. The functions are slow, and belong in a thread.
 
     scheme 1 as a byte, a salt of 16 bytes, a metadata snapshot of the secret records in AES-256-SIV
 
@@ -12,6 +12,7 @@ import hmac
 import re
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
+from uuid import UUID
 
 from kafkawire.errors import KafkaError
 from logstore.remote.extents import BucketError, DamagedObjectError
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 
 _SCHEME: Final = b"\x01"
 _HEAD_BYTES: Final = 17
+_AUTHORITY_LABEL: Final = b"authority"
 
 
 def split_metadata(image: MetadataImage, key: str | None) -> tuple[bytes, bytes | None]:
@@ -57,14 +59,30 @@ def metadata_of(catalog: Catalog, key: str | None) -> MetadataImage:
     return image
 
 
-def _decrypt(name: str, secrets: bytes, key: str) -> bytes:
+def encrypt_authority(authority: bytes, key: str, metadata_id: UUID) -> bytes:
+    """`Catalog.authority`, in the scheme of the secrets."""
+    head = _SCHEME + metadata_id.bytes
+    return head + _cipher(key, head).encrypt(authority, [head, _AUTHORITY_LABEL])
+
+
+def authority_of(catalog: Catalog, key: str) -> bytes | None:
+    """The certificate authority in a catalog. None if there is none, or if another key has encrypted it."""
+    if catalog.authority is None:
+        return None
+    try:
+        return _decrypt(str(catalog.name), catalog.authority, key, _AUTHORITY_LABEL)
+    except (BucketError, UnknownRecordError):
+        return None
+
+
+def _decrypt(name: str, secrets: bytes, key: str, *labels: bytes) -> bytes:
     from cryptography.exceptions import InvalidTag
 
     head = secrets[:_HEAD_BYTES]
     if not head.startswith(_SCHEME):
         raise UnknownRecordError("the secrets have an unknown encryption")
     try:
-        return _cipher(key, head).decrypt(secrets[_HEAD_BYTES:], [head])
+        return _cipher(key, head).decrypt(secrets[_HEAD_BYTES:], [head, *labels])
     except (InvalidTag, ValueError):
         raise BucketError(f"{SECRETS_KEY} is not the key with which {name} was written") from None
 

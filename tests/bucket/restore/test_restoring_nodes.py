@@ -6,10 +6,13 @@ import re
 import shutil
 from uuid import UUID
 
+import msgspec
 import pytest
 
 import kraft as sdk
 from kraft.server.joining.membership import read_membership
+from kraft.server.object_store.opening import open_store
+from kraft.server.object_store.reading import read_catalog
 from kraft.server.object_store.secrets import split_metadata
 from metadata.image import EMPTY_IMAGE
 from metadata.levels import CLUSTER_VERSION, NEWEST_LEVEL
@@ -126,10 +129,38 @@ async def test_a_secure_cluster_comes_back_with_all_that_it_had(tmp_path):
         (login := z.data / "clients/shop.properties").write_text(
             re.sub(r'(username="?)admin', r"\1shop", own)
         )
+        login.write_text(login.read_text().replace(str(z.data), str(a.data)))  # the old cluster's ca.pem
+        assert f"{a.data}/certificates/ca.pem" in login.read_text()
         assert "second" in await records("--command-config", str(login))
         for source, need in (("secret", "READ on topic secret"), ("orders", "WRITE on topic copy")):
             line = f"backups restore {source} --as copy --command-config {login}"
             assert need in await kraft(*line.split(), TIMEOUT, status=5)
+
+
+async def test_a_restore_takes_the_newest_authority_unless_told_to_make_one(tmp_path):
+    bucket = tmp_path / "bucket"
+    async with machines(tmp_path, "ayz", "CLIENTS") as (a, y, z):
+        await a.start("--init", "--secure", WITH_KEY, *backing_up(bucket))
+        created = await ask("backups", "create", "--execute", *as_admin(a))
+        await kraft("certificates", "rollover", "start", "--dir", a.data / "certificates")
+        await a.stop()
+        trusted = (a.data / "certificates/ca.pem").read_text()
+        assert trusted.count("BEGIN CERTIFICATE") == 2
+        secret_line = (a.data / "certificates/ca.key").read_bytes().splitlines()[1]
+        for path in bucket.glob("catalogs/*"):
+            assert secret_line not in msgspec.msgpack.encode(await read_catalog_file(path))
+
+        flags = "--init", "--secure", "--restore", bucket.as_uri(), WITH_KEY
+        await y.start(*flags, f"--at={created['restore_point']['number']}")
+        assert (y.data / "certificates/ca.pem").read_text() == trusted
+        assert secret_line not in (y.data / "restore.json").read_bytes()
+        await y.kill()
+        await z.start(*flags, "--set=restore.new.authority=true")
+        assert (z.data / "certificates/ca.pem").read_text() not in trusted
+
+
+async def read_catalog_file(path):
+    return await read_catalog(await open_store(path.parents[1].as_uri(), {}), f"catalogs/{path.name}")
 
 
 async def test_a_restore_waits_for_brokers_and_the_same_line_starts_the_node_again(tmp_path):

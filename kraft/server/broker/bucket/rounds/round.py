@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from kafkawire.aliases import TopicIdPartition
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.rounds.authority import authority_to_save
 from kraft.server.broker.bucket.rounds.calls import (
     POLL,
     REMAINS,
@@ -168,10 +169,12 @@ class Rounds:
     async def _has_metadata(self, catalog: Catalog, image: MetadataImage) -> bool:
         if catalog.defaults != static_defaults(self._base.configuration.layers(image)):
             return False
+        if catalog.authority != await authority_to_save(self._access, catalog):
+            return False
         key = self._access.secrets_key
         wanted = catalog.name, key, rounds.restorable(image)
         is_unknown = self._saved is None or self._saved[0] != catalog.name
-        if is_unknown and await asyncio.to_thread(_restores_alike, catalog, image, key):
+        if is_unknown and await asyncio.to_thread(restores_alike, catalog, image, key):
             self._saved = wanted
         return self._saved == wanted
 
@@ -237,6 +240,7 @@ class Rounds:
         catalog = Catalog(
             name, cluster_id, topics, metadata, secrets, rounds.origins(image), deleted, defaults
         )
+        catalog = replace(catalog, authority=await authority_to_save(access, before))
         store = await access.store()
         if allows(image, Level.CHECKED_BACKUPS):
             old_base = None if before is None else before.base
@@ -260,7 +264,7 @@ class Rounds:
         await self._calls.command(commit)
 
 
-def _restores_alike(catalog: Catalog, image: MetadataImage, key: str | None) -> bool:
+def restores_alike(catalog: Catalog, image: MetadataImage, key: str | None) -> bool:
     """Whether a catalog of `image` would restore the same metadata."""
     metadata, secrets = split_metadata(image, key)
     try:
