@@ -97,6 +97,7 @@ class ClusterRestore:
         if newer is not None:
             self._events.warning(
                 "restore.leaves_out",
+                records=newer.records,
                 reason=newer_data_line(point_of(catalog.name), newer),
                 advice="To choose that point, restore again into an empty directory.",
             )

@@ -17,7 +17,7 @@ from kraft.server.object_store.secrets import metadata_of
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import STORE_URL
 from metadata.controller.bucket.restores import first_factor
-from metadata.controller.commands.bucket_commands import BucketReply
+from metadata.controller.commands.bucket_commands import BucketReply, ConfirmMetadata
 from metadata.controller.commands.restore_commands import RestoreOneTopic
 from metadata.controller.topics.topic_names import check_name
 from metadata.image import INTERNAL_TOPICS
@@ -59,10 +59,7 @@ class TopicRestores:
         if saved_topic is None:
             raise BucketError(f"{chosen.catalog.name} is damaged: its metadata lack the topic {asked.topic}")
         topic = replace(backed_up_topic(saved_image, saved_topic), name=asked.name, mirrored=None)
-        command = RestoreOneTopic(source_of(url, chosen.catalog), topic, asked.validate_only)
-        reply = await base.controller.call(command, TIMEOUT)
-        assert isinstance(reply, BucketReply)
-        await base.metadata.wait_until(lambda image: image.offset >= reply.offset, TIMEOUT)
+        await self._send(RestoreOneTopic(source_of(url, chosen.catalog), topic, asked.validate_only))
         config = base.configuration.log_config_for(base.metadata.image, topic.configs)
         return RestoredTopic(
             restore_point=point_of(chosen.catalog.name),
@@ -81,7 +78,16 @@ class TopicRestores:
             other_topic_count=choice.other_topic_count,
         )
 
+    async def _send(self, command: ConfirmMetadata | RestoreOneTopic) -> None:
+        """Send a command to the controller, and wait until this broker's metadata have its effect."""
+        base = self._access.base
+        reply = await base.controller.call(command, TIMEOUT)
+        assert isinstance(reply, BucketReply)
+        if not await base.metadata.wait_until(lambda image: image.offset >= reply.offset, TIMEOUT):
+            raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, "the metadata did not arrive in time")
+
     async def _choose(self, url: str, asked: RestoreTopic) -> TopicChoice:
+        await self._send(ConfirmMetadata())  # or a broker with late metadata would miss the newest catalog
         store = await self._access.open(url)
         newest = await self._access.current_catalog()
         bucket = self._access.image.bucket
