@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
 from kafkawire.access.acls import AclOperation
 from kafkawire.private.call import Nothing, PrivateCall
+
+BackupEnd = Literal["restored", "turned off", "removed"]
+"""The cluster is a restore without a new URL; its URL is set to the empty value; or that key was deleted."""
 
 
 class RestorePoint(msgspec.Struct, frozen=True):
@@ -63,6 +66,8 @@ class BackupStatus(msgspec.Struct, frozen=True):
     problems: tuple[BackupProblem, ...] = ()
     topics: tuple[TopicInBucket, ...] = ()
     """Only the topics that the caller may describe."""
+    ended: BackupEnd | None = None
+    """Set if the cluster, or the cluster from which it was restored, had a backup, and `url` is None."""
 
 
 class CreateBackup(msgspec.Struct, frozen=True):

@@ -251,6 +251,8 @@ class Node:
             self._further.terminate()
         if drain is not None:
             await drain()
+        if broker is not None:
+            await broker.save_before_stop()
         if broker is not None and self._config.settings["controlled.shutdown.enable"]:
             alone = len(broker.metadata.image.brokers) <= 1
             if not alone and await broker.leave(LEAVE_TIMEOUT) and member is not None:

@@ -24,6 +24,7 @@ SECRETS_KEY: Final = "object.storage.secrets.key"
 BACKUP_INTERVAL: Final = "backup.interval.ms"
 COPY_RATE: Final = "remote.log.manager.copy.max.bytes.per.second"
 BACKUP_RETENTION: Final = "backup.retention.ms"
+LAST_ROUND_TIMEOUT: Final = "backup.last.round.timeout.ms"
 
 SHORTEST_SECRETS_KEY: Final = 16
 
@@ -140,6 +141,15 @@ BUCKET: Final = (
         Between(100, LONG_MAX),
         update=UpdateMode.CLUSTER_WIDE,
         since=Level.BUCKET,
+    ),
+    broker_setting(
+        LAST_ROUND_TIMEOUT,
+        ConfigType.LONG,
+        5_000,
+        "Ours. How long the deletion of a topic, or a stop, waits for the upload of the last records.",
+        Between(0, LONG_MAX),
+        update=UpdateMode.CLUSTER_WIDE,
+        since=Level.CHECKED_BACKUPS,
     ),
     broker_setting(
         COPY_RATE,

@@ -335,6 +335,7 @@ class NodeProcess:
     async def _leave(self, working: Sequence[asyncio.Task[None]], left: Callable[[], None]) -> None:
         broker, member = self.broker, self.member
         if broker is not None:
+            await broker.save_before_stop()
             await broker.leave(LEAVE_TIMEOUT)
         if member is not None:
             await member.hand_over()

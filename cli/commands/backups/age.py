@@ -7,6 +7,9 @@ from kraft.admin.operations.backups.status import BackupSummary
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_age
 
+ENDED_CELL = Styled("none any more", "yellow")
+"""The cell for a cluster that had a backup."""
+
 
 def age_cell(backup: BackupSummary) -> Styled:
     """A cell like `12s old`, or `1h old (1 problem)`."""

@@ -12,7 +12,7 @@ from kafkawire.private.backups import BackupStatus, RestoredTopic, RestorePoint,
 from kafkawire.private.restore_points import Damage, PointContent, PointList
 from kraft.admin.operations.backups.points import Verification
 from kraft.admin.operations.backups.repair import RepairReport
-from kraft.admin.operations.backups.status import TURN_ON, problem_lines, summary_of
+from kraft.admin.operations.backups.status import ENDED_LINES, TURN_ON, problem_lines, summary_of
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_duration, format_size, format_time
 from replication.backups.newer_data import newer_data_line
@@ -29,6 +29,8 @@ def status(found: BackupStatus, on_disks: Mapping[str, int]) -> Iterator[Block]:
     """The newest restore point, a row for each topic, and the problems last."""
     problems = problem_lines(found.problems)
     if (summary := summary_of(found)) is None:
+        if found.ended is not None:
+            yield Styled(ENDED_LINES[found.ended], "yellow")
         yield "This cluster has no bucket yet." if problems else f"This cluster has no bucket. {TURN_ON}"
     else:
         yield Fields(

@@ -8,7 +8,7 @@ from typing import Annotated, Final
 
 import typer
 
-from cli.commands.backups.age import age_cell
+from cli.commands.backups.age import ENDED_CELL, age_cell
 from cli.frame.execution import DEGRADED, UNAVAILABLE
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
@@ -73,6 +73,8 @@ def cluster_view(overview: ClusterOverview) -> Iterator[Block]:
         yield ""
     if backup := overview.backup:
         yield ["backup: ", age_cell(backup), f", {size(backup.size).text} in {backup.url}"]
+    if overview.backup_ended:
+        yield ["backup: ", ENDED_CELL]
         yield ""
     if restoring := overview.restoring_topics:
         yield Styled(f"restoring {counted(restoring, 'topic')}: see `kraft backups status`", "yellow")

@@ -303,9 +303,11 @@ async def delete(
     plans = session.previewed(await removal.plan_topic_deletions(session.target, topics, measured=measured))
     losses = [_loss(plan) for plan in plans]
     if plans and session.proceeds(f"delete {', '.join(losses)}", Impact.DESTROYS):
-        for plan in plans:
-            await removal.apply_topic_deletion(session.target, plan)
+        for index, plan in enumerate(plans):
+            plans[index] = await removal.apply_topic_deletion(session.target, plan)
             session.done(f"deleted {plan.name}")
+            if warning := plans[index].backup_warning:
+                session.warn(f"{plan.name}: {warning}")
     lines = [f"would delete {each}" for each in losses] if session.is_preview else session.finished.values()
     session.show({"topics": plans}, lambda: lines, (plan.name for plan in plans))
     if any(plan.bucket_size for plan in plans):

@@ -8,7 +8,7 @@ from typing import Final
 
 from textual.strip import Strip
 
-from cli.commands.backups.age import age_cell
+from cli.commands.backups.age import ENDED_CELL, age_cell
 from cli.commands.cluster.cluster import HEALTH_COLOURS
 from cli.terminal.tables import Styled, bound, count, ids, size
 from cli.top.drawing.charts import chart
@@ -86,6 +86,8 @@ class DashboardView(TextView):
 
 
 def _backup(cluster: ClusterView, width: int) -> list[Strip]:
+    if cluster.overview.backup_ended:
+        return facts({"backup": ENDED_CELL}, width)
     backup = cluster.overview.backup
     return facts({"backup": age_cell(backup), "in the bucket": size(backup.size)}, width) if backup else []
 

@@ -617,6 +617,11 @@ class BrokerServer:
             if part.runs_from is stage:
                 group.create_task(part.run())
 
+    async def save_before_stop(self) -> None:
+        """Let the backup catch up, for a bounded time. Call it before `leave`, while the broker leads."""
+        if self.has_started:
+            await self.context.bucket.save_before_stop()
+
     async def leave(self, timeout: float) -> bool:
         """Move the leaderships away before stopping. Returns whether they moved in time."""
         return await self.lifecycle.leave(timeout, self._is_abandoned)

@@ -15,6 +15,12 @@ from kraft.admin.operations.private_calls import ask_private
 from kraft.admin.operations.target import Target
 
 TURN_ON: Final = "`kraft configs set --cluster object.storage.url=URL` turns backups on."
+ENDED_LINES: Final = {
+    "restored": "This cluster was restored from a backup, and has no backup of its own.",
+    "turned off": "This cluster's backup is turned off.",
+    "removed": "This cluster had a backup, and has no backup now.",
+}
+"""A sentence for each `BackupStatus.ended`."""
 GRACE_MS: Final = 300_000
 """A restore point is old when its successor is overdue by this time."""
 

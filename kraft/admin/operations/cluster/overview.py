@@ -102,6 +102,8 @@ class ClusterOverview(msgspec.Struct, frozen=True):
     backup: BackupSummary | None = None
     restoring_topics: int = 0
     gaps: tuple[str, ...] = ()
+    backup_ended: bool = False
+    """Whether the cluster had a backup, and has none."""
 
     @property
     def brokers(self) -> list[NodeOverview]:
@@ -132,7 +134,8 @@ def with_marks(overview: ClusterOverview, marks: NodeMarks) -> ClusterOverview:
     symptoms = (*(each for each in overview.symptoms if each not in earlier), *_of_full_disks(nodes))
     restoring = sum(each.is_restoring for each in marks.backup.topics)
     marked = replace(overview, nodes=nodes, backup=summary_of(marks.backup), restoring_topics=restoring)
-    return _with_symptoms(replace(marked, gaps=marks.gaps), symptoms)
+    marked = replace(marked, gaps=marks.gaps, backup_ended=marks.backup.ended is not None)
+    return _with_symptoms(marked, symptoms)
 
 
 def _of_full_disks(nodes: Sequence[NodeOverview]) -> list[Symptom]:

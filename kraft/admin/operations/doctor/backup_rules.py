@@ -1,11 +1,12 @@
-"""Rules on the backup. A cluster without a bucket gets no finding, unless it reads from another's backup."""
+"""Rules on the backup. A cluster without a bucket gets a finding only if it had a backup before."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Final
 
-from kraft.admin.operations.backups.status import TURN_ON, problem_lines, summary_of
+from kafkawire.private.backups import BackupStatus
+from kraft.admin.operations.backups.status import ENDED_LINES, TURN_ON, problem_lines, summary_of
 from kraft.admin.operations.doctor.findings import Evidence, Finding
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_age
@@ -22,6 +23,7 @@ def backup(evidence: Evidence) -> Iterator[Finding]:
             "Remove the cause: the brokers retry by themselves. For a bad object, run `kraft backups repair`."
         )
         yield Finding("bucket-problem", "warning", summary, lines, advice, _STATUS)
+    yield from _ended(status)
     glance = summary_of(status)
     if glance is None or not glance.is_overdue:
         return
@@ -38,6 +40,18 @@ def backup(evidence: Evidence) -> Iterator[Finding]:
         summary = "Retention and compaction wait for the backup, so the disks may fill."
         advice = "No record leaves a disk before its upload. Mend the backup, and watch the free space."
         yield Finding("backup-holds-retention", "warning", summary, behind, advice, "kraft log-dirs")
+
+
+def _ended(status: BackupStatus) -> Iterator[Finding]:
+    """An operator who has set the empty URL has chosen to go without a backup, and gets only a note."""
+    if status.ended is None:
+        return
+    summary = ENDED_LINES[status.ended]
+    if status.ended == "turned off":
+        yield Finding("backup-ended", "note", summary, (), TURN_ON, _STATUS)
+    else:
+        advice = f"{TURN_ON} Use a new prefix. To go without a backup, set the key to an empty value."
+        yield Finding("backup-ended", "warning", summary, (), advice, _STATUS)
 
 
 def secrets(evidence: Evidence) -> Iterator[Finding]:

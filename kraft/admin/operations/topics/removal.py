@@ -39,6 +39,8 @@ class TopicDeletionPlan(msgspec.Struct, frozen=True):
     size_is_local: bool = False
     bucket_size: int | None = None
     """These bytes stay until their restore points expire."""
+    backup_warning: str | None = None
+    """After the deletion: the records that the broker could not upload first."""
 
 
 class PartitionCut(msgspec.Struct, frozen=True):
@@ -95,7 +97,7 @@ async def apply_topic_deletion(target: Target, plan: TopicDeletionPlan) -> Topic
     doomed = state(topic_id=UUID(bytes=topic.topic_id)) if any(topic.topic_id) else state(name=plan.name)
     request = DeleteTopicsRequest(topics=[doomed], topic_names=[plan.name], timeout_ms=timeout_ms(target))
 
-    async def attempt() -> None:
+    async def attempt() -> str | None:
         response = await ask_controller(
             target,
             ApiKey.DELETE_TOPICS,
@@ -106,10 +108,11 @@ async def apply_topic_deletion(target: Target, plan: TopicDeletionPlan) -> Topic
         (result,) = response.responses
         if result.error_code != ErrorCode.UNKNOWN_TOPIC_ID:  # an earlier attempt has deleted the topic
             check(result.error_code, result.error_message, needs="DELETE")
+        return None if result.error_code else result.error_message
 
-    await retry_while_unavailable(target, attempt)
+    backup_warning = await retry_while_unavailable(target, attempt)
     await wait_for_topic(target, plan.name, lambda shown: shown is None or shown.topic_id != topic.topic_id)
-    return plan
+    return msgspec.structs.replace(plan, backup_warning=backup_warning or None)
 
 
 async def plan_truncation(

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final
+from uuid import UUID
 
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.private.backups import BackupStatus
+from kraft.process.events import Events
 from kraft.server.broker.base import BrokerBase
-from kraft.server.broker.bucket.problems import PROBLEMS, gather_problems
+from kraft.server.broker.bucket.problems import PROBLEMS, backup_end, gather_problems
 from kraft.server.broker.disks.durability import SparedRecords
 from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.broker.lazy_part import LazyPart, PartHost
@@ -70,6 +72,30 @@ class Bucket(LazyPart["BucketService"]):
             from kraft.server.broker.bucket.restore.cluster import ClusterRestore
 
             await ClusterRestore(self.service.access, admit_nodes).run()
+        image = self._base.metadata.image
+        is_about_to_begin = STORE_URL in self._base.configuration.store_settings(image)
+        if backup_end(image) in ("restored", "removed") and not is_about_to_begin:
+            Events("broker").warning(
+                "backup.absent",
+                reason="this cluster had a backup, and has none now",
+                advice=f"Run `kraft configs set --cluster {STORE_URL}=URL` with a new prefix.",
+            )
+
+    async def save_before_deletion(
+        self, names: Iterable[str], topic_ids: Iterable[UUID], most_seconds: float
+    ) -> dict[bytes, str]:
+        """See `LastRounds.before_deletion`. A cluster without a bucket does not wait."""
+        image = self._base.metadata.image
+        if not image.bucket.url:
+            return {}
+        named = (*map(image.topics.get, names), *map(image.topics.by_id.get, topic_ids))
+        topics = [topic for topic in named if topic is not None]
+        return await self.service.last_rounds.before_deletion(topics, most_seconds) if topics else {}
+
+    async def save_before_stop(self) -> None:
+        """See `LastRounds.before_stop`. A cluster without a bucket does not wait."""
+        if self._base.metadata.image.bucket.url:
+            await self.service.last_rounds.before_stop()
 
     def register(self, handlers: Handlers) -> None:
         """See `Part`."""
@@ -81,17 +107,16 @@ class Bucket(LazyPart["BucketService"]):
 
     async def glance(self, is_visible: Callable[[str], bool]) -> BackupStatus:
         """Answer GLANCE_AT_BACKUPS."""
-        return (
-            await self.loaded.backup.describe(is_visible, asks_others=False)
-            if self.loaded
-            else BackupStatus()
-        )
+        if self.loaded is not None:
+            return await self.loaded.backup.describe(is_visible, asks_others=False)
+        return BackupStatus(ended=backup_end(self._base.metadata.image))
 
     async def describe(self, is_visible: Callable[[str], bool]) -> BackupStatus:
         """Answer DESCRIBE_BACKUPS, for a caller that may describe the visible topics."""
         if self.loaded is not None:
             return await self.loaded.backup.describe(is_visible)
-        return BackupStatus(problems=tuple(await gather_problems(self._base, ())))
+        problems = tuple(await gather_problems(self._base, ()))
+        return BackupStatus(problems=problems, ended=backup_end(self._base.metadata.image))
 
     async def retain(self, spared: SparedRecords) -> None:
         """Do the tiered topics' share of a round of retention. Raises StorageError."""

@@ -7,9 +7,11 @@ from collections.abc import Iterable
 from typing import Final
 
 from kafkawire.errors import KafkaError
-from kafkawire.private.backups import BackupProblem
+from kafkawire.private.backups import BackupEnd, BackupProblem
 from kraft.server.broker.base import BrokerBase
 from kraft.server.transport.errors import PeerError
+from metadata.configs.bucket_keys import STORE_URL
+from metadata.image import EMPTY_IMAGE, MetadataImage
 from metadata.levels import Level, allows
 
 PROBLEMS: Final = "bucket.problems"
@@ -36,3 +38,13 @@ async def gather_problems(
     brokers = sorted({own_id, *(each.broker_id for each in image.active_brokers())})
     replies = zip(brokers, await asyncio.gather(*map(ask, brokers)), strict=True)
     return [BackupProblem(each, line) for each, lines in replies for line in dict.fromkeys(lines)]
+
+
+def backup_end(image: MetadataImage) -> BackupEnd | None:
+    """The reason why a cluster that had a backup has none. None with a bucket, or if there never was one."""
+    has_written_catalogs = image.bucket.next_number > EMPTY_IMAGE.bucket.next_number
+    if image.bucket.url or not (has_written_catalogs or image.restore.catalog):
+        return None
+    if image.configs.cluster_defaults.get(STORE_URL) == "":
+        return "turned off"
+    return "restored" if image.restore.catalog else "removed"

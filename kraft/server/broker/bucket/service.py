@@ -12,6 +12,7 @@ from kraft.server.broker.bucket.restore.topic import TopicRestores
 from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.bucket.rounds.claiming import Claiming
 from kraft.server.broker.bucket.rounds.coordinator import BackupCoordinator
+from kraft.server.broker.bucket.rounds.last_round import LastRounds
 from kraft.server.broker.bucket.rounds.member import RoundMember
 from kraft.server.broker.bucket.rounds.status import BackupState
 from kraft.server.broker.bucket.tiers.candidates import Candidates
@@ -38,6 +39,7 @@ class BucketService:
         self._log_starts = LogStarts(access)
         self.reads = RemoteReads(access)
         self.restores = TopicRestores(access)
+        self.last_rounds = LastRounds(access, calls)
         self.parts: tuple[Part, ...] = (
             access,  # first, so that the other parts find the new image there
             self.reads,
@@ -45,6 +47,7 @@ class BucketService:
             Claiming(access, calls),
             RoundMember(access, calls, Uploader(access)),
             BackupCoordinator(access, calls),
+            self.last_rounds,
             Upkeep(access, calls),
             self._log_starts,
             FollowerStarts(base),

@@ -80,6 +80,7 @@ class Tenure:
         self._token = access.token()
         self._asked = self._serving = self._served = 0
         self._asked_at = -inf
+        self._asked_before_round = 0
         self._round_ended = asyncio.Condition()
         self._has_new_broker = False
         self._failing_since: dict[str, float] = {}
@@ -127,6 +128,7 @@ class Tenure:
 
     async def _serve(self, began: float) -> Result:
         is_asked, self._has_new_broker = self._is_asked, False
+        self._asked_before_round = self._asked
         if self._serving == self._served:  # until then, later requests must not move the awaited log ends
             self._serving = self._asked
         result = await self._round(f"{self._token}-{self._serving}" if is_asked else "")
@@ -171,6 +173,8 @@ class Tenure:
     def _pause(self, duration: float, retry_after: float | None) -> float:
         if self._has_new_broker:
             return FIRST_PAUSE
+        if self._asked > self._asked_before_round:  # a last round has no time for the pause of a retry
+            return 0.0
         access = self._access
         interval = (
             0 if self._is_asked else access.base.configuration.current(access.image, BACKUP_INTERVAL) / 1000

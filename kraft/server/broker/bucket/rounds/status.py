@@ -15,7 +15,7 @@ from kafkawire.private.backups import BackupProblem, BackupStatus, CreatedBackup
 from kafkawire.steps import Steps
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
-from kraft.server.broker.bucket.problems import gather_problems
+from kraft.server.broker.bucket.problems import backup_end, gather_problems
 from kraft.server.broker.bucket.rounds.calls import CREATE, REPORT, Calls, Outcome
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION, STORE_URL
@@ -103,6 +103,7 @@ class BackupState:
             retention_ms=current(image, BACKUP_RETENTION),
             lacks_secrets=catalog is not None and catalog.secrets == b"",
             problems=problems,
+            ended=backup_end(image),
             topics=tuple(await self._base.turns.finish(self._topics(image, is_visible))),
         )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from itertools import chain
 from typing import NamedTuple
 from uuid import UUID
@@ -35,6 +36,10 @@ class DeleteTopicsHandler:
         turns = self._context.turns
         command, refused = await turns.finish(_command(message, self._context.quotas.mutation_quota(request)))
         timeout = request_timeout(message.timeout_ms)
+        # The client's timeout must also cover the deletion, so the upload gets half of it at most.
+        unsaved = await self._context.bucket.save_before_deletion(
+            command.names, command.topic_ids, timeout / 2
+        )
         try:
             reply = await self._context.controller.call(command, timeout)
             assert isinstance(reply, DeleteTopicsReply)
@@ -56,11 +61,18 @@ class DeleteTopicsHandler:
                 name=result.name,
                 topic_id=result.topic_id,
                 error_code=result.error_code,
-                error_message=result.error_message,
+                error_message=_message(result, unsaved),
             )
             for result in chain(refused, reply.topics)
         )
         return DeleteTopicsResponse(responses=results)
+
+
+def _message(result: DeleteTopicResult, unsaved: Mapping[bytes, str]) -> str | None:
+    """A deleted topic has a message only if the backup may lack records. Kafka's clients ignore that one."""
+    if result.error_code is ErrorCode.NONE and result.topic_id is not None:
+        return unsaved.get(result.topic_id.bytes)
+    return result.error_message
 
 
 def _command(

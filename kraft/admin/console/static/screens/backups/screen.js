@@ -17,6 +17,7 @@ import { ageText } from "../queues/figures.js";
 const TURN_ON = "`kraft configs set --cluster object.storage.url=URL` turns backups on.";
 const COMMANDS =
   "`kraft backups restore TOPIC` brings a topic back, and `kraft backups verify` checks the bucket.";
+const ENDED = "This cluster had a backup, and has none now. New records reach no bucket.";
 const NO_KEY = "The backup leaves out passwords and other secrets. Set `object.storage.secrets.key`.";
 /** Each request for a restore point waits some seconds. */
 const ATTEMPTS = 10;
@@ -60,7 +61,12 @@ function content({ summary, status, problems }) {
       "bad",
       problems.map((each) => h("p", {}, prose(sentence(each)))),
     );
-  if (!summary) return [trouble, h("div.panel", {}, empty("This cluster has no bucket", prose(TURN_ON)))];
+  if (!summary)
+    return [
+      trouble,
+      status.ended && notice("warn", prose(ENDED)),
+      h("div.panel", {}, empty("This cluster has no bucket", prose(TURN_ON))),
+    ];
   return [
     trouble,
     status.lacks_secrets && notice("warn", prose(NO_KEY)),

@@ -115,7 +115,12 @@ export function openDeletion({ name: topic, size_is_local }) {
             : "The topic's records and the groups' offsets in the topic cannot be restored.",
         ),
       ];
-      return { id, view, outcome: () => ({ message: `Deleted ${topic}.`, href: link("topics") }) };
+      /** @param {Api.TopicDeletionPlan} done */
+      const outcome = ({ backup_warning }) => ({
+        message: backup_warning ? `Deleted ${topic}, but ${backup_warning}.` : `Deleted ${topic}.`,
+        href: link("topics"),
+      });
+      return { id, view, outcome };
     },
   });
 }
