@@ -53,6 +53,7 @@ MEASURED = (
     "celery_tasks",
     "mirrors",
     "backups",
+    "restore",
     "registry",
     "loop_holds",
     "clients",

@@ -50,7 +50,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             return [*figures, *requests, *await asyncio.to_thread(_backlogs, bench, node)]
 
 
-def _back_up(cluster: LocalCluster) -> int:
+def back_up(cluster: LocalCluster) -> int:
     """Wait for a restore point, and return its number."""
 
     async def create() -> int:
@@ -73,7 +73,7 @@ def _latency(bench: Bench, *pair: LocalCluster) -> Figure:
             senders[-1](0.5, loads.SINGLE_RATE)
         for _ in range(bench.rounds(3, 1)):
             for send, p99s in zip(senders, results, strict=True):
-                _back_up(pair[0])  # or the other cluster would bear the last upload
+                back_up(pair[0])  # or the other cluster would bear the last upload
                 p99s.append(percentile(send(INTERVAL + 0.5, loads.SINGLE_RATE), 0.99) * 1000)
             bench.say(f"p99: {results[0][-1]:.2f} ms, and {results[1][-1]:.2f} ms with {WITHOUT}")
     return compared("backup, single records: p99", "ms", results[0], WITHOUT, results[1], 1.2)
@@ -92,7 +92,7 @@ def _bulk(bench: Bench, *pair: LocalCluster) -> Figure:
             ):
                 clients.produce(plan.bootstrap, "bulk", BULK, PARTITIONS, enable_idempotence=True)
                 if cluster is pair[0]:
-                    _back_up(cluster)
+                    back_up(cluster)
             costs.append(measured.total_cpu / BULK.gigabytes)
         bench.say(f"bulk: {results[0][-1]:.2f} CPU-s/GB, and {results[1][-1]:.2f} with {WITHOUT}")
     return compared("backup, bulk with 3 replicas: CPU", "CPU-s/GB", results[0], WITHOUT, results[1], 1.25)
@@ -114,7 +114,7 @@ def _requests(cluster: LocalCluster) -> list[Figure]:
     clients.create_topic(bootstrap, "quiet", QUIET_PARTITIONS, 3)
 
     def settled_counts() -> list[float]:
-        _back_up(cluster)
+        back_up(cluster)
         time.sleep(INTERVAL / 10)  # the other brokers read the catalog
         return _request_counts(cluster)
 
@@ -141,7 +141,7 @@ def _backlogs(bench: Bench, node: LocalCluster) -> list[Figure]:
         load = Load(times * BACKLOG.records, BACKLOG.size)
         clients.produce(node.plan.bootstrap, "backlog", load, PARTITIONS)
         with bench.metered("backlog", node_pids(node)) as measured:
-            _back_up(node)
+            back_up(node)
         status = Path(f"/proc/{node.processes[1].pid}/status").read_text()
         peak = int(status.partition("VmHWM:")[2].split()[0]) * 1024 / 1e6
         title = f"backup, backlog of {load.gigabytes:g} GB"
