@@ -120,7 +120,7 @@ test-simulations: $(WITH)test-long bytecode
 test-long-runs: $(WITH)test-long bytecode
 	$(PYTEST) --target=test-long -n auto $(addprefix --ignore=,$(SIMULATIONS))
 
-# The console in a browser, the metrics in Prometheus, `kraft top` in a terminal, and buckets in SeaweedFS.
+# The console in a browser, the metrics in Prometheus, `kraft top` in a terminal, and buckets on real servers.
 test-tools: lint-console bytecode
 	$(PYTEST) --target=test-tools -n auto $(ARGS)
 

@@ -19,11 +19,18 @@ from kraft.server.object_store.opening import open_store
 from kraft.server.object_store.owners import check_owner, claim_prefix, owner_name
 from kraft.server.object_store.reading import read_catalog, read_extent
 from logstore.remote.extents import BucketError, DamagedObjectError, Extent, MissingObjectError
-from metadata.configs.bucket_keys import ACCESS_KEY, ACCESS_SECRET, STORE_ENDPOINT, STORE_URL
+from metadata.configs.bucket_keys import (
+    ACCESS_KEY,
+    ACCESS_SECRET,
+    LAST_ROUND_TIMEOUT,
+    STORE_ENDPOINT,
+    STORE_URL,
+)
 from metadata.configs.restore_keys import RESTORE_URL
 from replication.backups.catalog import Catalog, encode_catalog
 from replication.backups.names import CatalogName
 from tests.bucket.reads.test_remote_fetches import TIERED
+from tests.bucket.store.azurite import running_azurite
 from tests.mirrors.sides import running_side
 from tests.waiting import PATIENCE, until
 
@@ -36,6 +43,12 @@ OURS, THEIRS = owner_name("shop", UUID(int=1)), owner_name("shop", UUID(int=2))
 @pytest.fixture(scope="module")
 def seaweed(tmp_path_factory):
     with running_seaweed(tmp_path_factory.mktemp("seaweed")) as server:
+        yield server
+
+
+@pytest.fixture
+def azurite(tmp_path):
+    with running_azurite(tmp_path / "azurite") as server:
         yield server
 
 
@@ -184,3 +197,26 @@ async def test_a_restored_cluster_serves_a_tiered_topic_to_its_end(seaweed, tmp_
         await restored.append("old", b"new")
         await restored.has("old", dict(enumerate([*values, b"new"])))
     assert sum(each.stat().st_size for each in tmp_path.glob("restored/*/old-0/*.log")) in range(1, 1000)
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize("server_name", ["seaweed", "azurite"])
+async def test_a_deleted_topic_and_then_the_cluster_come_back_from_a_real_server(
+    server_name, request, tmp_path
+):
+    server = request.getfixturevalue(server_name)
+    url = server.url("disaster")
+    values = dict(enumerate([os.urandom(900_000), b"small", b"sent just before the deletion"]))
+    patient = {LAST_ROUND_TIMEOUT: str(round(PATIENCE * 1000))}
+    async with running_side(tmp_path / "origin", 1, server.settings() | patient | {STORE_URL: url}) as origin:
+        await origin.kraft(f"backups create --execute --timeout {PATIENCE}")
+        await Admin(origin.client).create_topic("orders", partitions=1, replication_factor=1)
+        for value in values.values():
+            await origin.append("orders", value)
+        await origin.kraft(f"topics delete orders --timeout {PATIENCE}")
+        await origin.kraft(f"backups restore orders --execute --timeout {PATIENCE}")
+        await origin.has("orders", values)
+        await origin.kraft(f"backups create --execute --timeout {PATIENCE}")
+        await origin.kraft(f"backups verify --timeout {PATIENCE}")
+    async with running_side(tmp_path / "restored", 1, server.settings() | {RESTORE_URL: url}) as restored:
+        await restored.has("orders", values)
