@@ -149,6 +149,10 @@ class LastRounds(Part):
 
     def _missing(self, key: TopicIdPartition, cut: PartitionCut) -> int:
         """The committed offsets of a partition that the loaded catalog lacks."""
+        catalog = self._access.catalog
+        saved_topic = None if catalog is None else catalog.topics.get(key[0])
+        if saved_topic is not None and saved_topic.left_out_ends is not None:
+            return 0  # the operator has left the topic out of the backup
         remote = self._access.remote_log(key)
         uploaded_end = 0 if remote is None else remote.end_offset
         return max(0, cut.end_offset - max(uploaded_end, cut.start_offset))
