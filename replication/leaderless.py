@@ -48,9 +48,10 @@ class LeaderlessReplicas:
             self.forget(key)
             return
         known = self._waiting.get(key)
-        if known is not None and bool(known.image.elr) == bool(image.elr):
-            now = known.since
-        self._waiting[key] = _Waiting(replica, image, now)
+        # The wait for an election begins anew when the partition gets or loses its eligible leader replicas.
+        is_same_wait = known is not None and bool(known.image.elr) == bool(image.elr)
+        since = known.since if known is not None and is_same_wait else now
+        self._waiting[key] = _Waiting(replica, image, since)
         self._due[key] = None
 
     def forget(self, key: TopicIdPartition) -> None:

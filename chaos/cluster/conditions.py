@@ -125,7 +125,7 @@ class ClusterShape:
     partitions: int
     min_isr: int
     flush: bool
-    """Every batch is synced before it is acknowledged, so that it survives any power cut."""
+    """Every batch is synced before it is acknowledged, so that it survives any power loss."""
     roll: float | None
     """Seconds after which a segment is rolled."""
     lag: float

@@ -461,7 +461,7 @@ class Faults:
         return str(machine.node_id)
 
     def _failed_sync(self) -> str | None:
-        """Fail a sync. If every batch is synced, a power cut may follow to expose unsynced data."""
+        """Fail a sync. If every batch is synced, a power loss may follow to expose unsynced data."""
         machine = self._rng.choice(list(self._machines.values()))
         if not machine.is_controller and self._loss_budget.is_spent():
             return None

@@ -1,4 +1,4 @@
-"""Limits power cuts when records are acknowledged before they are synced.
+"""Limits power losses when records are acknowledged before they are synced.
 
 Fewer than min.insync.replicas brokers may lose power at a time. No other broker dies until the cluster has
 recovered.
@@ -13,7 +13,7 @@ from metadata.image import MetadataImage
 
 
 class LossBudget:
-    """The data loss that a cluster can survive. A power cut spends the budget, and recovery restores it.
+    """The data loss that a cluster can survive. A power loss spends the budget, and recovery restores it.
 
     `image` is the committed metadata. `running` gives each broker's incarnation, or None if it is down.
     `logs_are_intact` reports whether all disk corruption is repaired.
@@ -33,7 +33,7 @@ class LossBudget:
         self._is_spent = False
 
     def spend(self) -> None:
-        """Note that a power cut has used up the allowed loss."""
+        """Note that a power loss has used up the allowed loss."""
         self._is_spent = True
 
     def is_spent(self) -> bool:

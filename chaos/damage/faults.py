@@ -409,6 +409,6 @@ class DamageFaults(AllFaults):
 
 
 def put_back(machine: Machine, image: DiskImage) -> None:
-    """A machine boots from an image as after a power cut."""
+    """A machine boots from an image as after a power loss."""
     storage_of(machine).revert(image)
     machine.crash(power_lost=True)

@@ -207,7 +207,7 @@ class Run:
         between = {"metadata.log.max.record.bytes.between.snapshots": str(SNAPSHOT_BYTES)}
         return {
             **SETTINGS,
-            **flushed,  # only synced records survive a cluster-wide power cut
+            **flushed,  # only synced records survive a cluster-wide power loss
             **(between if ControllerBehind.name in self.options.nemeses else {}),
             **(QUEUE_SETTINGS if Workload.QUEUE in self.options.workloads else {}),
             "offsets.topic.replication.factor": factor,

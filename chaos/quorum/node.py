@@ -160,7 +160,7 @@ class SimulatedNode:
         self._config = replace(self._config, directory_id=directory_id, voters=voters)
 
     def crash(self, *, power_lost: bool) -> None:
-        """Kill the process. A power cut also discards unsynced bytes."""
+        """Kill the process. A power loss also discards unsynced bytes."""
         driver, self.driver = self.driver, None
         self.context.network.leave(self.node_id)
         self._mailbox.clear()

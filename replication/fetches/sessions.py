@@ -324,11 +324,8 @@ class ReplicaSession:
             if entry.size or self._has_new_offsets(fetching, entry):
                 entries.append(entry)
                 fetching.note_sent(entry)
-                if (
-                    entry.size
-                    and not fetching.in_flight
-                    and fetching.offset < fetching.partition.log.end_offset
-                ):
+                streams_on = entry.size > 0 and not fetching.in_flight
+                if streams_on and fetching.offset < fetching.partition.log.end_offset:
                     self._enqueue(fetching.key, fetching)
         return ReplicaFetchReply(_NO_ERROR, self.session_id, entries, self.epoch), slices
 

@@ -45,13 +45,25 @@ def last_epoch(remote: RemoteLog) -> int:
 
 
 def is_ahead(remote: RemoteLog, replica: LocalReplica) -> bool:
-    """Whether the bucket has the better log: by the epoch of the last record, then by the end."""
-    log, mirrored = replica.log, replica.settings.mirrored
-    ours, theirs = log.epoch_at(log.end_offset - 1), last_epoch(remote)
-    cuts = mirrored.cuts if mirrored is not None and theirs < mirrored.cut_epoch else {}
-    if cuts.get(replica.index, inf) < remote.end_offset:  # the bucket has yet to obey the mirror's cut
-        return False
-    return theirs > ours if -1 != ours != theirs != -1 else remote.end_offset > log.end_offset
+    """Whether the bucket has the better log.
+
+    The epoch of the last record decides first. A log that ends in a later epoch was written by a later
+    leader, so it wins even if it is shorter. For example, a bucket that ends at offset 80 in epoch 5 is ahead
+    of a replica that ends at 100 in epoch 4: the leader of epoch 5 never had that replica's last records. If
+    the epochs are equal, or one side has no record, the longer log wins.
+    """
+    log = replica.log
+    local_epoch = log.epoch_at(log.end_offset - 1)
+    remote_epoch = last_epoch(remote)
+    mirrored = replica.settings.mirrored
+    if mirrored is not None and remote_epoch < mirrored.cut_epoch:
+        truncation_offset = mirrored.cuts.get(replica.index, inf)
+        if truncation_offset < remote.end_offset:
+            return False  # the bucket still has records whose truncation the mirror has ordered
+    are_epochs_known = local_epoch != -1 and remote_epoch != -1
+    if are_epochs_known and local_epoch != remote_epoch:
+        return remote_epoch > local_epoch
+    return remote.end_offset > log.end_offset
 
 
 def needs_store(replica: LocalReplica, image: PartitionImage, remote: RemoteLog | None) -> bool:

@@ -58,7 +58,7 @@ class RecordingStorage(LocalStorage):
 
 
 def test_the_name_of_a_new_journal_is_durable_before_it_is_used(tmp_path):
-    # A synced file can vanish if its directory's name was never synced. A cluster-wide power cut would then
+    # A synced file can vanish if its directory's name was never synced. A cluster-wide power loss would then
     # lose the metadata.
     storage = RecordingStorage()
     QuorumStore.open(storage, str(tmp_path), max_entry_bytes=4096, now_ms=0).close()

@@ -64,7 +64,7 @@ def power_cut_keeps_entries_and_loses_their_term(cluster):
 def power_cut_follows_a_failed_sync(cluster):
     """The kernel marks pages clean when their sync fails. They stay readable, and later syncs skip them."""
     (node,) = cluster.nodes
-    for _ in range(10):  # a power cut may spare unsynced bytes
+    for _ in range(10):  # a power loss may spare unsynced bytes
         cluster.commit([b"synced"])
         node.storage.fail_syncs(1, path=".log")
         with pytest.raises(StorageError):

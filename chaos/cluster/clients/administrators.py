@@ -136,7 +136,7 @@ class Administrator(SimulatedClient):
         )
 
     async def _switch_feature(self, cluster: ClusterClient) -> None:
-        """Turn a feature off or on. Without ELR a power cut may lose records, so only scenarios do this."""
+        """Turn a feature off or on. Without ELR a power loss may lose records, so only scenarios do this."""
         name = self.rng.choice(SWITCHED_FEATURES)
         is_off = self.rng.random() < SHARE_OF_DOWNGRADES
         level = 0 if is_off else DEFAULT_LEVELS[name]

@@ -60,7 +60,7 @@ class StreamEnd:
         self.machine = machine
         self.closed = False
         self.silent = False
-        """Whether incoming data vanish without a reset, as after a power cut or behind a firewall."""
+        """Whether incoming data vanish without a reset, as after a power loss or behind a firewall."""
         self._on_data: Callable[[bytes], None] | None = None
         self.on_lost: Callable[[], None] | None = None
         self.arrival = 0.0
@@ -294,7 +294,7 @@ class Streams:
             self._reset(end.other)
 
     def process_died(self, loop: ProcessLoop, *, silently: bool) -> None:
-        """End the process's connections. After a power cut the peers are not notified."""
+        """End the process's connections. After a power loss the peers are not notified."""
         for address, found in tuple(self._listening.items()):
             if found.loop is loop:
                 del self._listening[address]

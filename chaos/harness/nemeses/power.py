@@ -1,4 +1,4 @@
-"""Power cuts, which may lose unsynced data."""
+"""Power losses, which may lose unsynced data."""
 
 from __future__ import annotations
 

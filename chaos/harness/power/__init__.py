@@ -1,1 +1,1 @@
-"""A FUSE file system that loses unsynced data in a power cut."""
+"""A FUSE file system that loses unsynced data in a power loss."""

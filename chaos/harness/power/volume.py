@@ -1,4 +1,4 @@
-"""An in-memory file tree that tracks which data would survive a power cut.
+"""An in-memory file tree that tracks which data would survive a power loss.
 
 Writes are visible at once, as in a page cache, but `power_cut` may discard unsynced writes. A file's content
 is durable after fsync of the file, and its name after fsync of the directory. This follows POSIX and is
@@ -165,7 +165,7 @@ class Volume:
                 del self.nodes[node.number]
 
     def power_cut(self, name: str, rng: Random) -> int:
-        """Apply a power cut to the top-level directory `name`; return the number of lost changes.
+        """Apply a power loss to the top-level directory `name`; return the number of lost changes.
 
         Each file loses all of its unsynced changes or only the later changes. The first lost change may be
         torn.

@@ -98,7 +98,7 @@ class ClockCheck:
         self._judge(leads)
 
     async def run(self) -> None:
-        """Go on until no doubt is left. After a power cut, the other nodes may answer only later."""
+        """Go on until no doubt is left. After a power loss, the other nodes may answer only later."""
         while True:
             leads = await self._leads(self._others, self._answers)
             self._judge(leads)
@@ -146,7 +146,7 @@ class ClockCheck:
         return self._clock.monotonic() >= self._settled_at
 
     def _judge(self, leads: Collection[int]) -> None:
-        """Hold or release the expiry. Nodes that agree end no doubt: a power cut can reset all clocks."""
+        """Hold or release the expiry. Nodes that agree end no doubt: a power loss can reset all clocks."""
         now_ms, was_held = self._clock.wall_ms(), self.expiry.limit_ms is not None
         of_nodes = contradicting_lead(leads, by_majority=False) or 0
         of_disk = 0 if self._written_ms is None or self._is_settled else now_ms - self._written_ms

@@ -49,7 +49,7 @@ def test_one_of_two_disks_is_enough_to_remember():
     storage = new_storage()
     start(storage).memory.record(image(OURS, 1000))
     storage.remove(f"a/{CLUSTER_PROPERTIES}")
-    storage.write_text_atomically(f"a/{METADATA_CHECKPOINT}", "")  # a power cut
+    storage.write_text_atomically(f"a/{METADATA_CHECKPOINT}", "")  # a power loss
     memory = start(storage).memory
     assert (memory.metadata_id, memory.next_producer_id) == (OURS, 1000)
 

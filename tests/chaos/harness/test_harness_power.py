@@ -1,4 +1,4 @@
-"""Power cuts keep synced data and may lose unsynced data."""
+"""Power losses keep synced data and may lose unsynced data."""
 
 from __future__ import annotations
 

@@ -126,7 +126,7 @@ class CompactionModel(RuleBasedStateMachine):
 
     @property
     def stable(self) -> int:
-        """Only what is synced counts as committed, so that a power cut never takes committed records."""
+        """Only what is synced counts as committed, so that a power loss never takes committed records."""
         return self.log.last_stable_offset(self.durable)
 
     def last_sequence(self, producer_id: int) -> int:

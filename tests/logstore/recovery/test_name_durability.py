@@ -20,7 +20,7 @@ CONFIG = LogConfig(segment_bytes=400)
 
 
 class LateNames(CuttableStorage):
-    """A power cut undoes all name changes since the last sync of their directory."""
+    """A power loss undoes all name changes since the last sync of their directory."""
 
     def __init__(self) -> None:
         super().__init__(random.Random(1))

@@ -1,4 +1,4 @@
-"""Repairs interrupted at any point by a process stop or power cut."""
+"""Repairs interrupted at any point by a process stop or power loss."""
 
 from __future__ import annotations
 

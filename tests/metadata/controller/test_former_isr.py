@@ -247,7 +247,7 @@ def test_during_a_reassignment_a_replica_that_was_never_in_sync_needs_an_unclean
 
 
 def test_a_reassignment_goes_on_when_all_copies_are_gone_for_good(cluster):
-    """A power cut took the new logs, which had no record and were not synced. No disk is missing."""
+    """A power loss took the new logs, which had no record and were not synced. No disk is missing."""
     cluster.create("t", (1, 2))
     cluster.ask(AlterPartitionReassignments((Reassignment("t", 0, (3, 2)),)))
     cluster.fence(1, 2)

@@ -55,7 +55,7 @@ class ClusterMemory:
             self.metadata_id = _parsed(text.removeprefix(_METADATA_ID).strip(), path)
         else:
             self._without_id.append(path)
-        # The checkpoint is written without a sync, so a power cut may corrupt it.
+        # The checkpoint is written without a sync, so a power loss may corrupt it.
         try:
             text = self._storage.read_text(f"{path}/{METADATA_CHECKPOINT}") or ""
             (numbers,) = decode_entries(text, 2)

@@ -62,7 +62,7 @@ class Placement:
             del self._preferred[next(iter(self._preferred))]
 
     def take_unsynced_directories(self, logs: Iterable[Log] | None = None) -> list[Syncable]:
-        """The directories to sync before any records, so that new logs survive a power cut.
+        """The directories to sync before any records, so that new logs survive a power loss.
 
         Covers `logs`, or all new logs. Each directory is returned once.
         """

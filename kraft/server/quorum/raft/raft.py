@@ -97,7 +97,7 @@ class Raft(SyncObj):  # type: ignore[misc]
         self._SyncObj__serializer = None
         self._poller = _NoPoller()
         if self.term > journal.getCurrentTerm():
-            # After a power cut, entries may be newer than the stored term. SyncObj adopts their term without
+            # After a power loss, entries may be newer than the stored term. SyncObj adopts their term without
             # updating the journal. Replies would carry the stale term, and leaders would ignore them.
             self._SyncObj__setCurrentTerm(self.term, None)
 

@@ -5,7 +5,7 @@ the disk (`stored.py`), where they share one sync. An outgoing message waits for
 of changes.
 
 The commit index is not stored; a leader resends or recomputes it. A stored commit index could cover stale
-entries whose replacement was lost in a power cut.
+entries whose replacement was lost in a power loss.
 """
 
 from __future__ import annotations
@@ -181,7 +181,7 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
 
     @property
     def term_is_durable(self) -> bool:
-        """Whether the current term, and the vote in it, would survive a power cut."""
+        """Whether the current term, and the vote in it, would survive a power loss."""
         return self._vote_at <= self.synced
 
     def entry(self, index: int) -> Entry:

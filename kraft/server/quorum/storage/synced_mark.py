@@ -1,6 +1,6 @@
 """Marks the last entry that the journal has synced, so that a start can tell rot from a torn write.
 
-The mark is written after each sync, and is itself not synced. After a power cut the mark may be too low,
+The mark is written after each sync, and is itself not synced. After a power loss the mark may be too low,
 which hides damage to the newest entries. The mark is never too high, because it is lowered durably before a
 truncation.
 """
