@@ -24,7 +24,7 @@ from kraft.server.object_store import catalog_writing
 from logstore.remote import building, spans
 from logstore.remote.reads import cache
 from logstore.remote.upload import basis, growth, merging, packing
-from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION
+from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION, LAST_ROUND_TIMEOUT
 
 EVENTS, FLEETING, SCRATCH, ACCOUNTS, TASKS = "events", "fleeting", "scratch", key_writers.TOPIC, "tasks"
 WORKLOADS = {EVENTS: 0.85, FLEETING: 0.4, SCRATCH: 0.3, ACCOUNTS: 0.5, TOPIC: 0.45, TASKS: 0.3}
@@ -64,6 +64,7 @@ BY_AGE = {"retention.ms": "5000"}
 
 SEGMENT_BYTES = 600
 UPLOAD_BUDGET = 1.5
+LAST_ROUND = 2.0
 SMALL_LIMITS: tuple[Replacement, ...] = (
     (growth, "SEGMENT_BYTES", SEGMENT_BYTES),
     (packing, "LARGE_BYTES", 450),
@@ -116,6 +117,7 @@ class Setup:
             **(key_writers.SETTINGS if ACCOUNTS in self.workloads else {}),
             **(full_disks.SETTINGS if full_disks.KIND in rates.every else {}),
             "share.coordinator.state.topic.num.partitions": "1",
+            LAST_ROUND_TIMEOUT: str(round(LAST_ROUND * 1000)),
             BACKUP_INTERVAL: str(round(self.backup_interval * 1000)),
             BACKUP_RETENTION: str(round(self.backup_retention * 1000)),
         }

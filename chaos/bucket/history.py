@@ -5,6 +5,8 @@
 - `topic-deleted-again`: the same, and the new topic is deleted, so that only older catalogs have it.
 - `disaster`: all machines are lost. Another number of nodes restores amid faults, and the applications go on.
 - `second-disaster`: the restored cluster is lost and restored too, usually after its origin's bucket is gone.
+- `lagging-broker`: one broker cannot upload, so points are partial. Then come previews, and a disaster.
+- `planned-end`: `steady`, and then a topic is deleted, the cluster stops, and is restored without a new URL.
 
 The last cluster is then healed and judged.
 """
@@ -16,7 +18,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from itertools import chain
 
-from chaos.bucket import operators, trials, verdicts, workloads
+from chaos.bucket import operators, restores, trials, verdicts, workloads
 from chaos.bucket.conditions import (
     ACCOUNTS,
     EVENTS,
@@ -42,6 +44,7 @@ from chaos.cluster.simulation import POLL_INTERVAL, ClusterResult, outcome_of
 from chaos.judge.anomalies import Judgement, check
 from chaos.simulation.planting import replaced
 from chaos.simulation.scenario import RANDOM, Scenario
+from kafkawire.private.backups import RestoreTopic
 from kraft.client.cluster import ClusterClient
 from metadata.configs.bucket_keys import STORE_URL
 from replication.tiers.best_copy import BRIEF_WAIT
@@ -49,6 +52,7 @@ from replication.tiers.best_copy import BRIEF_WAIT
 STEADY, ONE_TOPIC, DELETED_TOPIC = "steady", "topic", "topic-deleted-again"
 DISASTER, SECOND_DISASTER = "disaster", "second-disaster"
 STORIES = (STEADY, ONE_TOPIC, DELETED_TOPIC, DISASTER, DISASTER, SECOND_DISASTER, SECOND_DISASTER)
+LAGGING_BROKER, PLANNED_END = "lagging-broker", "planned-end"
 STORMY_WAIT = 8.0
 """Seconds after which the faults end, if a step of the story still waits."""
 PATIENCE = 45.0
@@ -63,13 +67,14 @@ class BucketHistory:
     def __init__(self, plan: Plan, *, printed: bool = False) -> None:
         self._world = World(plan, printed=printed)
         self._rng = plan.chance("story")
-        self._story = plan.scenario.operation or self._rng.choice(STORIES)
+        self._story = plan.scenario.operation or self._rng.choice((*STORIES, LAGGING_BROKER, PLANNED_END))
         self._setup = draw_setup(plan)
         self._phase = plan.length * self._setup.length / 2
         self._world.trace.note(self._story, self._setup)
         self._clusters = [JudgedCluster(self._world, self._setup)]
         self._steps = [self._story]
         self._is_stormy = False
+        self._named_gaps = restores.NamedGaps()
 
     @property
     def _own(self) -> JudgedCluster:
@@ -77,18 +82,31 @@ class BucketHistory:
 
     def run(self) -> Judgement:
         """Run the history. Raises ViolationError or any unhandled exception."""
-        with watching(self._clusters), replaced(SMALL_LIMITS), longer_pauses(), shared_images():
+        with (
+            watching(self._clusters),
+            replaced(SMALL_LIMITS),
+            longer_pauses(),
+            shared_images(),
+            self._named_gaps.listening(),
+        ):
             self._begin()
             if self._story in (ONE_TOPIC, DELETED_TOPIC) or (
                 self._story != STEADY and self._rng.random() < 0.2
             ):
                 self._restore_topic()
-            if self._story in (DISASTER, SECOND_DISASTER):
+            if self._story == LAGGING_BROKER:
+                self._let_a_broker_lag()
+            if self._story in (DISASTER, SECOND_DISASTER, LAGGING_BROKER):
                 self._restore_cluster()
             if self._story == SECOND_DISASTER:
                 self._restore_cluster(loses_origin=self._rng.random() < 0.7)
             self._finish_applications()
             self._judge_idle_cluster()
+            if self._story == PLANNED_END:
+                self._own.do(partial(restores.delete_after_last_record, self._own))
+                restores.stop_after_last_record(self._own)
+        if self._story == PLANNED_END:
+            restores.check_forgotten_url(self._own)
         return check([])
 
     def result(self, problem: str | None) -> ClusterResult:
@@ -166,6 +184,16 @@ class BucketHistory:
             world.run_for(BRIEF_WAIT + OUTAGE)  # so that clients meet a leader without a catalog
         world.stores.faults.clear()
 
+    def _let_a_broker_lag(self) -> None:
+        """Preview each topic's restore while the last broker cannot upload."""
+        own, world = self._own, self._world
+        if len(own.brokers) > 1:
+            world.stores.faults.append(StoreFault(Trouble.THROTTLES, own.brokers[-1]))
+        world.run_for(OUTAGE)
+        for topic in self._setup.workloads:
+            asked = RestoreTopic(topic, "preview", validate_only=True)
+            self._do(f"preview the restore of {topic}", partial(restores.restore_topic, own, asked))
+
     def _restore_topic(self) -> None:
         topic, share = self._rng.choice(self._setup.workloads), self._rng.choice((0.0, 0.3, 0.5, 1.0))
         self._own.faults.crowd(self._rng)
@@ -195,6 +223,7 @@ class BucketHistory:
             world.simulator.run(world.simulator.now + STORMY_WAIT, lambda: own.image.restore.is_pending)
         own.faults.crowd(self._rng)
         self._until("the metadata are not restored", lambda: own.image.restore.is_complete)
+        self._named_gaps.judge(own)
         if TOPIC in self._setup.workloads and self._rng.random() < 0.5:
             self._check_offsets()
         self._start_applications()

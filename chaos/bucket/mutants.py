@@ -10,13 +10,16 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from chaos.bucket.conditions import ACCOUNTS, BY_SIZE, EVENTS, FLEETING, FOR_EVER, UNCLEAN
-from chaos.bucket.history import DELETED_TOPIC, DISASTER, ONE_TOPIC, STEADY
+from chaos.bucket.conditions import ACCOUNTS, BY_SIZE, EVENTS, FLEETING, FOR_EVER, SCRATCH, UNCLEAN
+from chaos.bucket.history import DELETED_TOPIC, DISASTER, LAGGING_BROKER, ONE_TOPIC, PLANNED_END, STEADY
 from chaos.bucket.stores import Trouble
 from chaos.simulation.planting import Mutant, Replacement
 from chaos.simulation.scenario import Scenario
+from kraft.server.broker.bucket import bucket
 from kraft.server.broker.bucket.reads.remote_reads import RemoteReads
-from kraft.server.broker.bucket.restore import builds
+from kraft.server.broker.bucket.restore import builds, topic_choice
+from kraft.server.broker.bucket.restore.cluster import ClusterRestore
+from kraft.server.broker.bucket.rounds import status
 from kraft.server.broker.bucket.rounds.hold import WatermarkHold
 from kraft.server.broker.bucket.rounds.member import RoundMember
 from kraft.server.broker.bucket.tiers import local_retention
@@ -112,6 +115,16 @@ def _only_take_notes(begin: _Original, hold: WatermarkHold, *args: Any) -> Any:
     moment = begin(hold, *args)
     hold._replicas.outbox.holds.release(hold._commits)
     return moment
+
+
+def _search_whole_points(
+    init: _Original, search: object, store: Any, names: Any, _newest: Any, asked: Any
+) -> None:
+    init(search, store, [name for name in names if name.is_whole], None, asked)
+
+
+async def _save_nothing(*_args: Any) -> dict[bytes, str]:
+    return {}
 
 
 _SMALL = {
@@ -264,6 +277,36 @@ MUTANTS: Mapping[str, Mutant] = {
         "a replica of a restored topic does not wait for its log",
         ((Replicas, "_needs_backup", lambda *_args: False),),
         small_story(ONE_TOPIC, length=0.15),
+    ),
+    "topic-restored-from-whole-point": Mutant(
+        "a partition that is behind sends the restore of each topic back to the last whole point",
+        _around(topic_choice.TopicSearch, "__init__", _search_whole_points),
+        small_story(LAGGING_BROKER, brokers=2, length=0.1),
+    ),
+    "newer-points-not-named": Mutant(
+        "the restore of a cluster passes over newer points in silence",
+        ((ClusterRestore, "_report_omissions", lambda *_args: None),),
+        small_story(LAGGING_BROKER, brokers=2, length=0.1),
+    ),
+    "reused-name-hides-topic": Mutant(
+        "a new topic hides the deleted topic of the same name",
+        _around(topic_choice, "last_numbers", lambda numbers, *args: numbers(*args)[:1]),
+        small_story(LAGGING_BROKER, workloads=(SCRATCH,), backup_retention=10.0),
+    ),
+    "deletion-without-last-round": Mutant(
+        "a topic is deleted before its last records are uploaded",
+        ((bucket.Bucket, "save_before_deletion", _save_nothing),),
+        small_story(PLANNED_END, backup_interval=2.0, length=0.05),
+    ),
+    "stop-without-last-round": Mutant(
+        "the cluster stops before its last records are uploaded",
+        ((bucket.Bucket, "save_before_stop", _save_nothing),),
+        small_story(PLANNED_END, backup_interval=2.0, length=0.05),
+    ),
+    "ended-backup-not-reported": Mutant(
+        "a restored cluster without a new URL does not say that it has no backup",
+        ((bucket, "backup_end", lambda _image: None), (status, "backup_end", lambda _image: None)),
+        small_story(PLANNED_END, length=0.05),
     ),
     "producer-ids-given-again": Mutant(
         "a restored cluster counts its producer ids from the beginning",

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 
+from chaos.bucket import restores
 from chaos.bucket.conditions import EVENTS, SCRATCH
 from chaos.bucket.judged_cluster import JudgedCluster
 from chaos.bucket.workloads import EVENT_PARTITIONS, RepeatingClient
@@ -16,7 +17,7 @@ from chaos.mirrors.operators import call
 from chaos.mirrors.workloads import FAILURES
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.backups import CREATE_BACKUP, RESTORE_TOPIC, CreateBackup, CreatedBackup, RestoreTopic
+from kafkawire.private.backups import CREATE_BACKUP, CreateBackup, CreatedBackup, RestoreTopic
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kafkawire.protocol.records.delete_records import DeleteRecordsRequest
 from kraft.client.admin import Admin
@@ -61,7 +62,7 @@ async def restore_topic(own: JudgedCluster, topic: str, share: float, cluster: C
             each.name.number for each in catalogs if any(it.name == topic for it in each.topics.values())
         ]
         number = next(iter(numbers[int(share * len(numbers)) :]), None)
-        await call(RESTORE_TOPIC, RestoreTopic(topic, REVIVED, number=number), cluster)
+        await restores.restore_topic(own, RestoreTopic(topic, REVIVED, number=number), cluster)
 
 
 async def delete_restored_topic(own: JudgedCluster, cluster: ClusterClient) -> None:

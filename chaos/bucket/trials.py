@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from chaos.bucket.conditions import EVENTS
+from chaos.bucket.conditions import EVENTS, LAST_ROUND
 from chaos.bucket.judged_cluster import JudgedCluster
 from chaos.bucket.readers import Auditor
 from chaos.bucket.stores import StoreFault, Trouble
@@ -58,4 +58,5 @@ def stop_without_store(own: JudgedCluster) -> None:
     """Check that a broker stops in time while its requests hang. Raises ViolationError."""
     world, stopped = own.world, list[bool]()
     own.faults.restart(own.brokers[0], lambda: stopped.append(True))
-    world.until("a broker does not stop while the store is away", lambda: stopped, LEAVE_TIMEOUT + 1)
+    bound = LAST_ROUND + LEAVE_TIMEOUT + 1
+    world.until("a broker does not stop while the store is away", lambda: stopped, bound)
