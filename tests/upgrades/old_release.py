@@ -21,6 +21,8 @@ FIRST_WITH_QUEUES = "692f4a10"
 """0.5.0."""
 PREVIOUS = "e13919c6"
 """0.6.0: the latest published release."""
+FIRST_WITH_BUCKET = "4b2bd18b"
+"""0.10.0."""
 
 
 def unpacked_wheel(folder: Path, commit: str) -> Path:
