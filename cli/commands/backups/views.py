@@ -128,6 +128,8 @@ def verification(found: Verification) -> Iterator[Block]:
     """The faults, and the verdict last."""
     subject = f"Restore point {point_text(found.restore_point)}"
     checked = f"{counted(found.topics, 'topic')}, {format_size(found.size)}"
+    if found.newer is not None:
+        yield Remark(_sentence(newer_data_line(found.restore_point, found.newer)))
     if not found.damages:
         yield Styled(f"{subject} is intact: {checked}.", "green")
         return

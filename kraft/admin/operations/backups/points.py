@@ -10,7 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode
-from kafkawire.private.backups import RestorePoint
+from kafkawire.private.backups import NewerData, RestorePoint
 from kafkawire.private.call import A, PrivateCall, R
 from kafkawire.private.restore_points import (
     DESCRIBE_POINT,
@@ -91,6 +91,8 @@ class Verification(msgspec.Struct, frozen=True):
     damage_count: int
     damages: tuple[Damage, ...]
     warnings: tuple[str, ...]
+    newer: NewerData | None = None
+    """The data in later points, which were not verified."""
 
 
 async def verify_point(
@@ -120,5 +122,12 @@ async def verify_point(
         step = replace(step, cursor=done.cursor)
     damages.sort(key=lambda each: (each.topic, each.partition, each.start_offset))
     return Verification(
-        content.url, content.restore_point, len(chosen), size, count, tuple(damages), tuple(warnings)
+        content.url,
+        content.restore_point,
+        len(chosen),
+        size,
+        count,
+        tuple(damages),
+        tuple(warnings),
+        newer=content.newer,
     )
