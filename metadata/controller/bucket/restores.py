@@ -134,11 +134,13 @@ def _restore_one(
     view, (replicas,) = yield from topics.place(view, [_size(view, topic)])
     image = view.image
     known = image.topics.get(topic.name)
-    state = None if known is None else known.restored
-    if state is not None and (state.catalog, state.source_topic_id) == (
-        source.catalog,
-        topic.source_topic_id,
-    ):
+    running = None if known is None else known.restored
+    is_repeated_command = (
+        running is not None
+        and running.catalog == source.catalog
+        and running.source_topic_id == topic.source_topic_id
+    )
+    if is_repeated_command:
         return view, ()
     check_not_internal(topic.name)
     check_new_name(image, topic.name, TakenNames(image.topics.by_name))

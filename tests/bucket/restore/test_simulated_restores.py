@@ -69,6 +69,8 @@ def segments(cluster, name):
 
 
 def refusal(cluster, method, *arguments):
+    """The KafkaError that a method of `Side` raises."""
+
     async def refused(side):
         try:
             return await method(side, *arguments)
@@ -251,6 +253,11 @@ def without_last_batch(remote):
 
 
 def origin_with_a_point_between_two_markers():
+    """A cluster, and a point in which a commit has its marker in partition 0, and not yet in partition 1.
+
+    A second transaction is still open. No round can be timed so exactly, so the catalog is edited: the last
+    partition of each topic loses its last batch. In the transaction log, that batch completes the commit.
+    """
     origin = scripted_cluster(brokers=1)
     create(origin, "orders", partitions=2)
 

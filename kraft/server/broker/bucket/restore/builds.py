@@ -49,7 +49,7 @@ class _Job:
 
 
 class LogBuilds(Part):
-    """Works off `Replicas.unbuilt`."""
+    """Builds a log for each replica in `Replicas.unbuilt`, and then lets the replica open that log."""
 
     runs_from = Stage.UNFENCED
 
@@ -65,9 +65,11 @@ class LogBuilds(Part):
         self._due = asyncio.Event()
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
-        """An image is published after each attempt to open logs."""
+        """Look for work. The broker publishes an image after each attempt to open logs, so none is missed."""
         if delta.old.configs.cluster_defaults != delta.new.configs.cluster_defaults:
-            for job in self._jobs.values():  # the next command may replace a remedy during the pause
+            for job in (
+                self._jobs.values()
+            ):  # retry now: the operator may soon overwrite restore.skip.damaged.topics
                 job.backoff.reset()
                 job.retry_at = 0.0
         if self._base.replicas.unbuilt:
@@ -120,6 +122,7 @@ class LogBuilds(Part):
                 replicas.resume_unbuilt(key)  # the replica copies its leader instead
             elif job is None or (job.task is None and job.retry_at <= now):
                 due.append(key)
+        # First attempts go before retries, and internal topics before the users' topics.
         due.sort(key=lambda key: (key in self._jobs, replicas.unbuilt[key].topic not in INTERNAL_TOPICS, key))
         self._queue = deque(due)
         self._start_next()

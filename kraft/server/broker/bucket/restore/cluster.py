@@ -46,13 +46,14 @@ class ClusterRestore:
 
     async def run(self) -> None:
         """Return when the metadata are complete. Raises KafkaError in a cluster that has been used."""
-        metadata, is_further = self._base.metadata, self._base.identity.process_of is not None
-        if not self._url and not is_further:
+        metadata = self._base.metadata
+        is_main_process = self._base.identity.process_of is None  # a further process only waits
+        if is_main_process and not self._url:
             self._events.info("restore.waiting", reason="a node with --restore must complete the metadata")
             self._admit_nodes()
         backoff = Backoff(0.1, 5.0)
         while not metadata.image.restore.is_complete:
-            if self._url and not is_further:
+            if is_main_process and self._url:
                 self._access.note_problem(_SUBJECT, await self._attempt())
             await metadata.wait_until(lambda image: image.restore.is_complete, backoff.next())
         self._access.note_problem(_SUBJECT, None)
@@ -124,12 +125,14 @@ class ClusterRestore:
         )
 
     async def _await_brokers(self) -> None:
-        metadata, wanted, told = self._base.metadata, self._base.configuration.number(RESTORE_BROKERS), -1
+        metadata = self._base.metadata
+        wanted = self._base.configuration.number(RESTORE_BROKERS)
+        last_logged = None
         while metadata.image.restore.is_pending and (active := len(metadata.image.active_brokers())) < wanted:
-            if active != told:
+            if active != last_logged:
                 self._events.info("restore.waiting", reason=f"{active} of {wanted} brokers are up")
                 self._admit_nodes()
-            told = active
+            last_logged = active
             await metadata.changed()
 
     async def _send(self, command: RestoreCommand) -> None:

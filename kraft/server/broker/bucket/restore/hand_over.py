@@ -21,7 +21,11 @@ PAUSE: Final = 0.5
 
 
 async def hand_over(base: BrokerBase, key: TopicIdPartition) -> None:
-    """Return when no command can take effect any more. A late command would lose new records."""
+    """Ask the controller for another leader, until the partition epoch has changed.
+
+    The command makes every running replica in sync, which is safe only while the leader has no records. So
+    the caller must not build its log while the command can still take effect. A new epoch voids the command.
+    """
     replicas = base.replicas
     led = replicas.topics.partition(*key)
     if led is None or led.leader != replicas.local_id or not successors(replicas.image, led):

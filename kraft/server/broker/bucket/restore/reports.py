@@ -47,11 +47,12 @@ class BuildReports(Part):
         """See `Part`."""
         if image.topics is self._topics:
             return
-        before, self._topics = self._restoring, image.topics
+        were_restoring = self._restoring
+        self._topics = image.topics
         self._restoring = {
             each.topic_id for each in image.topics if each.restored and each.restored.needs_logs
         }
-        self._ended += sum(each in image.topics.by_id for each in before - self._restoring)
+        self._ended += sum(topic_id in image.topics.by_id for topic_id in were_restoring - self._restoring)
         if self._restoring:
             self._due.set()
         elif self._ended:
@@ -83,9 +84,13 @@ class BuildReports(Part):
         if not isinstance(role, LeaderRole) or topic is None or not topic.awaits_log(replica.index):
             return None
         now, image = self._base.clock.monotonic(), self._base.metadata.image
-        is_patient = now < self._led_since.setdefault(replica.key, now) + FOLLOWER_WAIT
+        waits_for_all_followers = now < self._led_since.setdefault(replica.key, now) + FOLLOWER_WAIT
         lacking = [broker for broker, follower in role.followers.items() if follower.end_offset < 0]
-        if any(each in role.maximal or (is_patient and image.is_active(each)) for each in lacking):
+        # A follower in the ISR could be elected with an empty log, so the restore waits for that follower.
+        # Another running follower gets some time, since its download costs the leader nothing.
+        is_in_sync_follower_lacking = any(broker in role.maximal for broker in lacking)
+        is_running_follower_lacking = any(image.is_active(broker) for broker in lacking)
+        if is_in_sync_follower_lacking or (waits_for_all_followers and is_running_follower_lacking):
             return None
         built = tuple(each for each in role.replicas if each not in lacking)
         return BuiltPartition(topic.topic_id, replica.index, replica.partition_epoch, built)

@@ -32,7 +32,8 @@ LARGE_TOGETHER: Final = 3
 class RestoreSource:
     """The catalog `name` in the first of `urls`. Its objects may lie in any of them.
 
-    With `skips`, a method gives None for a damaged or missing extent.
+    A damaged or missing extent raises BucketError. With `skips`, which stands for a topic in
+    `restore.skip.damaged.topics`, a method returns None for that extent instead.
     """
 
     def __init__(self, access: BucketAccess, urls: Sequence[str], name: str) -> None:
@@ -136,17 +137,26 @@ class RestoreSource:
 
 
 def _has_room(reading: Sequence[Span]) -> bool:
-    """Nothing is read past an index page, whose spans come first."""
+    """Whether another read may begin. An index page ends the reading ahead: its spans must come next."""
     is_full = len(reading) >= READS_AHEAD or sum(each.content.size for each in reading) >= BYTES_AHEAD
-    return not is_full and not (reading and reading[-1].height)
+    awaits_index_page = bool(reading) and reading[-1].height > 0
+    return not is_full and not awaits_index_page
 
 
 def _note_commits(prepared: dict[str, int], data: Buffer, end: int) -> None:
+    """Replay a segment of the transaction log below the offset `end`.
+
+    `prepared` has the producer id of each transactional id whose last state is a decided, unfinished commit.
+    """
     for position, header in headers(data):
-        for record in records(data, position) if header.base_offset < end and not header.is_control else ():
-            if record.key is not None and (name := decode_key(record.key)) is not None:
-                known = None if record.value is None else decode_value(name, record.value)
-                if known is not None and isinstance(known.state, PrepareCommit):
-                    prepared[name] = known.producer_id
-                else:
-                    prepared.pop(name, None)
+        if header.is_control or header.base_offset >= end:
+            continue
+        for record in records(data, position):
+            transactional_id = None if record.key is None else decode_key(record.key)
+            if transactional_id is None:
+                continue
+            transaction = None if record.value is None else decode_value(transactional_id, record.value)
+            if transaction is not None and isinstance(transaction.state, PrepareCommit):
+                prepared[transactional_id] = transaction.producer_id
+            else:
+                prepared.pop(transactional_id, None)
