@@ -113,6 +113,8 @@ class Log:
         """The syncs that the log has left to a thread."""
         self.is_moving = False
         """Whether the files are being copied to another directory. Compaction would undo that work."""
+        self.remote_damage: tuple[range, ...] = ()
+        """The offsets that `remote` should have, and that the bucket is known to have lost."""
         self.remote: RemoteLog | None = None
         """The partition's log in the committed catalog. None without a bucket, or until that is known."""
         self._content = content

@@ -550,6 +550,22 @@ class MirroredTopicRecord(msgspec.Struct, frozen=True):
     """The partitions that may keep keys which the source has deleted. Since level 12."""
 
 
+class BucketDamage(msgspec.Struct, frozen=True):
+    """Offsets of a partition that the bucket should have, and has lost. See `metadata.bucket_damage`.
+
+    `object_name` and `reason` describe one bad object of the range.
+    """
+
+    topic_id: UUID
+    partition: int
+    start_offset: int
+    end_offset: int
+    object_name: str
+    reason: str
+    leader_start: int = 0
+    """The local start of the leader that has checked the range. That leader cannot mend lower offsets."""
+
+
 class BucketRecord(msgspec.Struct, frozen=True):
     """The cluster's bucket, and the catalogs that count. Catalogs go by the names of their objects."""
 
@@ -565,6 +581,8 @@ class BucketRecord(msgspec.Struct, frozen=True):
     """Catalogs with a lower number may lack their objects."""
     revivals: tuple[str, ...] = ()
     """The catalogs in which restored topics first appear, with objects that their predecessors lack."""
+    damage: tuple[BucketDamage, ...] = ()
+    """The damage that brokers have found, and that no later check has refuted. Needs level 12."""
 
 
 class RestoredTopicRecord(msgspec.Struct, frozen=True):

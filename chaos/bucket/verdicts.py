@@ -100,7 +100,8 @@ def unrecovered(own: JudgedCluster) -> Iterator[str]:
     """Problems that idle brokers still report, and memory that these brokers should free."""
     for broker in filter(None, map(own.broker, own.brokers)):
         yield from (
-            f"a broker reports: {each}" for each in broker.context.bucket.service.access.problems.values()
+            f"a broker reports: {each}"
+            for each in broker.context.bucket.service.access.problem_lines(only_delays=False)
         )
         if size := broker.context.bucket.service.reads.cache.size:
             yield f"an idle broker keeps {size} bytes for remote reads"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, Literal
+from typing import Annotated, Final, Literal
 
 import msgspec
 
@@ -74,6 +74,14 @@ class CreateBackup(msgspec.Struct, frozen=True):
     """Asks for a restore point with all that is acknowledged. Repeat the call with the reply's `ticket`."""
 
     ticket: str = ""
+    despite_damage: bool = False
+    """Whether a restore point counts although the bucket has known damage. A repair verifies it anyway."""
+
+
+class CheckBackups(msgspec.Struct, frozen=True):
+    """Asks for the state of the backup after a look at the store, which may take `timeout_ms`."""
+
+    timeout_ms: Annotated[int, msgspec.Meta(ge=1, le=60_000)] = 5000
 
 
 class CreatedBackup(msgspec.Struct, frozen=True):
@@ -138,6 +146,10 @@ GLANCE_AT_BACKUPS: Final = PrivateCall(
     "backups.glance", Nothing, BackupStatus, AclOperation.DESCRIBE, changes=False
 )
 """As DESCRIBE_BACKUPS, but without the problems of other brokers, so that no silent broker delays it."""
+CHECK_BACKUPS: Final = PrivateCall(
+    "backups.check", CheckBackups, BackupStatus, AclOperation.DESCRIBE, changes=False
+)
+"""As DESCRIBE_BACKUPS, but the broker asks the store first. For commands, and not for views that poll."""
 CREATE_BACKUP: Final = PrivateCall(
     "backups.create",
     CreateBackup,

@@ -6,7 +6,13 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from kafkawire.private.autopilot import DESCRIBE_AUTOPILOT, DRAIN_BROKER, PAUSE_AUTOPILOT, RELEASE_TOPIC
-from kafkawire.private.backups import CREATE_BACKUP, DESCRIBE_BACKUPS, GLANCE_AT_BACKUPS, RESTORE_TOPIC
+from kafkawire.private.backups import (
+    CHECK_BACKUPS,
+    CREATE_BACKUP,
+    DESCRIBE_BACKUPS,
+    GLANCE_AT_BACKUPS,
+    RESTORE_TOPIC,
+)
 from kafkawire.private.call import PrivateCall
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
@@ -26,6 +32,7 @@ _CALLS: Final[list[PrivateCall[Any, Any]]] = [
     *POINT_CALLS,
     GLANCE_AT_BACKUPS,
     DESCRIBE_BACKUPS,
+    CHECK_BACKUPS,
     CREATE_BACKUP,
     RESTORE_TOPIC,
     # clients

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from logstore.config import AS_WHOLE_LOG, LogConfig
 from logstore.disk.storage import StorageFullError
+from logstore.invariants import violated
 from logstore.log import Log
 from logstore.producers.replay import restore_producers
 from logstore.retention import expired_segments
@@ -64,12 +65,28 @@ def offload(log: Log, due: DueSegments, limit: int, at_most: int) -> int:
     content = log.integrity.content
     end = min(due.end_offset, limit, log.recovery_point)
     count = min(content.segments.holding(end), at_most) if due.truncations == content.truncations else 0
+    if count:
+        _check_bucket_has(log, content.segments.all[count].base_offset)
     if not count or not _keep_producers(log, content.segments.all[count].base_offset):
         return 0
     count = content.remove_segments(count, limit, offloads=True)
     content.snapshots.remove_heads_before(log.first_segment_offset)
     log.integrity.forget_deleted()
     return count
+
+
+def _check_bucket_has(log: Log, end: int) -> None:
+    """Check the invariants under which the local records below `end` may leave the disk."""
+    remote, start = log.remote, log.local_start_offset
+    if end <= start:  # the removal is recorded already, and only the files are left
+        return
+    if not log.config.offloads:
+        violated("only a tiered log offloads", log=log.directory)
+    if remote is None or remote.start_offset > log.start_offset or log.agreed_end(remote) < end:
+        violated("the committed catalog has each offloaded record", log=log.directory, end=end)
+    for damaged in log.remote_damage:
+        if max(start, damaged.start) < min(end, damaged.stop):
+            violated("no record leaves the disk against known damage", log=log.directory, damaged=damaged)
 
 
 def _keep_producers(log: Log, offset: int) -> bool:

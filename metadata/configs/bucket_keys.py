@@ -25,6 +25,8 @@ BACKUP_INTERVAL: Final = "backup.interval.ms"
 COPY_RATE: Final = "remote.log.manager.copy.max.bytes.per.second"
 BACKUP_RETENTION: Final = "backup.retention.ms"
 LAST_ROUND_TIMEOUT: Final = "backup.last.round.timeout.ms"
+VERIFY_INTERVAL: Final = "backup.verify.interval.ms"
+VERIFY_BYTES: Final = "backup.verify.bytes"
 
 SHORTEST_SECRETS_KEY: Final = 16
 
@@ -168,6 +170,24 @@ BUCKET: Final = (
         Between(0, LONG_MAX),
         update=UpdateMode.CLUSTER_WIDE,
         since=Level.BUCKET,
+    ),
+    broker_setting(
+        VERIFY_INTERVAL,
+        ConfigType.LONG,
+        21_600_000,
+        "Ours. Time between the brokers' own checks that the bucket has each object of the newest catalog.",
+        Between(100, LONG_MAX),
+        update=UpdateMode.CLUSTER_WIDE,
+        since=Level.CHECKED_BACKUPS,
+    ),
+    broker_setting(
+        VERIFY_BYTES,
+        ConfigType.LONG,
+        256 << 20,
+        "Ours. Bytes of records that each of these checks downloads and verifies. The next check goes on.",
+        Between(0, LONG_MAX),
+        update=UpdateMode.CLUSTER_WIDE,
+        since=Level.CHECKED_BACKUPS,
     ),
 )
 

@@ -15,12 +15,22 @@ SMALL_LOG: Final = 1 << 20
 def uploaded_end(replica: LocalReplica) -> int:
     """The offset below which the committed catalog has this log's records; 0 if none is known there."""
     remote = replica.log.remote
-    return 0 if remote is None else replica.log.agreed_end(remote)
+    return 0 if remote is None else intact_end(replica.log, replica.log.agreed_end(remote))
 
 
 def offloadable_end(replica: LocalReplica) -> int:
     """The `covered_end` of a replica's log."""
     return covered_end(replica.log, replica.high_watermark, is_mirrored=replica.settings.takes_copies)
+
+
+def intact_end(log: Log, uploaded_end: int) -> int:
+    """Lower `uploaded_end` to the first local record of which the bucket is known to have lost its copy.
+
+    Damage below the local start does not count: no record on this disk can make up for that damage.
+    """
+    local_start = log.local_start_offset
+    on_disk = (offsets for offsets in log.remote_damage if offsets and offsets.stop > local_start)
+    return min((uploaded_end, *(max(offsets.start, local_start) for offsets in on_disk)))
 
 
 def covered_end(log: Log, high_watermark: int, *, is_mirrored: bool) -> int:
@@ -31,7 +41,7 @@ def covered_end(log: Log, high_watermark: int, *, is_mirrored: bool) -> int:
     remote = log.remote
     if remote is None or not log.config.offloads or remote.start_offset > log.start_offset:
         return 0
-    end = min(log.agreed_end(remote), high_watermark)
+    end = min(intact_end(log, log.agreed_end(remote)), high_watermark)
     gap, undecided = log.producers.gap, remote.undecided_from
     if gap is not None and undecided is not None and undecided < gap.end:
         end = min(end, gap.start)  # with the damaged segment, the log would forget that transaction

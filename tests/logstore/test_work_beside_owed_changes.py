@@ -16,6 +16,7 @@ from logstore.owed_syncs import sync_here
 from logstore.preparation import BarredAppend
 from logstore.recovery.repair import prepare_repair, repairing
 from logstore.remote.offloading import DueSegments, offload
+from logstore.remote.remote_log import RemoteLog
 from logstore.steps import run
 
 CONFIG = LogConfig(segment_bytes=400, keeps_manifest=True, retention_ms=-1)
@@ -137,6 +138,7 @@ def test_an_offload_that_is_called_again_keeps_the_only_state_of_the_producers()
         storage = MemoryStorage(random.Random(seed))
         log = written(opened(storage, config=config), transactional(7), PLAIN, PLAIN, PLAIN)
         storage.remove(f"t-0/{3:020}.snapshot")
+        log.remote = RemoteLog(0, log.end_offset, epochs=tuple(log.view.epochs))
         while not offload(log, DueSegments(3, 0), 3, 8):
             sync_here(log.owed.syncs())
         sync_here(log.owed.syncs())

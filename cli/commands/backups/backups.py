@@ -21,6 +21,7 @@ from kraft.admin.operations.backups.repair import ask_for_repair
 from kraft.admin.operations.backups.status import (
     ask,
     backup_status,
+    checked_status,
     problem_lines,
     require_bucket,
     summary_of,
@@ -42,9 +43,10 @@ _NO_KEY = "the backup leaves out passwords and other secrets: set object.storage
 async def status(session: Invocation) -> int:
     """Show the newest restore point, each topic's bytes, and the problems.
 
-    The exit status is 3 if the bucket has a problem, or its restore point is missing or overdue.
+    A broker first looks for missing objects, for a few seconds at most. The exit status is 3 if the bucket
+    has a problem, or its restore point is missing or overdue.
     """
-    found = await backup_status(session.target)
+    found = await checked_status(session.target)
     on_disks, summary = Counter[str](), summary_of(found)
     for (topic, _), sizes in (await replica_sizes(session.target)).sizes.items() if found.topics else ():
         on_disks[topic] += sum(sizes.values())
@@ -79,9 +81,9 @@ async def create(session: Invocation, wait: options.Wait = "2m") -> None:
     session.show({"url": found.url, "restore_point": point}, lambda: [line], [point.number])
 
 
-async def _create(session: Invocation, patience: float) -> RestorePoint:
+async def _create(session: Invocation, patience: float, *, despite_damage: bool = False) -> RestorePoint:
     with _waiting(session, "uploading", patience) as on_look:
-        return await create_restore_point(session.target, patience, on_look)
+        return await create_restore_point(session.target, patience, on_look, despite_damage=despite_damage)
 
 
 @contextmanager
@@ -218,7 +220,7 @@ async def repair(session: Invocation, topics: options.Topics = None, wait: optio
     report = await ask_for_repair(target, found.restore_point, found.damages, validate_only=True)
     if report.repairable and session.proceeds(f"repair {counted(len(report.repairable), 'fault')}"):
         await ask_for_repair(target, found.restore_point, report.repairable, validate_only=False)
-        point = await _create(session, patience)
+        point = await _create(session, patience, despite_damage=True)
         session.done(f"created restore point {point.number}")
         left = await _verify(session, reader, PointChoice(point.number), topics)
         report = await ask_for_repair(target, point, left.damages, validate_only=True)

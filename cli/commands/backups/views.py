@@ -135,7 +135,7 @@ def verification(found: Verification) -> Iterator[Block]:
         return
     yield from _damages(found.damages)
     yield from ("", Styled(f"{subject} has {counted(found.damage_count, 'fault')} in {checked}.", "bold red"))
-    yield "While the cluster runs, `kraft backups repair` makes an intact restore point."
+    yield "A running cluster uploads again what it has. `kraft backups repair` shows what is left."
     yield "Otherwise put each object back, try an earlier point, or restore with restore.skip.damaged.topics."
 
 

@@ -113,7 +113,7 @@ async def _read(store: ObjectStore, name: str) -> Catalog:
     try:
         return await read_catalog(store, name)
     except MissingObjectError:
-        raise BucketError(f"{name} is missing, or has just expired. {advice}") from None
+        raise MissingObjectError(f"{name} is missing, or has just expired. {advice}") from None
     except DamagedObjectError as error:
         raise DamagedObjectError(f"{error}. {advice}") from None
 

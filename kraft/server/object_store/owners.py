@@ -14,6 +14,10 @@ from logstore.remote.extents import BucketError
 from replication.backups.names import CATALOGS, OWNERS
 
 
+class MissingMarkerError(BucketError):
+    """The prefix has no marker any more, so its other objects may be gone too."""
+
+
 def owner_name(cluster_id: str, metadata_id: UUID) -> str:
     """The marker's name. The metadata id tells apart two clusters that were formatted with one cluster id."""
     return f"{OWNERS}/{re.sub(r'[^A-Za-z0-9_-]', '_', cluster_id)[:100]}.{metadata_id.hex}"
@@ -37,7 +41,7 @@ async def check_owner(store: ObjectStore, owner: str) -> None:
     """Check the marker of a claim that has succeeded. A further marker is that of a failed claim."""
     markers = await _markers(store)
     if not markers:
-        raise BucketError(
+        raise MissingMarkerError(
             f"{store.url} lacks this cluster's marker {owner}: the prefix was emptied, or this broker "
             "reaches another store or volume than the other brokers"
         )

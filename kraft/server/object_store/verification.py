@@ -11,9 +11,6 @@ from collections.abc import AsyncGenerator, Collection, Sequence
 from contextlib import aclosing
 from typing import Final, NamedTuple
 
-import msgspec
-from msgspec.structs import replace
-
 from kafkawire.aliases import Buffer
 from kafkawire.batches.header import check_crc, headers
 from kafkawire.errors import KafkaError
@@ -29,25 +26,48 @@ STEP_PIECES = 1024
 CONCURRENT_READS = 16
 CONCURRENT_BYTES: Final = 16 << 20
 
-_FAULTS: Final = (DamagedObjectError, MissingObjectError)
+BAD_OBJECT: Final = (DamagedObjectError, MissingObjectError)
 
 
-class _Fault(NamedTuple):
+class Fault(NamedTuple):
+    """The offsets that a bad object affects. The range is empty for the state of the producers."""
+
     start_offset: int
     end_offset: int
     object_name: str
     reason: str
 
 
-class _Piece(NamedTuple):
-    """A remote segment, a damaged index page, or without a `span` the end of a partition."""
+class Piece(NamedTuple):
+    """A remote segment, or an index page with a `page_fault`. Without a `span`, the end of the log."""
+
+    log: RemoteLog
+    reached: int
+    """The offset at which the earlier pieces end."""
+    span: Span | None = None
+    page_fault: str = ""
+
+    @property
+    def start_offset(self) -> int:
+        return self.log.end_offset if self.span is None else self.span.base_offset
+
+    @property
+    def end_offset(self) -> int:
+        return self.log.end_offset if self.span is None else self.span.next_offset
+
+    @property
+    def extents(self) -> list[Extent]:
+        """A segment has its batches and aborted transactions. The log's end has the producers' state."""
+        extents = self.log.producer_layers if self.span is None else (self.span.content, self.span.aborted)
+        return [extent for extent in extents if extent is not None]
+
+
+class _PlacedPiece(NamedTuple):
+    """A piece, and its place in the catalog."""
 
     topic_id: bytes
     cursor: VerifyCursor
-    """Has the offset that the pieces before have reached."""
-    log: RemoteLog
-    span: Span | None = None
-    page_fault: str = ""
+    piece: Piece
 
 
 async def verify_step(
@@ -55,83 +75,100 @@ async def verify_step(
 ) -> VerifiedStep:
     """Check the pieces from `cursor` on, until the step's time or its number of pieces is used up."""
     now = asyncio.get_running_loop().time
-    deadline, count, size, damages = now() + STEP_SECONDS, 0, 0, list[Damage]()
-    async with aclosing(_pieces(catalog, read, cursor, topics)) as pieces:
-        piece = await anext(pieces, None)
-        while piece is not None and (not count or (count < STEP_PIECES and now() < deadline)):
-            group, limit = list[_Piece](), size + CONCURRENT_BYTES
-            while piece is not None and len(group) < CONCURRENT_READS and size < limit:
-                group.append(piece)
-                size += piece.span.size if piece.span else 0
-                piece = await anext(pieces, None)
-            count += len(group)
-            checks = (_check(catalog, read, each) for each in group)
+    deadline, count, size = now() + STEP_SECONDS, 0, 0
+    damages: list[Damage] = []
+    async with aclosing(_pieces_of_catalog(catalog, read, cursor, topics)) as pieces:
+        upcoming = await anext(pieces, None)
+        while upcoming is not None:
+            group: list[_PlacedPiece] = []
+            size_limit = size + CONCURRENT_BYTES
+            while upcoming is not None and len(group) < CONCURRENT_READS and size < size_limit:
+                group.append(upcoming)
+                size += upcoming.piece.span.size if upcoming.piece.span else 0
+                upcoming = await anext(pieces, None)
+            checks = (_damages_of(catalog, read, placed) for placed in group)
             for found in await asyncio.gather(*checks, return_exceptions=True):  # no read outlives the step
                 if isinstance(found, BaseException):
                     raise found
                 damages += found
-    return VerifiedStep(None if piece is None else piece.cursor, size, tuple(damages))
+            count += len(group)
+            if count >= STEP_PIECES or now() >= deadline:
+                break
+    return VerifiedStep(None if upcoming is None else upcoming.cursor, size, tuple(damages))
 
 
-async def _pieces(
+async def _pieces_of_catalog(
     catalog: Catalog, read: ReadExtent, first: VerifyCursor, topics: Collection[str]
-) -> AsyncGenerator[_Piece, None]:
+) -> AsyncGenerator[_PlacedPiece, None]:
     for place, (topic_id, topic) in enumerate(sorted(catalog.topics.items())):
         if place < first.topic or (topics and topic.name not in topics):
             continue
         for index, log in enumerate(topic.partitions):
             if (place, index) < (first.topic, first.partition):
                 continue
-            resumed = first.offset if (place, index) == (first.topic, first.partition) else 0
-            cursor = VerifyCursor(place, index, max(resumed, log.start_offset))
-            waiting = _beyond(log.spans, cursor.offset)
-            while waiting:
-                span, fault = waiting.pop(), ""
-                if span.height:
-                    try:
-                        waiting += _beyond(await finish_reading(read, children(span)), cursor.offset)
-                        continue
-                    except _FAULTS as error:
-                        fault = str(error)
-                    except msgspec.DecodeError:
-                        fault = f"{span.content.object_name} has no index page at {span.content.position}"
-                yield _Piece(topic_id, cursor, log, span, fault)
-                cursor = replace(cursor, offset=max(cursor.offset, span.next_offset))
-            yield _Piece(topic_id, cursor, log)
+            offset = first.offset if (place, index) == (first.topic, first.partition) else 0
+            async with aclosing(pieces_of_log(log, read, offset)) as pieces:
+                async for piece in pieces:
+                    yield _PlacedPiece(topic_id, VerifyCursor(place, index, piece.reached), piece)
 
 
-def _beyond(spans: Sequence[Span], offset: int) -> list[Span]:
+async def _damages_of(catalog: Catalog, read: ReadExtent, placed: _PlacedPiece) -> list[Damage]:
+    topic, partition = catalog.topics[placed.topic_id].name, placed.cursor.partition
+    faults = await check_piece(placed.piece, read, str(catalog.name))
+    return [Damage(topic, placed.topic_id.hex(), partition, *fault) for fault in faults]
+
+
+async def pieces_of_log(log: RemoteLog, read: ReadExtent, offset: int = 0) -> AsyncGenerator[Piece, None]:
+    """The pieces that end after `offset`, in order, and then the log's end. Only index pages are read."""
+    reached = max(offset, log.start_offset)
+    waiting = _ending_after(log.spans, reached)
+    while waiting:
+        span, page_fault = waiting.pop(), ""
+        if span.height:
+            try:
+                waiting += _ending_after(await finish_reading(read, children(span)), reached)
+                continue
+            except BAD_OBJECT as error:
+                page_fault = str(error)
+        yield Piece(log, reached, span, page_fault)
+        reached = max(reached, span.next_offset)
+    yield Piece(log, reached)
+
+
+def _ending_after(spans: Sequence[Span], offset: int) -> list[Span]:
     """The spans that end after `offset`, the last first."""
-    return [each for each in reversed(spans) if each.next_offset > offset]
+    return [span for span in reversed(spans) if span.next_offset > offset]
 
 
-async def _check(catalog: Catalog, read: ReadExtent, piece: _Piece) -> list[Damage]:
-    log, span, reached = piece.log, piece.span, piece.cursor.offset
-    start, end = (span.base_offset, span.next_offset) if span else (log.end_offset, log.end_offset)
-    faults: dict[str, _Fault] = {}
-    if (reached > log.start_offset or start > reached) and (flaw := _discontinuity(log, reached, start)):
-        name = str(catalog.name)
-        faults[name] = _Fault(min(reached, start), max(reached, start), name, f"{name} {flaw}")
-    for extent in filter(None, (span.content, span.aborted) if span else log.producer_layers):
-        if reason := piece.page_fault or await _extent_fault(read, piece, extent):
-            faults.setdefault(extent.object_name, _Fault(start, end, extent.object_name, reason))
-    topic = catalog.topics[piece.topic_id].name
-    return [Damage(topic, piece.topic_id.hex(), piece.cursor.partition, *it) for it in faults.values()]
+async def check_piece(piece: Piece, read: ReadExtent, catalog_name: str) -> list[Fault]:
+    """Download a piece, and return a fault for each bad object. A gap before the piece is the catalog's."""
+    log, reached, start = piece.log, piece.reached, piece.start_offset
+    faults: dict[str, Fault] = {}
+    holds_log_start = start <= reached == log.start_offset  # the first segment may begin before the log
+    flaw = "" if holds_log_start else _discontinuity(log, reached, start)
+    if flaw:
+        first, last = sorted((reached, start))
+        faults[catalog_name] = Fault(first, last, catalog_name, f"{catalog_name} {flaw}")
+    for extent in piece.extents:
+        reason = piece.page_fault or await _extent_fault(read, piece, extent)
+        if reason:
+            faults.setdefault(extent.object_name, Fault(start, piece.end_offset, extent.object_name, reason))
+    return list(faults.values())
 
 
-async def _extent_fault(read: ReadExtent, piece: _Piece, extent: Extent) -> str:
+async def _extent_fault(read: ReadExtent, piece: Piece, extent: Extent) -> str:
     try:
         data = await read(extent)
-    except _FAULTS as error:
+    except BAD_OBJECT as error:
         return str(error)
     if piece.span is None or extent is not piece.span.content:
         return ""
     flaw = await asyncio.to_thread(_segment_flaw, piece.log, piece.span, data)
-    return flaw and f"{extent.object_name} {flaw}"
+    return f"{extent.object_name} {flaw}" if flaw else ""
 
 
 def _segment_flaw(log: RemoteLog, span: Span, data: Buffer) -> str:
-    """The checksum of an extent does not cover damage from before the upload."""
+    """Check each batch, since the extent's checksum would not show damage from before the upload."""
     reached = span.base_offset
     try:
         for position, header in headers(data):

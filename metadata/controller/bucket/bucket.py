@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.bucket_keys import STORE_URL
+from metadata.controller.bucket.damage import lead_for_repair, update_damage
 from metadata.controller.bucket.upkeep import expire_catalogs, finish_object_copy
 from metadata.controller.bucket.urls import check_move, dependent_topic, wanted_url
 from metadata.controller.commands.bucket_commands import (
@@ -18,8 +19,10 @@ from metadata.controller.commands.bucket_commands import (
     ConfirmMetadata,
     ExpireCatalogs,
     FinishObjectCopy,
+    LeadForRepair,
     RaiseLeaderEpoch,
     SetBucket,
+    UpdateDamage,
 )
 from metadata.controller.decision import Decision, View
 from metadata.image import MetadataImage
@@ -47,6 +50,10 @@ def decide_bucket(view: View, command: BucketCommand) -> Decision[BucketReply]:
             records = expire_catalogs(image, command)
         case FinishObjectCopy():
             records = finish_object_copy(image, command)
+        case UpdateDamage():
+            records = update_damage(image, command)
+        case LeadForRepair():
+            records = lead_for_repair(view, command)
         case RaiseLeaderEpoch():
             records = _raise_epoch(image, command)
         case ConfirmMetadata():
@@ -65,7 +72,7 @@ def _set_bucket(image: MetadataImage, url: str) -> list[BucketRecord]:
     check_move(image, url)
     # The skipped number voids a round that is under way for the earlier URL.
     next_number = bucket.next_number + bool(bucket.url)
-    return [replace(bucket, url=url, catalog="", restore_point="", next_number=next_number)]
+    return [replace(bucket, url=url, catalog="", restore_point="", next_number=next_number, damage=())]
 
 
 def _raise_epoch(image: MetadataImage, command: RaiseLeaderEpoch) -> list[MetadataRecord]:

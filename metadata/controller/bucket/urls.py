@@ -12,6 +12,7 @@ from metadata.configs.bucket_keys import STORE_URL
 from metadata.configs.store_urls import StoreUrl
 from metadata.controller.settings.tiering import is_tiered
 from metadata.image import MetadataImage
+from metadata.records import BucketRecord
 
 
 def plain_url(text: str) -> str:
@@ -25,6 +26,12 @@ def plain_url(text: str) -> str:
 def wanted_url(image: MetadataImage, static: str) -> str:
     """The URL that the cluster should have, for a broker with this static value. Empty for no bucket."""
     return plain_url(image.configs.cluster_defaults.get(STORE_URL, image.bucket.url or static))
+
+
+def check_is_current_url(bucket: BucketRecord, url: str) -> None:
+    """Raise KafkaError if a command is about a bucket that the cluster has left."""
+    if bucket.url != url:
+        raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "The cluster's bucket has changed.")
 
 
 def dependent_topic(image: MetadataImage) -> str | None:

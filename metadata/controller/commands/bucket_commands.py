@@ -7,6 +7,8 @@ from uuid import UUID
 
 import msgspec
 
+from metadata.records import BucketDamage
+
 
 class SetBucket(msgspec.Struct, frozen=True):
     """Use a prefix that the sender has claimed. The empty URL turns the bucket off. Raises INVALID_CONFIG."""
@@ -53,6 +55,26 @@ class FinishObjectCopy(msgspec.Struct, frozen=True):
     topic_id: UUID
 
 
+class UpdateDamage(msgspec.Struct, frozen=True):
+    """Replace the `checked` entries of the known damage in the bucket `url` by the `found` entries.
+
+    An entry that has changed since the sender read it stays. Needs `Level.CHECKED_BACKUPS`.
+    """
+
+    url: str
+    checked: tuple[BucketDamage, ...]
+    found: tuple[BucketDamage, ...]
+
+
+class LeadForRepair(msgspec.Struct, frozen=True):
+    """Elect an in-sync follower, which has records that the bucket has lost and the leader has offloaded."""
+
+    topic_id: UUID
+    partition: int
+    partition_epoch: int
+    broker_id: int
+
+
 class RaiseLeaderEpoch(msgspec.Struct, frozen=True):
     """Give a partition a leader epoch `above` that of its remote log, which is newer than the metadata."""
 
@@ -68,5 +90,12 @@ class BucketReply(msgspec.Struct, frozen=True):
 
 
 BucketCommand: TypeAlias = (
-    SetBucket | CommitCatalog | ConfirmMetadata | ExpireCatalogs | FinishObjectCopy | RaiseLeaderEpoch
+    SetBucket
+    | CommitCatalog
+    | ConfirmMetadata
+    | ExpireCatalogs
+    | FinishObjectCopy
+    | RaiseLeaderEpoch
+    | UpdateDamage
+    | LeadForRepair
 )

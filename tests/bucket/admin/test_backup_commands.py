@@ -101,8 +101,9 @@ async def test_the_advice_of_a_verification_repairs_the_backup(site, cli, folder
         assert report.rows[1].startswith(f"orders 0 0-2 data/{path.name} is {word}")
         (advice,) = re.findall("`kraft (.+)`", report.stdout)
         assert "can upload these again" in (await cli.run(advice)).stdout
-        await back_up(site)
         assert (await cli.run("backups verify -o name", status=1)).rows == [f"data/{path.name}"]
+        assert path.name in (await cli.run("backups status", status=3)).stdout
+        assert path.name in (await cli.run("doctor", status=None)).stdout
         assert "is intact" in (await cli.run(advice, "--execute")).stdout
     await cli.run("backups restore orders --as copy --execute")
     assert (await cli.run("consume copy --exit")).rows == [*"abc"]

@@ -28,6 +28,9 @@ def epochs_of(log):
 
 
 def offload_to(log, limit, *, urgently=False):
+    """Offload while a catalog has the whole log."""
     if due := close_due_segments(log, limit, NOW_MS + 1000, urgently=urgently):
         sync(log)
+        known, log.remote = log.remote, RemoteLog(log.start_offset, log.end_offset, epochs=epochs_of(log))
         offload(log, due, limit, 100)
+        log.remote = known

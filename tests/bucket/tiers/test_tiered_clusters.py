@@ -276,7 +276,7 @@ def a_topic_outgrows_its_disk_without_a_refused_write():
     assert scene.read(0) == list(range(70))
 
 
-def a_failed_read_is_no_problem_of_a_requested_backup():
+def a_failed_read_of_a_lost_object_is_damage_on_each_broker():
     scene = Scene(2)
     scene.produce(range(2))
     scene.until_all(0, 2, 2)
@@ -285,7 +285,7 @@ def a_failed_read_is_no_problem_of_a_requested_backup():
     wanted = [FetchPartition(TOPIC, 0, -1, 0, -1, -1, 1 << 20)]
     (response,) = scene.ask(ApiKey.FETCH, FetchRequest(-1, 500, 1, 1 << 20, 1, 0, -1, wanted, [], ""))
     assert response.results[0].error_code == ErrorCode.KAFKA_STORAGE_ERROR
-    scene.set_store(Trouble.AWAY)
+    scene.world.until("the read leaves no finding", lambda: scene.cluster.image.bucket.damage)
 
     async def create(client):
         await client.metadata([])
@@ -293,7 +293,7 @@ def a_failed_read_is_no_problem_of_a_requested_backup():
 
     for created in scene.cluster.do(create):
         assert created.restore_point is None
-        assert lost not in str(created.problems)
+        assert lost in str(created.problems)
     assert lost in problems(scene.cluster)
 
 
@@ -308,7 +308,7 @@ def an_empty_policy_offloads_and_expires_nothing():
 @pytest.mark.parametrize(
     "story",
     [
-        a_failed_read_is_no_problem_of_a_requested_backup,
+        a_failed_read_of_a_lost_object_is_damage_on_each_broker,
         an_empty_policy_offloads_and_expires_nothing,
         only_uploaded_records_leave_or_expire,
         the_start_reaches_followers_and_the_catalog,

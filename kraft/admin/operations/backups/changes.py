@@ -36,17 +36,19 @@ class _Patience:
         await asyncio.sleep(_PAUSE)
 
 
-async def create_restore_point(target: Target, patience: float, on_look: OnLook) -> RestorePoint:
+async def create_restore_point(
+    target: Target, patience: float, on_look: OnLook, *, despite_damage: bool = False
+) -> RestorePoint:
     """Wait for a restore point with all that is acknowledged now.
 
-    Gives up after `patience` seconds with a problem, or without progress.
+    Gives up after `patience` seconds with a problem, or without progress. Known damage is such a problem.
     """
     waiting = _Patience(patience, "The brokers keep trying. See `kraft backups status`.")
     ticket, size, standstill = "", 0, ""
     while True:
         before = size
         try:
-            created = await ask(target, CREATE_BACKUP, CreateBackup(ticket))
+            created = await ask(target, CREATE_BACKUP, CreateBackup(ticket, despite_damage))
             if created.restore_point is not None:
                 return created.restore_point
             ticket, problems = created.ticket, problem_lines(created.problems)

@@ -1,4 +1,4 @@
-"""Lets the leaders upload damaged records again. A leader forgets the request when it stops."""
+"""Lets the leaders upload damaged records again, and learns which records they no longer have."""
 
 from __future__ import annotations
 

@@ -8,7 +8,14 @@ from typing import Final
 import msgspec
 
 from kafkawire.errors import ErrorCode
-from kafkawire.private.backups import DESCRIBE_BACKUPS, GLANCE_AT_BACKUPS, BackupProblem, BackupStatus
+from kafkawire.private.backups import (
+    CHECK_BACKUPS,
+    DESCRIBE_BACKUPS,
+    GLANCE_AT_BACKUPS,
+    BackupProblem,
+    BackupStatus,
+    CheckBackups,
+)
 from kafkawire.private.call import A, Nothing, PrivateCall, R
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.private_calls import ask_private
@@ -73,6 +80,17 @@ async def backup_status(target: Target) -> BackupStatus:
     return await ask(target, DESCRIBE_BACKUPS, Nothing())
 
 
+async def checked_status(target: Target, broker_id: int | None = None) -> BackupStatus:
+    """The state of the backup, after a broker has asked the store. A broker of 0.10.0 does not ask."""
+    timeout_ms = min(30_000, max(1, round(target.broker_timeout * 400)))
+    try:
+        return await ask(target, CHECK_BACKUPS, CheckBackups(timeout_ms), broker_id)
+    except OperationError as error:
+        if error.kind is not FailureKind.UNSUPPORTED:
+            raise
+    return await ask(target, DESCRIBE_BACKUPS, Nothing(), broker_id)
+
+
 async def require_bucket(target: Target) -> BackupStatus:
     """The state of the backup. Raises OperationError for a cluster without a bucket."""
     status = await backup_status(target)
@@ -83,10 +101,14 @@ async def require_bucket(target: Target) -> BackupStatus:
     return status
 
 
-async def visible_status(target: Target, broker_id: int | None, *, is_glance: bool = False) -> BackupStatus:
+async def visible_status(
+    target: Target, broker_id: int | None, *, is_glance: bool = False, asks_store: bool = False
+) -> BackupStatus:
     """Empty on Apache Kafka, on older nodes, and without DESCRIBE on the cluster."""
     try:
         async with asyncio.timeout(target.broker_timeout):
+            if asks_store:
+                return await checked_status(target, broker_id)
             return await ask(
                 target, GLANCE_AT_BACKUPS if is_glance else DESCRIBE_BACKUPS, Nothing(), broker_id
             )

@@ -233,7 +233,9 @@ async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Covera
     authorizers = await has_authorizer(target, compared)
     silent = (each for each in compared if each not in authorizers)
     coverage.note(Source.AUTHORIZERS, (f"broker {each} did not tell whether it has ACLs" for each in silent))
-    backup = await attempt(Source.BACKUP, lambda: visible_status(target, min(reachable, default=None)))
+    backup = await attempt(
+        Source.BACKUP, lambda: visible_status(target, min(reachable, default=None), asks_store=True)
+    )
     mirrors = await attempt(Source.MIRRORS, lambda: _mirrors(target)) or MirrorList()
     coverage.note(Source.MIRRORS, mirrors.gaps)
     if HIDDEN_QUORUM in coverage.gaps:  # the same permission hides these two without an error

@@ -11,16 +11,18 @@ from uuid import UUID
 from kafkawire.aliases import Buffer, TopicIdPartition
 from kraft.process.events import Events
 from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.bucket.checks.known_damage import KnownDamage
 from kraft.server.broker.bucket.store.catalogs import CatalogFollower
 from kraft.server.broker.bucket.store.pages import PageCache
 from kraft.server.broker.bucket.store.stores import OpenStores
 from kraft.server.broker.part import Part
 from kraft.server.object_store.opening import parse_url
-from kraft.server.object_store.owners import owner_name
+from kraft.server.object_store.owners import MissingMarkerError, owner_name
 from kraft.server.object_store.reading import finish_reading, read_extent
 from kraft.server.object_store.store import ObjectStore, OpenStore
-from logstore.remote.extents import BucketError, Extent, Reading
+from logstore.remote.extents import BucketError, DamagedObjectError, Extent, MissingObjectError, Reading
 from logstore.remote.remote_log import RemoteLog
+from metadata.bucket_damage import whole_bucket_damage
 from metadata.configs.bucket_keys import SECRETS_KEY, STORE_URL
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.backups.catalog import Catalog
@@ -46,7 +48,9 @@ class BucketAccess(Part):
         self.problems: dict[str, str] = {}
         """A line for each subject that fails now."""
         self.damaged: dict[TopicIdPartition, int] = {}
-        """The offsets from which remote logs are to be uploaded again."""
+        """The offsets from which the next round uploads remote logs again."""
+        self.damage = KnownDamage(self._keep_damaged_records)
+        base.replicas.on_added.append(self._note_damage)
         self._stores = OpenStores(open_store, base.directories.paths, base.clock.monotonic)
         self._stores.configure(base.configuration.store_settings(self.image))
         self._catalogs = CatalogFollower(base, self._stores, self.note_problem)
@@ -62,6 +66,15 @@ class BucketAccess(Part):
         self.image = image
         self._stores.configure(self.base.configuration.store_settings(image))
         self._catalogs.follow(image)
+        self.damage.follow(image.bucket)
+
+    def _keep_damaged_records(self) -> None:
+        """Tell all logs in one step, since retention could remove a record between two steps."""
+        for replica in self.base.replicas:
+            self._note_damage(replica)
+
+    def _note_damage(self, replica: LocalReplica) -> None:
+        replica.log.remote_damage = self.damage.offsets(replica.key)
 
     def replica_added(self, replica: LocalReplica) -> None:
         """See `Part`."""
@@ -107,7 +120,13 @@ class BucketAccess(Part):
         """The cluster's own store, for writes. Ask again for each piece of work: the settings may change."""
         if not self.image.bucket.url:
             raise BucketError(_NO_BUCKET)
-        return await self._stores.owned(self.image.bucket.url, self._owner)
+        url = self.image.bucket.url
+        try:
+            return await self._stores.owned(url, self._owner)
+        except MissingMarkerError as error:
+            if url == self.coordinated_url:  # another broker may only lack the volume
+                self.damage.report([whole_bucket_damage("", str(error))])
+            raise
 
     async def check_marker(self, *, again: bool = True) -> None:
         """Check that the prefix still has its marker. Without `again`, only after a failed check."""
@@ -119,14 +138,21 @@ class BucketAccess(Part):
         """Any store, for reads."""
         return await self._stores.open(url)
 
-    async def read(self, extent: Extent, topic_id: bytes | UUID) -> Buffer:
+    async def read(
+        self, extent: Extent, topic_id: bytes | UUID, *, suspects_bad_object: bool = True
+    ) -> Buffer:
         """The verified bytes of an extent, from the own bucket or else from the topic's origins."""
         topic = self.image.topics.find(topic_id if isinstance(topic_id, bytes) else topic_id.bytes)
         origins = topic.restored.urls if topic is not None and topic.restored is not None else ()
         stores = [await self.open(url) for url in dict.fromkeys((self.image.bucket.url, *origins)) if url]
         if not stores:
             raise BucketError(_NO_BUCKET)
-        return await read_extent(stores, extent)
+        try:
+            return await read_extent(stores, extent)
+        except (DamagedObjectError, MissingObjectError):
+            if suspects_bad_object:
+                self.damage.suspect(extent.object_name)
+            raise
 
     async def read_producer_layers(self, remote: RemoteLog, topic_id: bytes) -> list[bytes]:
         """The verified layers of the producers' state of a remote log, for `merge_layers`."""
@@ -189,4 +215,7 @@ class BucketAccess(Part):
 
     def problem_lines(self, *, only_delays: bool) -> list[str]:
         """All problems, or only the problems that may delay a restore point."""
-        return [line for each, line in self.problems.items() if not (only_delays and each in self._harmless)]
+        ignored = self._harmless if only_delays else ()
+        lines = [line for subject, line in self.problems.items() if subject not in ignored]
+        # The other brokers cannot see a finding that the metadata lack.
+        return lines + [f"the backup is damaged: {entry.reason}" for entry in self.damage.unrecorded[:1]]

@@ -118,6 +118,12 @@ class Bucket(LazyPart["BucketService"]):
         problems = tuple(await gather_problems(self._base, ()))
         return BackupStatus(problems=problems, ended=backup_end(self._base.metadata.image))
 
+    async def check(self, is_visible: Callable[[str], bool], timeout: float) -> BackupStatus:
+        """Answer CHECK_BACKUPS."""
+        if self.loaded is not None:
+            return await self.loaded.backup.check(is_visible, timeout)
+        return await self.describe(is_visible)
+
     async def retain(self, spared: SparedRecords) -> None:
         """Do the tiered topics' share of a round of retention. Raises StorageError."""
         if self.loaded is not None:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.admin.inspector import Inspector
+from kraft.server.broker.bucket.checks.mender import Mender
+from kraft.server.broker.bucket.checks.scrubber import Scrubber
 from kraft.server.broker.bucket.reads.remote_reads import RemoteReads
 from kraft.server.broker.bucket.restore.builds import LogBuilds
 from kraft.server.broker.bucket.restore.reports import BuildReports
@@ -35,7 +37,8 @@ class BucketService:
         access = self.access = BucketAccess(base, open_store)
         self.inspector = Inspector(access)
         calls = Calls(base)
-        self.backup = BackupState(access, calls)
+        scrubber = Scrubber(access, calls)
+        self.backup = BackupState(access, calls, scrubber)
         self._log_starts = LogStarts(access)
         self.reads = RemoteReads(access)
         self.restores = TopicRestores(access)
@@ -49,6 +52,8 @@ class BucketService:
             BackupCoordinator(access, calls),
             self.last_rounds,
             Upkeep(access, calls),
+            scrubber,
+            Mender(access, calls),
             self._log_starts,
             FollowerStarts(base),
             Candidates(access, calls, syncs),

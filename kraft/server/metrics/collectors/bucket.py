@@ -17,7 +17,7 @@ async def collect_bucket(broker: BrokerServer, out: Exposition) -> None:
     if (service := broker.context.bucket.loaded) is None:
         return
     access, counters = service.access, service.access.counters
-    out.add(BucketMetrics.PROBLEMS, len(access.problems))
+    out.add(BucketMetrics.PROBLEMS, len(access.problems) + len(access.damage.entries))
     for verb in ("put", "get", "list", "delete"):
         out.add(BucketMetrics.REQUESTS, counters.requests[verb], verb)
         out.add(BucketMetrics.ERRORS, counters.errors[verb], verb)

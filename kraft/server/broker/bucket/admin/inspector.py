@@ -1,16 +1,18 @@
-"""Reads the cluster's bucket for a command that cannot, and takes note of the damage that it has found."""
+"""Reads the cluster's bucket for `kraft backups`, and reports the damage that a verification finds."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from uuid import UUID
 
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.restore_points import (
     BeyondRepair,
+    Damage,
     PointChoice,
     PointContent,
     PointList,
@@ -21,7 +23,8 @@ from kafkawire.private.restore_points import (
 )
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.object_store.inspection import Inspection
-from logstore.remote.extents import BucketError
+from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
+from metadata.records import BucketDamage
 from replication.backups.names import CatalogName
 
 CONCURRENT_CALLS = 2
@@ -45,6 +48,8 @@ class Inspector:
             async with asyncio.timeout(timeout), self._slots:
                 yield kept
         except BucketError as error:
+            if isinstance(error, (DamagedObjectError, MissingObjectError)):
+                self._access.damage.suspect(self._access.image.bucket.catalog)
             raise KafkaError(ErrorCode.INVALID_REQUEST, str(error)) from None
         except TimeoutError:
             reason = f"{url} has not responded within {timeout:g} s. Raise --timeout, or check the store"
@@ -72,20 +77,36 @@ class Inspector:
     async def verify(self, step: VerifyStep, timeout: float) -> VerifiedStep:
         """Answer VERIFY_POINT."""
         async with self._inspection(timeout) as inspection:
-            return await inspection.verify(step)
+            verified = await inspection.verify(step)
+        bucket = self._access.image.bucket
+        if step.catalog in (bucket.catalog, bucket.restore_point):
+            self._access.damage.report(map(_finding, verified.damages))
+        for damage in verified.damages:  # later catalogs and other topics may share the object
+            self._access.damage.suspect(damage.object_name)
+        return verified
 
     def repair(self, asked: Repair) -> BeyondRepair:
         """Answer REPAIR_BACKUP. A partition of which this broker has no replica any more is skipped."""
-        lost, marks = [], self._access.damaged
-        for each in asked.damages:
-            replica = self._access.base.replicas.get(each.topic, each.partition)
-            if replica is None or replica.key[0].hex() != each.topic_id:
+        lost, upload_from = [], self._access.damaged
+        for damage in asked.damages:
+            replica = self._access.base.replicas.get(damage.topic, damage.partition)
+            if replica is None or replica.key[0].hex() != damage.topic_id:
                 continue
-            log = replica.log
-            if each.start_offset < each.end_offset <= log.start_offset:
+            log, start = replica.log, damage.start_offset
+            is_deleted = start < damage.end_offset <= log.start_offset
+            if is_deleted:
                 continue
-            if log.has_remote_head and each.start_offset < min(each.end_offset, log.local_start_offset):
-                lost.append(replace(each, end_offset=min(each.end_offset, log.local_start_offset)))
+            offloaded_end = min(damage.end_offset, log.local_start_offset)
+            if log.has_remote_head and start < offloaded_end:
+                lost.append(replace(damage, end_offset=offloaded_end))
             elif not asked.validate_only:
-                marks[replica.key] = min(each.start_offset, marks.get(replica.key, each.start_offset))
+                self._access.damage.report([_finding(damage)])
+                upload_from[replica.key] = min(start, upload_from.get(replica.key, start))
         return BeyondRepair(tuple(lost))
+
+
+def _finding(damage: Damage) -> BucketDamage:
+    offsets = damage.start_offset, damage.end_offset
+    return BucketDamage(
+        UUID(damage.topic_id), damage.partition, *offsets, damage.object_name[:200], damage.reason
+    )

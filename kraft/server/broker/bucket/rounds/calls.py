@@ -18,7 +18,7 @@ from kraft.server.transport.errors import PeerError, PeerTimeout
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from logstore.remote.extents import BucketError
-from metadata.controller.commands.bucket_commands import BucketCommand, BucketReply
+from metadata.controller.commands.bucket_commands import BucketCommand, BucketReply, ConfirmMetadata
 from metadata.image import MetadataImage
 from replication.backups.cuts import PartitionCut
 from replication.backups.moments import Notes
@@ -165,6 +165,10 @@ class Calls(Part):
         reply = await self._base.controller.call(command, TIMEOUT)
         assert isinstance(reply, BucketReply)
         return await self.image_from(reply.offset)
+
+    async def confirmed_image(self) -> MetadataImage:
+        """An image with all that the controller had committed before the call."""
+        return await self.command(ConfirmMetadata())
 
     async def image_from(self, offset: int, timeout: float = TIMEOUT) -> MetadataImage:
         """The newest image, once it has `offset`. Unlike the published image, it has all partitions."""

@@ -95,7 +95,8 @@ class Rounds:
         polled = await self._poll(image, ticket)
         self._check_time(before)
         has_work = any(each.has_work for each in polled.values())
-        is_doubted = bool(ticket) or len(polled) < len(serving_brokers(image))
+        has_silent_broker = len(polled) < len(serving_brokers(image))
+        is_doubted = bool(ticket) or has_silent_broker or access.damage.names(image.bucket.catalog)
         if before and is_doubted and not has_work and await is_lost(access, str(before.name)):
             self._saved = before.name, None, None  # so the copy in memory gives a new catalog
         notes = {each: reply.notes for each, reply in polled.items()}

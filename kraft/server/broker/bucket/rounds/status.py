@@ -15,6 +15,8 @@ from kafkawire.private.backups import BackupProblem, BackupStatus, CreatedBackup
 from kafkawire.steps import Steps
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.checks.scrubber import Scrubber
+from kraft.server.broker.bucket.checks.wording import damage_lines
 from kraft.server.broker.bucket.problems import backup_end, gather_problems
 from kraft.server.broker.bucket.rounds.calls import CREATE, REPORT, Calls, Outcome
 from logstore.remote.extents import BucketError
@@ -28,6 +30,10 @@ from replication.backups.rounds import Lag, coordinator_of, is_coordinator
 STATUS_TIMEOUT: Final = 2.0
 RETRY_PAUSE: Final = 0.2
 """Seconds before a client learns that no coordinator has taken its request."""
+CHECK_TIMEOUT: Final = 3.0
+"""Seconds for the check of a requested restore point."""
+MENDING_WAIT: Final = 0.5
+"""Seconds for which a request waits for the end of known damage, before the client asks again."""
 LOG_AFTER: Final = 10.0
 LOG_EVERY: Final = 600.0
 """Seconds until partitions that stay behind are logged, and between such lines."""
@@ -44,7 +50,8 @@ def restore_point(image: MetadataImage) -> RestorePoint | None:
 class BackupState:
     """Keeps the coordinator's last report, and gathers the brokers' problems on request."""
 
-    def __init__(self, access: BucketAccess, calls: Calls) -> None:
+    def __init__(self, access: BucketAccess, calls: Calls, scrubber: Scrubber) -> None:
+        self._scrubber = scrubber
         self._access = access
         self._base = access.base
         self._calls = calls
@@ -85,12 +92,29 @@ class BackupState:
             for lag in self._lags:
                 line = lag.line(names_topic=is_visible(lag.topic))
                 problems.append(BackupProblem(coordinator, line, lag.is_backlog))
-        return tuple(problems)
+        return (*problems, *self._damage_problems(is_visible))
+
+    def _damage_problems(self, is_visible: IsVisible) -> list[BackupProblem]:
+        lines = damage_lines(self._access.image, is_visible)
+        return [BackupProblem(self._base.identity.node_id, line) for line in lines]
+
+    async def check(self, is_visible: IsVisible, timeout: float) -> BackupStatus:
+        """Answer CHECK_BACKUPS."""
+        failure = await self._scrubber.check_on_request(timeout)
+        status = await self.describe(is_visible)
+        if failure is None or any(failure in problem.message for problem in status.problems):
+            return status
+        problem = BackupProblem(self._base.identity.node_id, f"the bucket cannot be checked: {failure}")
+        return replace(status, problems=(*status.problems, problem))
 
     async def describe(self, is_visible: IsVisible, *, asks_others: bool = True) -> BackupStatus:
         """Answer DESCRIBE_BACKUPS, or GLANCE_AT_BACKUPS."""
-        own = (BackupProblem(self._base.identity.node_id, each) for each in self._access.problems.values())
-        problems = await self._problems(is_visible) if asks_others else tuple(own)
+        if asks_others:
+            problems = await self._problems(is_visible)
+        else:
+            lines = self._access.problem_lines(only_delays=False)
+            own = (BackupProblem(self._base.identity.node_id, line) for line in lines)
+            problems = (*own, *self._damage_problems(is_visible))
         with contextlib.suppress(BucketError, TimeoutError):  # the problems have the cause
             async with asyncio.timeout(STATUS_TIMEOUT):
                 await self._access.current_catalog()
@@ -123,7 +147,9 @@ class BackupState:
             topics.append(TopicInBucket(topic.name, size, behind, is_restoring, origin))
         return topics
 
-    async def create(self, ticket: str, is_visible: IsVisible) -> CreatedBackup:
+    async def create(
+        self, ticket: str, is_visible: IsVisible, *, despite_damage: bool = False
+    ) -> CreatedBackup:
         """Answer CREATE_BACKUP. Raises KafkaError if the cluster has no bucket, and is not about to."""
         image, created = self._access.image, CreatedBackup(ticket)
         if not image.bucket.url:
@@ -133,9 +159,25 @@ class BackupState:
             created = await self._calls.ask(-1 if coordinator is None else coordinator, CREATE, ticket)
         except KafkaError:
             await asyncio.sleep(RETRY_PAUSE)
+        if created.restore_point and not despite_damage:
+            created = await self._checked(created.ticket, created.restore_point)
         if created.restore_point:
             return created
         return replace(created, problems=await self._problems(is_visible, only_delays=True))
+
+    async def _checked(self, ticket: str, point: RestorePoint) -> CreatedBackup:
+        """The reply for a new restore point, which shares objects that may have been lost long ago.
+
+        While damage is known, the reply has no restore point and no ticket. So the next request starts
+        another round, which uploads the damaged records again.
+        """
+        damage = self._access.damage
+        if not damage.entries:
+            await self._scrubber.check_on_request(CHECK_TIMEOUT)  # the round has shown that the store works
+        if not damage.entries:
+            return CreatedBackup(ticket, point)
+        await self._base.metadata.wait_until(lambda _: not damage.entries, MENDING_WAIT)
+        return CreatedBackup("")
 
     async def _check_wanted(self, is_visible: IsVisible) -> None:
         require(self._access.image, Level.BUCKET, "A backup")

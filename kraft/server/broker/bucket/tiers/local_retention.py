@@ -43,10 +43,10 @@ def _offload_some(access: BucketAccess, replica: LocalReplica, due: DueSegments)
 
 
 def _limit(access: BucketAccess, replica: LocalReplica) -> int:
-    """Dead letters read from the bucket. Only the repair of an object needs uploaded records on disk."""
+    """The offset below which records may leave the disk. No hold counts: dead letters read the bucket."""
     if access.base.replicas.by_key(replica.key) is not replica or replica.log.failed is not None:
         return 0
-    return min(offloadable_end(replica), access.damaged.get(replica.key, replica.log.end_offset))
+    return offloadable_end(replica)
 
 
 def _choose(access: BucketAccess, replica: LocalReplica) -> DueSegments | Load | None:

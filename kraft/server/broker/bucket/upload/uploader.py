@@ -4,6 +4,10 @@
 2. The logs take turns until each has reached its cut, or the time is over.
 3. Compacted logs that have grown in the bucket go on with their `renewal`, which takes over at the cut.
 4. A log whose put has failed keeps the segments before that put.
+
+A repair uploads a log again from its first damaged offset. Other replicas of a tiered log may have offloaded
+the intact records behind the damage. So an unfinished repair of such a log must not replace the old copy. The
+repair waits in the catalog as the log's `renewal`, and the next round goes on from there.
 """
 
 from __future__ import annotations
@@ -31,7 +35,6 @@ from replication.backups.cuts import PartitionCut, Uploaded
 from replication.backups.names import data_name
 from replication.holds import RetentionHold
 from replication.partition import LocalReplica
-from replication.tiers.limits import offloadable_end
 
 RENEWED_BYTES: Final = 64 << 20
 """Bytes that renewals may add to a round, beyond twice its new records."""
@@ -44,6 +47,7 @@ class _Work(NamedTuple):
     before: Uploaded
     upload: LogUpload | None = None
     renewal: LogUpload | None = None
+    damaged_at: int | None = None
 
 
 class Uploader:
@@ -60,6 +64,8 @@ class Uploader:
         """The bucket, its catalog, and the next catalog's number in the last round."""
         self._uncommitted: dict[TopicIdPartition, RemoteLog] = {}
         """The results of that round, from which another attempt at the same catalog goes on."""
+        self._repairs: dict[TopicIdPartition, tuple[int, RemoteLog]] = {}
+        """The unfinished repairs of tiered logs, each with the damaged offset at which it began."""
 
     def has_work(self, replica: LocalReplica) -> bool:
         """Whether a cut would change the remote log of a partition that this broker leads."""
@@ -121,13 +127,18 @@ class Uploader:
         if remote.start_offset > max(cut.start_offset, committed.start_offset):  # from a later cut
             remote = committed
         is_complete = damaged_at is None and is_current(view, remote, cut.start_offset, cut.end_offset)
+        repaired_from, repair = self._repairs.get(replica.key, (None, None))
+        if repair is not None and (repaired_from, repair) == (damaged_at, remote.renewal):
+            resumed = LogUpload(shared, replica, cut, repair, repair.end_offset)
+            return _Work(Uploaded(remote, is_complete=False), resumed, damaged_at=damaged_at)
+        self._repairs.pop(replica.key, None)
         upload = None if is_complete else LogUpload(shared, replica, cut, remote, damaged_at)
         if not needs_renewal(view, remote):
-            return _Work(Uploaded(replace(remote, renewal=None), is_complete), upload)
+            return _Work(Uploaded(replace(remote, renewal=None), is_complete), upload, damaged_at=damaged_at)
         # Even an empty renewal holds back the purges that would make a copy start again.
         renewal = remote.renewal if remote.renewal is not None and damaged_at is None else RemoteLog()
         before = Uploaded(replace(remote, renewal=renewal), is_complete)
-        return _Work(before, upload, LogUpload(shared, replica, cut, renewal))
+        return _Work(before, upload, LogUpload(shared, replica, cut, renewal), damaged_at)
 
     async def _run(self, shared: Round, works: Mapping[TopicIdPartition, _Work], deadline: float) -> None:
         uploads = [each.upload for each in works.values() if each.upload is not None]
@@ -158,9 +169,21 @@ class Uploader:
         return results
 
     def _result(self, work: _Work) -> Uploaded:
-        remote, is_complete = self._outcome(work.upload) or work.before
+        outcome = self._outcome(work.upload)
+        if outcome is not None and work.upload is not None and work.damaged_at is not None:
+            replica, previous = work.upload.replica, work.before.remote_log
+            offloadable_end = min(replica.log.agreed_end(previous), work.upload.cut.end_offset)
+            if replica.log.config.remote_storage_enable and outcome.remote_log.end_offset < offloadable_end:
+                self._repairs[replica.key] = work.damaged_at, outcome.remote_log
+                return Uploaded(replace(previous, renewal=outcome.remote_log), is_complete=False)
+            self._repairs.pop(replica.key, None)
+            if self._access.damaged.get(replica.key) == work.damaged_at:
+                del self._access.damaged[replica.key]
+        remote, is_complete = outcome or work.before
         if work.renewal is not None and has_tiered_records(work.renewal.replica.log.view):
             return Uploaded(replace(remote, renewal=None), is_complete)  # the copy may lack these records
+        if work.renewal is None:
+            return Uploaded(remote, is_complete)
         renewed = self._outcome(work.renewal)
         if renewed is not None and renewed.is_complete:
             return renewed
@@ -172,9 +195,4 @@ class Uploader:
             return None
         if draft.producer_layer:
             self._producer_layers[draft.remote.producer_layers[-1]] = draft.producer_layer
-        if self._access.damaged.get(upload.replica.key) == upload.damaged_at:
-            self._access.damaged.pop(upload.replica.key, None)
-        needed_end = min(offloadable_end(upload.replica), upload.cut.end_offset)
-        if upload.damaged_at is not None and draft.remote.end_offset < needed_end:
-            return None  # any replica may have offloaded the records behind the damage
         return Uploaded(draft.remote, draft.remote.end_offset == upload.cut.end_offset)

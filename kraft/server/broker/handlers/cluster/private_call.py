@@ -14,10 +14,12 @@ import msgspec
 from kafkawire.access.acls import ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.backups import (
+    CHECK_BACKUPS,
     CREATE_BACKUP,
     DESCRIBE_BACKUPS,
     GLANCE_AT_BACKUPS,
     RESTORE_TOPIC,
+    CheckBackups,
     CreateBackup,
 )
 from kafkawire.private.call import Nothing
@@ -85,7 +87,7 @@ class PrivateCallHandler:
             return msgspec.json.encode(
                 await self._context.registry.service.request(caller_of(request), asked)
             )
-        if call in (DESCRIBE_BACKUPS, CREATE_BACKUP):
+        if call in (DESCRIBE_BACKUPS, CHECK_BACKUPS, CREATE_BACKUP):
             return msgspec.json.encode(await self._backups(request, call.decode_argument(argument)))
         if call is RESTORE_TOPIC:
             return msgspec.json.encode(
@@ -106,10 +108,14 @@ class PrivateCallHandler:
             return msgspec.json.encode(reply)
         return await self._context.controller.forward_private(call.name, argument, timeout)
 
-    async def _backups(self, request: Request, asked: Nothing | CreateBackup) -> object:
+    async def _backups(self, request: Request, asked: Nothing | CheckBackups | CreateBackup) -> object:
         bucket, is_visible = self._context.bucket, self._context.rights.topic_filter(request)
         if isinstance(asked, CreateBackup):
-            return await bucket.service.backup.create(asked.ticket, is_visible)
+            return await bucket.service.backup.create(
+                asked.ticket, is_visible, despite_damage=asked.despite_damage
+            )
+        if isinstance(asked, CheckBackups):
+            return await bucket.check(is_visible, asked.timeout_ms / 1000)
         return await bucket.describe(is_visible)
 
     async def _finished(self, request: Request, group_id: str) -> list[FinishedTasks]:

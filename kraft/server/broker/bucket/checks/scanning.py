@@ -1,0 +1,147 @@
+"""Compares the bucket with the newest catalog. Each coroutine raises BucketError if the store fails.
+
+A scan costs a listing and the index pages. The listing shows each object that is missing or cut. Only a
+download shows a changed bit, so a scan can also download a range of the backup's bytes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Container
+from contextlib import aclosing
+from uuid import UUID
+
+from msgspec.structs import replace
+
+from kafkawire.aliases import Buffer, TopicIdPartition
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.rounds.calls import Calls
+from kraft.server.object_store.owners import MissingMarkerError
+from kraft.server.object_store.reading import ReadExtent, read_catalog
+from kraft.server.object_store.verification import BAD_OBJECT, Fault, Piece, check_piece, pieces_of_log
+from kraft.server.stepping.pace import in_turns
+from logstore.remote.extents import Extent
+from logstore.remote.remote_log import RemoteLog
+from metadata.bucket_damage import whole_bucket_damage
+from metadata.records import BucketDamage
+from replication.backups.names import DATA, data_number
+from replication.backups.rounds import origins
+
+
+async def check_catalogs(access: BucketAccess, calls: Calls) -> list[BucketDamage]:
+    """Check the marker, the newest catalog and the newest restore point. Also raises KafkaError."""
+    bucket = access.image.bucket
+    try:
+        await access.check_marker()
+    except MissingMarkerError as error:
+        return [whole_bucket_damage("", str(error))]
+    for name in dict.fromkeys(filter(None, (bucket.catalog, bucket.restore_point))):
+        try:
+            await read_catalog(await access.open(bucket.url), name)
+        except BAD_OBJECT as error:
+            finding = whole_bucket_damage(name, str(error))
+            current = (await calls.confirmed_image()).bucket  # an older catalog may have expired
+            if name == current.catalog:
+                return [finding]
+            if name == current.restore_point:  # a later, partial catalog still vouches for the records
+                return [replace(finding, end_offset=0)]
+    return []
+
+
+async def scan_objects(
+    access: BucketAccess, *, downloaded: range = range(0), suspects: Container[str] = ()
+) -> AsyncGenerator[list[BucketDamage], None]:
+    """Yield the findings of each damaged partition.
+
+    `downloaded` counts bytes of records, with all logs back to back. The scan downloads the segments that
+    begin in this range, and those in the `suspects`.
+    """
+    catalog = await access.current_catalog()
+    if catalog is None:
+        return
+    scan = _Scan(access, await _list_sizes(access), catalog.name.number, downloaded, suspects)
+    topics = sorted(catalog.topics.items())
+    keys = ((topic_id, index) for topic_id, topic in topics for index in range(len(topic.partitions)))
+    async for key in in_turns(keys, access.base.clock):
+        # A scan may take long, and meanwhile the objects of its first catalog may expire.
+        log = (access.catalog or catalog).remote_log(key)
+        faults = [] if log is None else await scan.check_log(key, log)
+        if faults:
+            yield [BucketDamage(UUID(bytes=key[0]), key[1], *fault) for fault in faults]
+
+
+async def _list_sizes(access: BucketAccess) -> dict[str, int]:
+    sizes: dict[str, int] = {}
+    for url in (*origins(access.image), access.image.bucket.url):  # the own copy is read first, so it counts
+        async for name, size in (await access.open(url)).list(DATA):
+            sizes[name] = size
+    return sizes
+
+
+class _Scan:
+    """`sizes` is a listing that began after the commit of the catalog `listed_number`."""
+
+    def __init__(
+        self,
+        access: BucketAccess,
+        sizes: dict[str, int],
+        listed_number: int,
+        downloaded: range,
+        suspects: Container[str],
+    ) -> None:
+        self._access = access
+        self._sizes = sizes
+        self._listed_number = listed_number
+        self._downloaded = downloaded
+        self._suspects = suspects
+        self._position = 0
+
+    async def check_log(self, key: TopicIdPartition, log: RemoteLog) -> list[Fault]:
+        read, faults = _reader(self._access, key), []
+        async with aclosing(pieces_of_log(log, read)) as pieces:
+            async for piece in pieces:
+                is_sampled = self._position in self._downloaded
+                self._position += piece.span.size if piece.span else 0
+                if is_sampled or piece.page_fault or any(map(self._looks_bad, piece.extents)):
+                    faults += await check_piece(piece, read, self._access.image.bucket.catalog)
+        return faults
+
+    def _looks_bad(self, extent: Extent) -> bool:
+        """Whether the extent needs a read. Only the read decides, since objects may move during a listing."""
+        name = extent.object_name
+        if name in self._suspects:
+            return True
+        if name in self._sizes:
+            return self._sizes[name] < extent.position + extent.size
+        is_newer_than_listing = (data_number(name) or 0) > self._listed_number
+        return not is_newer_than_listing
+
+
+async def first_fault(
+    access: BucketAccess, key: TopicIdPartition, log: RemoteLog, offsets: range, *, not_before: int = 0
+) -> Fault | None:
+    """Download the segments of a range until one is bad. Skips segments that begin below `not_before`."""
+    read, is_first = _reader(access, key), True
+    async with aclosing(pieces_of_log(log, read, offsets.start)) as pieces:
+        async for found in pieces:
+            # The range may begin inside the first segment, which is no overlap of two segments.
+            piece = found._replace(reached=min(found.reached, found.start_offset)) if is_first else found
+            is_first = False
+            if min(piece.reached, piece.start_offset) >= offsets.stop:
+                break
+            if piece.start_offset >= not_before:
+                for fault in await check_piece(piece, read, access.image.bucket.catalog):
+                    return fault
+    return None
+
+
+async def producers_fault(access: BucketAccess, key: TopicIdPartition, log: RemoteLog) -> Fault | None:
+    """Download the state of a log's producers."""
+    faults = await check_piece(Piece(log, log.end_offset), _reader(access, key), access.image.bucket.catalog)
+    return faults[0] if faults else None
+
+
+def _reader(access: BucketAccess, key: TopicIdPartition) -> ReadExtent:
+    async def read(extent: Extent) -> Buffer:
+        return await access.read(extent, key[0], suspects_bad_object=False)
+
+    return read
