@@ -21,6 +21,7 @@ from kraft.server.broker.bucket.tiers.candidates import Candidates
 from kraft.server.broker.bucket.tiers.followers import FollowerStarts
 from kraft.server.broker.bucket.tiers.local_retention import offload_segments
 from kraft.server.broker.bucket.tiers.log_starts import LogStarts
+from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
 from kraft.server.broker.bucket.upkeep.upkeep import Upkeep
 from kraft.server.broker.bucket.upload.uploader import Uploader
 from kraft.server.broker.disks.durability import SparedRecords
@@ -41,6 +42,7 @@ class BucketService:
         self.backup = BackupState(access, calls, scrubber)
         self._log_starts = LogStarts(access)
         self.reads = RemoteReads(access)
+        guard = DeletionGuard(access)
         self.restores = TopicRestores(access)
         self.last_rounds = LastRounds(access, calls)
         self.parts: tuple[Part, ...] = (
@@ -51,7 +53,8 @@ class BucketService:
             RoundMember(access, calls, Uploader(access)),
             BackupCoordinator(access, calls),
             self.last_rounds,
-            Upkeep(access, calls),
+            guard,
+            Upkeep(access, calls, guard),
             scrubber,
             Mender(access, calls),
             self._log_starts,

@@ -7,6 +7,7 @@ from typing import Final
 
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import Calls
+from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
 from kraft.server.object_store.reaching import reached_extents
 from kraft.server.object_store.reading import list_catalogs, read_catalog, read_extent
 from kraft.server.object_store.store import ObjectStore
@@ -28,7 +29,8 @@ LOOK_EVERY: Final = 3600.0
 class Expiry:
     """Expiry in one bucket. No request is made while nothing can be due."""
 
-    def __init__(self, access: BucketAccess, calls: Calls) -> None:
+    def __init__(self, access: BucketAccess, calls: Calls, guard: DeletionGuard) -> None:
+        self._guard = guard
         self._access = access
         self._calls = calls
         self._listed_point = access.image.bucket.restore_point
@@ -50,7 +52,10 @@ class Expiry:
         kept_from_ms = base.directories.expiry.now_ms() - retention
         is_due = self._next_point_ms is not None and self._next_point_ms + delay <= kept_from_ms
         is_busy, self._seen_catalog = image.bucket.catalog != self._seen_catalog, image.bucket.catalog
-        if is_due and not base.directories.expiry.is_held and not any(each.restored for each in image.topics):
+        is_allowed = (
+            is_due and not base.directories.expiry.is_held and not any(it.restored for it in image.topics)
+        )
+        if is_allowed and await self._guard.may_delete():
             await self._run(kept_from_ms, kept_from_ms - delay)
         elif self._is_forked or (is_busy and base.clock.monotonic() >= self._look_at):
             await self._own_catalogs(await self._access.store(), kept_from_ms - delay)

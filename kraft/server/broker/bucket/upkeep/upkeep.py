@@ -10,6 +10,7 @@ from typing import Final
 from kafkawire.errors import KafkaError
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import Calls
+from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
 from kraft.server.broker.bucket.upkeep.expiry import Expiry
 from kraft.server.broker.bucket.upkeep.origins import copy_from_origins
 from kraft.server.broker.part import Part, Stage
@@ -26,7 +27,8 @@ class Upkeep(Part):
 
     runs_from = Stage.UNFENCED
 
-    def __init__(self, access: BucketAccess, calls: Calls) -> None:
+    def __init__(self, access: BucketAccess, calls: Calls, guard: DeletionGuard) -> None:
+        self._guard = guard
         self._access = access
         self._calls = calls
 
@@ -34,7 +36,7 @@ class Upkeep(Part):
         """See `Part`."""
         access, calls = self._access, self._calls
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._serve("expiry", lambda: Expiry(access, calls).run_if_due))
+            group.create_task(self._serve("expiry", lambda: Expiry(access, calls, self._guard).run_if_due))
             group.create_task(self._serve("copying", lambda: partial(copy_from_origins, access, calls)))
 
     async def _serve(self, subject: str, new_work: Callable[[], Callable[[], Awaitable[None]]]) -> None:

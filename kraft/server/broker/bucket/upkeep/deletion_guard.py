@@ -1,0 +1,107 @@
+"""Writes the coordinator's signs of life, and says whether it may delete; see `replication.backups.signs`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import deque
+from typing import Final
+
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.part import Part, Stage
+from kraft.server.object_store.store import ObjectStore
+from kraft.server.stepping.backoff import Backoff
+from logstore.remote.extents import BucketError
+from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION
+from metadata.levels import Level, allows
+from replication.backups.signs import SIGNS, ForeignSigns, Sign, sign_period_ms
+
+FIRST_PAUSE: Final = 1.0
+LONGEST_PAUSE: Final = 30.0
+REMEMBERED_SIGNS: Final = 1000
+KEPT_SIGNS: Final = 2
+"""A listing is no snapshot. With two signs, it cannot miss both the new sign and the deleted one."""
+
+_SUBJECT: Final = "clone"
+
+
+class DeletionGuard(Part):
+    """Each deletion of catalogs or data asks `may_delete` first."""
+
+    runs_from = Stage.UNFENCED
+
+    def __init__(self, access: BucketAccess) -> None:
+        self._access = access
+        self._now = access.base.clock.monotonic
+        self._broker_id = access.base.identity.node_id
+        self._own: deque[Sign] = deque(maxlen=REMEMBERED_SIGNS)
+        self._foreign = ForeignSigns(self._broker_id)
+        self._listing = asyncio.Lock()
+
+    async def may_delete(self) -> bool:
+        """Whether no other copy of the cluster lives, by a new listing. Raises BucketError."""
+        if not allows(self._access.image, Level.CHECKED_BACKUPS):
+            return True  # nobody writes signs yet, so only the catalogs can show a clone
+        if not self._foreign.are_silent(self._now()):
+            return False
+        await self._list(await self._access.store())
+        return self._foreign.are_silent(self._now())
+
+    def _duty(self) -> tuple[str, int, int]:
+        """The bucket that needs this broker's signs, if any; their period; and the backup's retention."""
+        access = self._access
+        retention_ms = access.base.configuration.current(access.image, BACKUP_RETENTION)
+        interval_ms = access.base.configuration.current(access.image, BACKUP_INTERVAL)
+        url = access.coordinated_url if allows(access.image, Level.CHECKED_BACKUPS) else ""
+        return url, sign_period_ms(interval_ms, retention_ms), retention_ms
+
+    async def run(self) -> None:
+        """See `Part`."""
+        backoff, watched_url = Backoff(FIRST_PAUSE, LONGEST_PAUSE), ""
+        while True:
+            duty = url, period_ms, retention_ms = self._duty()
+            if url != watched_url:
+                self._foreign, watched_url = ForeignSigns(self._broker_id), url
+            pause = period_ms / 1000 if url else None
+            try:
+                if url:
+                    await self._sign(self._foreign.own_patience_ms(period_ms, retention_ms))
+                backoff.reset()
+            except BucketError:  # the rounds and the checks report a store that fails
+                self._foreign.store_failed()
+                pause = min(backoff.next(), period_ms / 1000)
+            self._note_problem(url)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(pause):
+                    while self._duty() == duty:
+                        await self._access.base.metadata.changed()
+
+    async def _sign(self, patience_ms: int) -> None:
+        store = await self._access.store()
+        sign = Sign(self._broker_id, patience_ms, self._access.token())
+        self._own.append(sign)  # first, since a put that fails may take effect later
+        await store.put(str(sign), b"")
+        own = await self._list(store)
+        outdated = own[:-KEPT_SIGNS]
+        if self._foreign.are_silent(self._now()):
+            outdated += sorted(self._foreign.present)
+        if outdated:
+            with contextlib.suppress(BucketError):  # the next sign tries again
+                await store.delete([str(sign) for sign in outdated])
+
+    async def _list(self, store: ObjectStore) -> list[Sign]:
+        """Note the foreign signs, and return the own signs that the store has, the oldest first."""
+        async with self._listing:  # or an older listing could replace a newer one
+            foreign = self._foreign
+            signs = {sign async for name, _ in store.list(SIGNS) if (sign := Sign.parse(name)) is not None}
+            foreign.listed(signs.difference(self._own), self._now())
+        return [sign for sign in self._own if sign in signs]
+
+    def _note_problem(self, url: str) -> None:
+        problem = None
+        if self._foreign.show_living_writer:
+            problem = (
+                f"two copies of this cluster write to {url}, so nothing is deleted there. Stop the clone. "
+                f"Deletion goes on after {BACKUP_RETENTION}, or when you delete the objects in {SIGNS}/"
+            )
+        self._access.note_problem(_SUBJECT, problem, delays_backup=False)

@@ -1,0 +1,102 @@
+"""Decides from the *signs of life* in a prefix whether this machine may delete objects there.
+
+A clone of a cluster's machines has the original's identity, so nothing on a disk tells a clone from a
+restart. Only the bucket can show that another copy lives. So each backup coordinator regularly puts an empty
+object, even while its cluster is idle:
+
+    alive/BROKER-PATIENCE-TOKEN
+
+A coordinator remembers the names of its own signs. Any other sign is from an earlier coordinator, or from
+another copy of the cluster. The two look alike, except that a living copy adds new signs. So deletion waits
+until no foreign sign has appeared for `PATIENCE` milliseconds. No wall clock takes part.
+
+For example, a coordinator that signs every 10 minutes asks for 30 minutes. After a restart, its successor
+finds that sign, sees no further one for 30 minutes, and then deletes again. A clone finds the same sign, but
+sees a new one every 10 minutes, and never deletes.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+SIGNS: Final = "alive"
+SIGNS_PER_RETENTION: Final = 8
+SHORTEST_PERIOD_MS: Final = 1000
+LONGEST_PERIOD_MS: Final = 600_000
+PERIODS_OF_PATIENCE: Final = 3
+SIGHTINGS_OF_A_COPY: Final = 3
+"""Listings with new foreign signs that prove a living copy. Two may only show a predecessor's last signs."""
+
+_SIGN: Final = re.compile(rf"{SIGNS}/([0-9]{{1,10}})-([0-9]{{1,19}})-([0-9a-z]+)")
+
+
+class Sign(NamedTuple):
+    """A sign of life. Its writer counts as gone after `patience_ms` without a further sign."""
+
+    broker_id: int
+    patience_ms: int
+    token: str
+
+    def __str__(self) -> str:
+        return f"{SIGNS}/{self.broker_id}-{self.patience_ms}-{self.token}"
+
+    @classmethod
+    def parse(cls, name: str) -> Sign | None:
+        """None for the name of any other object."""
+        found = _SIGN.fullmatch(name)
+        return None if found is None else cls(int(found[1]), int(found[2]), found[3])
+
+
+def sign_period_ms(interval_ms: int, retention_ms: int) -> int:
+    """The time between two signs. A short retention needs a short wait after a restart."""
+    return min(LONGEST_PERIOD_MS, max(retention_ms // SIGNS_PER_RETENTION, interval_ms, SHORTEST_PERIOD_MS))
+
+
+class ForeignSigns:
+    """Watches the signs that one coordinator has not written. Times are monotonic seconds."""
+
+    def __init__(self, broker_id: int) -> None:
+        self.present: frozenset[Sign] = frozenset()
+        self._broker_id = broker_id
+        self._quiet_since: float | None = None
+        self._sightings = 0
+        self._sightings_of_own_id = 0
+
+    def listed(self, signs: Iterable[Sign], now: float) -> None:
+        """Take the foreign signs of a listing."""
+        present = frozenset(signs)
+        new = present - self.present
+        self.present = present
+        if new or self._quiet_since is None:
+            self._quiet_since = now
+        self._sightings += bool(new)
+        self._sightings_of_own_id += any(sign.broker_id == self._broker_id for sign in new)
+        if self.are_silent(now):
+            self._sightings = self._sightings_of_own_id = 0
+
+    def store_failed(self) -> None:
+        """Start the wait again. A store that fails here may have refused the other copy's signs too."""
+        self._quiet_since = None
+
+    def are_silent(self, now: float) -> bool:
+        """Whether each other writer counts as gone, by the last listing."""
+        if self._quiet_since is None:
+            return False
+        patience_ms = max((sign.patience_ms for sign in self.present), default=0)
+        return (now - self._quiet_since) * 1000 >= patience_ms
+
+    @property
+    def show_living_writer(self) -> bool:
+        """Whether a clone writes signs, or a former coordinator that is cut off from this cluster."""
+        return self._sightings >= SIGHTINGS_OF_A_COPY
+
+    def own_patience_ms(self, period_ms: int, retention_ms: int) -> int:
+        """The patience that this coordinator's next sign asks for.
+
+        Another writer with this broker's id is certainly a copy. That copy must then outwait a long outage of
+        this cluster, also after a restart of its own. So the demand travels in the sign.
+        """
+        has_seen_copy = self._sightings_of_own_id >= SIGHTINGS_OF_A_COPY
+        return max(PERIODS_OF_PATIENCE * period_ms, retention_ms if has_seen_copy else 0)
