@@ -24,12 +24,21 @@ from kraft.server.object_store import catalog_writing
 from logstore.remote import building, spans
 from logstore.remote.reads import cache
 from logstore.remote.upload import basis, growth, merging, packing
-from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION, LAST_ROUND_TIMEOUT
+from metadata.configs.bucket_keys import (
+    BACKUP_INTERVAL,
+    BACKUP_RETENTION,
+    LAST_ROUND_TIMEOUT,
+    VERIFY_BYTES,
+    VERIFY_INTERVAL,
+)
 
 EVENTS, FLEETING, SCRATCH, ACCOUNTS, TASKS = "events", "fleeting", "scratch", key_writers.TOPIC, "tasks"
 WORKLOADS = {EVENTS: 0.85, FLEETING: 0.4, SCRATCH: 0.3, ACCOUNTS: 0.5, TOPIC: 0.45, TASKS: 0.3}
 """Each workload by its topic, and the share of the histories that have the workload."""
 UNCLEAN = "unclean"
+LOSES_OBJECT = "store-loses-object"
+VERIFY_EVERY = 3.0
+"""Seconds between the brokers' own checks of the bucket."""
 FAULTS: Mapping[str, tuple[float, float, float]] = {
     **{each.value: (2.0, 8.0, 0.6) for each in Trouble},
     "kill": (2.0, 6.0, 0.5),
@@ -48,11 +57,12 @@ FAULTS: Mapping[str, tuple[float, float, float]] = {
     "full-disk": (3.0, 8.0, 0.85),
     full_disks.KIND: (4.0, 10.0, 0.8),
     UNCLEAN: (1.0, 3.0, 0.85),
+    LOSES_OBJECT: (1.0, 4.0, 0.6),
     "elect": (1.0, 4.0, 0.5),
     "reassign": (1.5, 5.0, 0.6),
     "trim": (1.5, 5.0, 0.6),
 }
-"""Like `chaos.cluster.conditions.FAULTS`. The last three kinds are clients' requests."""
+"""Like `chaos.cluster.conditions.FAULTS`. The last four kinds are clients' requests."""
 CALM = 0.1
 DENSE = 0.12
 """The shares of the clusters without faults, and of the short histories in which most cuts meet a commit."""
@@ -118,6 +128,8 @@ class Setup:
             **(full_disks.SETTINGS if full_disks.KIND in rates.every else {}),
             "share.coordinator.state.topic.num.partitions": "1",
             LAST_ROUND_TIMEOUT: str(round(LAST_ROUND * 1000)),
+            VERIFY_INTERVAL: str(round(VERIFY_EVERY * 1000)),
+            VERIFY_BYTES: "0",  # `trials` counts the downloads of records
             BACKUP_INTERVAL: str(round(self.backup_interval * 1000)),
             BACKUP_RETENTION: str(round(self.backup_retention * 1000)),
         }

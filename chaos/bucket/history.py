@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from itertools import chain
 
-from chaos.bucket import operators, restores, trials, verdicts, workloads
+from chaos.bucket import green_status, operators, restores, trials, verdicts, workloads
 from chaos.bucket.conditions import (
     ACCOUNTS,
     EVENTS,
@@ -102,6 +102,8 @@ class BucketHistory:
                 self._restore_cluster(loses_origin=self._rng.random() < 0.7)
             self._finish_applications()
             self._judge_idle_cluster()
+            if self._story != PLANNED_END:
+                green_status.check_unannounced_loss(self._own)
             if self._story == PLANNED_END:
                 self._own.do(partial(restores.delete_after_last_record, self._own))
                 restores.stop_after_last_record(self._own)
@@ -161,6 +163,7 @@ class BucketHistory:
             *workloads.applications(own),
             Auditor(own),
             operators.BackupCreator(own),
+            green_status.StatusWatcher(own),
             operators.TopicOperator(own),
         )
 
@@ -215,6 +218,7 @@ class BucketHistory:
         point = self._rng.choice(("", self._rng.choice(self._points(loses_origin=loses_origin))))
         origin.faults.destroy()
         world.kill_clients()
+        green_status.put_back(origin)
         self._clusters.append(own := JudgedCluster(world, self._setup, origin, point))
         for machine in own.machines.values():
             machine.start()

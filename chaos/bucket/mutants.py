@@ -10,12 +10,23 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from chaos.bucket.conditions import ACCOUNTS, BY_SIZE, EVENTS, FLEETING, FOR_EVER, SCRATCH, UNCLEAN
+from chaos.bucket.conditions import (
+    ACCOUNTS,
+    BY_SIZE,
+    EVENTS,
+    FLEETING,
+    FOR_EVER,
+    LOSES_OBJECT,
+    SCRATCH,
+    UNCLEAN,
+)
 from chaos.bucket.history import DELETED_TOPIC, DISASTER, LAGGING_BROKER, ONE_TOPIC, PLANNED_END, STEADY
 from chaos.bucket.stores import Trouble
 from chaos.simulation.planting import Mutant, Replacement
 from chaos.simulation.scenario import Scenario
 from kraft.server.broker.bucket import bucket
+from kraft.server.broker.bucket.admin.inspector import Inspector
+from kraft.server.broker.bucket.checks.scrubber import Scrubber
 from kraft.server.broker.bucket.reads.remote_reads import RemoteReads
 from kraft.server.broker.bucket.restore import builds, topic_choice
 from kraft.server.broker.bucket.restore.cluster import ClusterRestore
@@ -28,6 +39,7 @@ from kraft.server.broker.bucket.upload import log_upload
 from kraft.server.broker.bucket.upload.uploader import Uploader
 from kraft.server.broker.disks import log_cleaner
 from kraft.server.broker.handlers.records import client_reads
+from kraft.server.object_store import confirming
 from kraft.server.object_store.reaching import reached_extents
 from kraft.server.object_store.reading import read_catalog, read_extent
 from kraft.server.object_store.store import ObjectStore
@@ -125,6 +137,15 @@ def _search_whole_points(
 
 async def _save_nothing(*_args: Any) -> dict[bytes, str]:
     return {}
+
+
+async def _believe_the_store(*_args: Any) -> bool:
+    return True
+
+
+async def _verify_and_forget(inspector: Inspector, step: Any, timeout: float) -> Any:
+    async with inspector._inspection(timeout) as inspection:
+        return await inspection.verify(step)
 
 
 _SMALL = {
@@ -248,6 +269,21 @@ MUTANTS: Mapping[str, Mutant] = {
         "an object stays if no catalog has ever had it (Inkless 494)",
         _around(expiry, "_delete", _delete_known),
         small_story(STEADY, Trouble.LOSES_REPLIES.value),
+    ),
+    "put-not-confirmed": Mutant(
+        "an upload counts although a bit has changed on its way",
+        ((confirming, "is_confirmed", _believe_the_store),),
+        small_story(STEADY, Trouble.CHANGES_BITS.value, tiers_events=False),
+    ),
+    "known-damage-forgotten": Mutant(
+        "the cluster forgets the damage that a verification has found",
+        ((Inspector, "verify", _verify_and_forget),),
+        small_story(STEADY, LOSES_OBJECT, tiers_events=False),
+    ),
+    "bucket-never-scanned": Mutant(
+        "the brokers do not verify the bucket by themselves",
+        ((Scrubber, "_is_regular_scan_due", lambda *_args: False),),
+        small_story(STEADY, LOSES_OBJECT, length=0.1),
     ),
     "cut-without-hold": Mutant(
         "the brokers note their high watermarks, and do not hold them",

@@ -18,8 +18,9 @@ from chaos.cluster.machines.loops import Simulator
 from chaos.simulation.object_store import MemoryStore
 from chaos.simulation.trace import Trace
 from kafkawire.aliases import Buffer
+from kraft.server.object_store.confirming import Receipt, put_confirmed
 from kraft.server.object_store.store import ObjectStore, StoredObject
-from logstore.remote.extents import BucketError, Extent
+from logstore.remote.extents import BucketError, Extent, MissingObjectError
 
 LATENCY = (0.002, 0.015)
 SLOW_LATENCY = (0.3, 1.5)
@@ -44,6 +45,8 @@ class Trouble(Enum):
     FAILS_DELETES = "store-fails-deletes"
     """A delete removes some of its objects, and fails."""
     AWAY = "store-away"
+    CHANGES_BITS = "store-changes-bits"
+    """A bit of a new data object changes on its way, and the store checks no digest."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -75,6 +78,8 @@ class Stores:
         """All objects by name. Another prefix may have a copy under the same name."""
         self.reads: set[tuple[str, int]] = set()
         """The name and the position of each range that was requested."""
+        self.lost: set[str] = set()
+        """The objects that no request finds, until they are put back from the store's versioning."""
 
     def __getitem__(self, url: str) -> MemoryStore:
         if url not in self._prefixes:
@@ -128,7 +133,20 @@ class _NodeStore:
 
     async def put(self, name: str, data: Buffer) -> None:
         self._prefix.requests.append(("put", name))
-        await self._change(await self._admit(), partial(self._stores.store, self.url, name, bytes(data)))
+        is_new_data = name.startswith("data/") and name not in self._stores.ever_put
+        await put_confirmed(self, name, data, partial(self._send, name, bytes(data), may_change=is_new_data))
+
+    async def _send(self, name: str, data: bytes, *, may_change: bool) -> Receipt:
+        troubles = await self._admit()
+        is_changed = may_change and troubles == [Trouble.CHANGES_BITS]
+
+        def store() -> None:
+            self._stores.store(self.url, name, data)
+            if is_changed:
+                self._prefix.objects[name] = data[:-1] + bytes([data[-1] ^ 1])
+
+        await self._change(troubles, store)
+        return Receipt(has_checked_digest=not is_changed)
 
     async def delete(self, names: Sequence[str]) -> None:
         self._prefix.requests.append(("delete", ""))
@@ -142,6 +160,8 @@ class _NodeStore:
         self._stores.reads.add((name, position))
         troubles = await self._admit()
         await asyncio.sleep(self._latency(troubles))
+        if name in self._stores.lost:
+            raise MissingObjectError(f"{name} is missing in {self.url}")
         data = await self._prefix.get(name, position, size)
         await self._reply(troubles)
         return data
@@ -152,6 +172,7 @@ class _NodeStore:
         while True:
             troubles = await self._admit()
             page = sorted([each async for each in self._prefix.list(folder) if each.name > after])
+            page = [each for each in page if each.name not in self._stores.lost]
             await self._reply(troubles)
             for each in reversed(page[:LISTING_PAGE]):
                 yield each

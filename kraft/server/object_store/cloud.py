@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import hashlib
 import os
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from datetime import timedelta
+from functools import partial
 from typing import Any, Final, TypeVar
 
 from obstore.exceptions import BaseError
@@ -17,6 +17,7 @@ from kafkawire.aliases import Buffer
 from kraft.server.object_store.cloud_errors import CloudFailure
 from kraft.server.object_store.cloud_options import cloud_options
 from kraft.server.object_store.cloud_threads import start_threads
+from kraft.server.object_store.confirming import Receipt, WrongDigestError, put_confirmed
 from kraft.server.object_store.store import StoredObject, check_name
 from logstore.remote.extents import BucketError, MissingObjectError
 from metadata.configs.store_urls import StoreUrl
@@ -26,8 +27,6 @@ T = TypeVar("T")
 TIMEOUT = 180.0
 """Seconds for a call with all its attempts, whatever the options say."""
 NAMES_PER_CALL: Final = 1000
-PUT_ATTEMPTS: Final = 3
-"""Attempts at a put whose bytes change on their way."""
 
 _STORES: Final[Mapping[str, Any]] = {"s3": S3Store, "gs": GCSStore, "az": AzureStore}
 _RETRIES: Final = {
@@ -40,10 +39,6 @@ _RETRIES: Final = {
 
 class _PastEndError(BucketError):
     """A range begins at or after the object's end."""
-
-
-class _WrongDigestError(BucketError):
-    """The store has refused a put, because the bytes do not match their digest."""
 
 
 class CloudStore:
@@ -78,31 +73,12 @@ class CloudStore:
     async def put(self, name: str, data: Buffer) -> None:
         """See `ObjectStore`."""
         check_name(name)
-        for _ in range(PUT_ATTEMPTS):
-            if await self._put_and_confirm(name, data):
-                return
-        with contextlib.suppress(BucketError):  # a reader of the listing must not take the object for intact
-            await self.delete([name])
-        raise BucketError(
-            f"cannot write to {self.url}: the bytes change on their way. Check the network and any proxy"
-        )
+        await put_confirmed(self, name, data, partial(self._send, name, data))
 
-    async def _put_and_confirm(self, name: str, data: Buffer) -> bool:
-        """Put an object, and return whether the store has confirmed its bytes.
-
-        S3 checks the digest that the put carries. obstore can send no digest to Google or Azure. Google
-        responds with the object's MD5 as the ETag, unless the bucket has its own encryption key. In all other
-        cases, the object is read back.
-        """
-        # One request, since the parts of an abandoned multipart upload would be billed for ever.
-        request = self._store.put_async(name, data, use_multipart=False)
-        try:
-            stored = await self._call("write to", request)
-        except _WrongDigestError:
-            return False
-        if self._sends_digest or await asyncio.to_thread(_is_md5_of, stored["e_tag"] or "", data):
-            return True
-        return await asyncio.to_thread(_are_equal, await self.get(name), data)
+    async def _send(self, name: str, data: Buffer) -> Receipt:
+        """One request, since the parts of an abandoned multipart upload would be billed for ever."""
+        stored = await self._call("write to", self._store.put_async(name, data, use_multipart=False))
+        return Receipt(self._sends_digest, stored["e_tag"] or "")
 
     async def get(self, name: str, position: int = 0, size: int | None = None) -> Buffer:
         """See `ObjectStore`."""
@@ -149,15 +125,6 @@ class CloudStore:
         if name is not None and failure.is_missing_object:
             raise MissingObjectError(f"{name} is missing in {self.url}")
         if failure.is_wrong_digest:
-            raise _WrongDigestError(f"cannot {verb} {self.url}: the request has changed on its way")
+            raise WrongDigestError(f"cannot {verb} {self.url}: the request has changed on its way")
         kind = _PastEndError if failure.is_past_end else BucketError
         raise kind(f"cannot {verb} {self.url}: {failure.cause(self._endpoint)}")
-
-
-def _is_md5_of(etag: str, data: Buffer) -> bool:
-    digest = etag.strip('"').lower()
-    return len(digest) == 32 and digest == hashlib.md5(data, usedforsecurity=False).hexdigest()
-
-
-def _are_equal(first: Buffer, second: Buffer) -> bool:
-    return bytes(first) == bytes(second)  # memoryviews compare item by item, which is far slower

@@ -78,10 +78,9 @@ class Inspector:
         """Answer VERIFY_POINT."""
         async with self._inspection(timeout) as inspection:
             verified = await inspection.verify(step)
-        bucket = self._access.image.bucket
-        if step.catalog in (bucket.catalog, bucket.restore_point):
-            self._access.damage.report(map(_finding, verified.damages))
-        for damage in verified.damages:  # later catalogs and other topics may share the object
+        # Also for an older point, since later points share its objects. The mender's next read decides.
+        self._access.damage.report(map(_finding, verified.damages))
+        for damage in verified.damages:  # other topics may share the object
             self._access.damage.suspect(damage.object_name)
         return verified
 
