@@ -105,6 +105,8 @@ class RestoreTopic(msgspec.Struct, frozen=True):
     number: int | None = None
     validate_only: bool = False
     topic_id: str | None = None
+    untiered: bool = False
+    """Whether a tiered topic loses its keys of tiering, so that each replica downloads all records."""
 
 
 class TopicInBackup(msgspec.Struct, frozen=True):

@@ -243,6 +243,7 @@ async def restore(
     name: options.NewName = None,
     at: options.At = None,
     topic_id: options.TopicId = None,
+    untiered: options.Untiered = False,
     wait: options.Wait = "2m",
 ) -> None:
     """Create a topic from the backup, with the same offsets. Shows a preview without --execute.
@@ -253,7 +254,12 @@ async def restore(
     """
     patience, choice, target = parse_duration_ms(wait) / 1000, options.point_choice(at), session.target
     asked = RestoreTopic(
-        topic, topic if name is None else name, choice.at_ms, choice.number, topic_id=topic_id
+        topic,
+        topic if name is None else name,
+        choice.at_ms,
+        choice.number,
+        topic_id=topic_id,
+        untiered=untiered,
     )
     await require_bucket(target)
     if any(each.name == asked.name for each in await fetch_topics(target)):
@@ -261,6 +267,10 @@ async def restore(
             FailureKind.CONFLICT, f"topic {asked.name!r} exists", "Choose a new name with --as."
         )
     plan = session.previewed(await ask(target, RESTORE_TOPIC, replace(asked, validate_only=True)))
+    if untiered and plan.topic_id is None:
+        raise OperationError(
+            FailureKind.UNSUPPORTED, "--untiered needs kraft-node 0.11.0", "Upgrade the nodes."
+        )
     if topic_id is not None and plan.topic_id is None:
         raise OperationError(
             FailureKind.UNSUPPORTED, "--id needs kraft-node 0.11.0", "Upgrade the nodes, or use --at."

@@ -60,6 +60,9 @@ Wait = Annotated[
 ]
 
 
+Untiered = Annotated[bool, typer.Option("--untiered", help="Download a tiered topic, and end its tiering")]
+
+
 def time_ms(text: str | None) -> int | None:
     """Milliseconds since 1970, if a time is given."""
     return None if text is None else parse_time_ms(text, SystemClock().wall_ms())

@@ -11,7 +11,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.bucket_keys import STORE_URL
 from metadata.controller.bucket.damage import lead_for_repair, update_damage
 from metadata.controller.bucket.upkeep import expire_catalogs, finish_object_copy
-from metadata.controller.bucket.urls import check_move, dependent_topic, wanted_url
+from metadata.controller.bucket.urls import check_move, dependent_topic, moved_topics, wanted_url
 from metadata.controller.commands.bucket_commands import (
     BucketCommand,
     BucketReply,
@@ -63,7 +63,7 @@ def decide_bucket(view: View, command: BucketCommand) -> Decision[BucketReply]:
     return Decision(records, BucketReply(image.offset + len(records)))
 
 
-def _set_bucket(image: MetadataImage, url: str) -> list[BucketRecord]:
+def _set_bucket(image: MetadataImage, url: str) -> list[MetadataRecord]:
     bucket = image.bucket
     if url == bucket.url:
         return []
@@ -72,7 +72,13 @@ def _set_bucket(image: MetadataImage, url: str) -> list[BucketRecord]:
     check_move(image, url)
     # The skipped number voids a round that is under way for the earlier URL.
     next_number = bucket.next_number + bool(bucket.url)
-    return [replace(bucket, url=url, catalog="", restore_point="", next_number=next_number, damage=())]
+    moved = moved_topics(image)
+    moved_ids = {record.topic_id for record in moved}
+    damage = tuple(entry for entry in bucket.damage if entry.topic_id in moved_ids)
+    return [
+        *moved,
+        replace(bucket, url=url, catalog="", restore_point="", next_number=next_number, damage=damage),
+    ]
 
 
 def _raise_epoch(image: MetadataImage, command: RaiseLeaderEpoch) -> list[MetadataRecord]:

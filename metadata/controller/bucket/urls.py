@@ -8,11 +8,13 @@
 from __future__ import annotations
 
 from kafkawire.errors import ErrorCode, KafkaError
+from metadata.bucket_damage import ALL_TOPICS
 from metadata.configs.bucket_keys import STORE_URL
 from metadata.configs.store_urls import StoreUrl
 from metadata.controller.settings.tiering import is_tiered
 from metadata.image import MetadataImage
-from metadata.records import BucketRecord
+from metadata.levels import Level, allows
+from metadata.records import BucketRecord, RestoredTopicRecord
 
 
 def plain_url(text: str) -> str:
@@ -44,10 +46,40 @@ def dependent_topic(image: MetadataImage) -> str | None:
 
 def check_move(image: MetadataImage, url: str) -> None:
     """Raise KafkaError(INVALID_CONFIG) if the change to `url` would cut a topic off from its records."""
-    if plain_url(url) != image.bucket.url and (topic := dependent_topic(image)) is not None:
-        raise KafkaError(
-            ErrorCode.INVALID_CONFIG,
-            f"{STORE_URL} stays {image.bucket.url} while the topic '{topic}' is tiered or being restored. "
-            "To give up its records in the bucket, delete the topic, or set remote.storage.enable=false and "
-            "remote.log.delete.on.disable=true.",
+    bucket, topic = image.bucket, dependent_topic(image)
+    if plain_url(url) == bucket.url or topic is None:
+        return
+    restoring = next((each.name for each in image.topics if each.restored is not None), None)
+    if restoring is not None:
+        reason = f"the topic '{restoring}' is being restored or moved"
+    elif not url.strip():
+        reason = f"the topic '{topic}' is tiered"
+    elif not allows(image, Level.CHECKED_BACKUPS):
+        reason = f"the topic '{topic}' is tiered. A move needs `kraft features upgrade`"
+    elif any(entry.topic_id == ALL_TOPICS for entry in bucket.damage):
+        reason = f"the topic '{topic}' is tiered, and the bucket is too damaged for a move"
+    else:
+        return
+    raise KafkaError(
+        ErrorCode.INVALID_CONFIG,
+        f"{STORE_URL} stays {bucket.url} while {reason}. To give up its records in the bucket, delete the "
+        "topic, or set remote.storage.enable=false and remote.log.delete.on.disable=true.",
+    )
+
+
+def moved_topics(image: MetadataImage) -> list[RestoredTopicRecord]:
+    """The records that let the tiered topics follow the cluster into another bucket.
+
+    A move is a restore that needs no logs: the old bucket becomes each topic's origin. Readers fall back to
+    the origin until the backup coordinator has copied the topic's objects.
+    """
+    bucket = image.bucket
+    if not bucket.catalog:  # no record has left a disk yet
+        return []
+    tiered = (topic.topic_id for topic in image.topics if is_tiered(image.configs.topic(topic.name)))
+    return [
+        RestoredTopicRecord(
+            topic_id, (bucket.url,), bucket.catalog, topic_id, needs_logs=False, needs_objects=True
         )
+        for topic_id in tiered
+    ]

@@ -16,6 +16,7 @@ from kraft.server.object_store.reading import list_catalogs
 from kraft.server.object_store.secrets import metadata_of
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import STORE_URL
+from metadata.configs.topic_keys import TIERING
 from metadata.controller.bucket.restores import first_factor
 from metadata.controller.commands.bucket_commands import BucketReply, ConfirmMetadata
 from metadata.controller.commands.restore_commands import RestoreOneTopic
@@ -59,6 +60,10 @@ class TopicRestores:
         if saved_topic is None:
             raise BucketError(f"{chosen.catalog.name} is damaged: its metadata lack the topic {asked.topic}")
         topic = replace(backed_up_topic(saved_image, saved_topic), name=asked.name, mirrored=None)
+        if asked.untiered:
+            tiering_keys = {key.name for key in TIERING}
+            kept = {name: value for name, value in topic.configs.items() if name not in tiering_keys}
+            topic = replace(topic, configs=kept)
         await self._send(RestoreOneTopic(source_of(url, chosen.catalog), topic, asked.validate_only))
         config = base.configuration.log_config_for(base.metadata.image, topic.configs)
         return RestoredTopic(

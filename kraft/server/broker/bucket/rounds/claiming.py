@@ -11,10 +11,11 @@ from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.part import Part, Stage
+from kraft.server.object_store.reading import read_catalog
 from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import STORE_URL
-from metadata.controller.bucket.urls import check_move, wanted_url
+from metadata.controller.bucket.urls import check_move, dependent_topic, wanted_url
 from metadata.controller.commands.bucket_commands import SetBucket
 from metadata.levels import FOUNDING, Level, require
 
@@ -65,6 +66,8 @@ class Claiming(Part):
         if url != image.bucket.url:
             require(image, Level.BUCKET, STORE_URL)
             check_move(image, url)
+            if image.bucket.catalog and dependent_topic(image) is not None:  # a move needs the old bucket
+                await read_catalog(await self._access.open(image.bucket.url), image.bucket.catalog)
             if url:
                 await self._access.claim(url)
             await self._calls.command(SetBucket(url))

@@ -66,7 +66,8 @@ class _Copy:
         # Earlier restore points also need what retention has dropped since. A living origin may lack that.
         with contextlib.suppress(MissingObjectError):
             source = await read_catalog(self._origins[0], restored.catalog)
-            await self._logs(source.topics[restored.source_topic_id.bytes].partitions)
+            saved = source.topics.get(restored.source_topic_id.bytes)  # a moved topic may be newer
+            await self._logs(saved.partitions if saved is not None else ())
 
     async def _logs(self, logs: Iterable[RemoteLog]) -> None:
         extents = reached_extents(partial(read_extent, [self._own, *self._origins]), logs, set())

@@ -1,0 +1,47 @@
+"""A tiered topic is not tied to its bucket."""
+
+import pytest
+
+from chaos.mirrors.operators import call
+from kafkawire.private.backups import RESTORE_TOPIC, RestoreTopic
+from metadata.configs.bucket_keys import STORE_URL
+from tests.bucket.rounds.scripts import back_up, forked, order, problems, restart, setting
+from tests.bucket.tiers.scenes import TOPIC, Scene
+
+pytestmark = pytest.mark.cluster
+
+
+def offloaded():
+    scene = Scene(2)
+    scene.produce(range(6))
+    scene.until_all(0, 6, 6)
+    return scene
+
+
+@forked
+def test_a_cluster_moves_to_another_bucket_with_its_tiered_topic():
+    scene = offloaded()
+    cluster = scene.cluster
+    assert "is tiered" in str(order(cluster, setting(STORE_URL, "")))
+    order(cluster, setting(STORE_URL, "s3://logs/new"))
+    scene.world.until("the bucket stays", lambda: cluster.image.bucket.url == "s3://logs/new")
+    scene.produce([6])
+    scene.world.until("the old bucket is needed", lambda: not cluster.image.topics.get(TOPIC).restored)
+    cluster.store.objects.clear()
+    restart(cluster, *cluster.brokers)
+    scene.until_in_sync()
+    back_up(cluster)
+    scene.until_all(0, 7, 7)
+    assert (scene.read(0), problems(cluster)) == ([*range(7)], "")
+
+
+@forked
+def test_an_untiered_restore_brings_all_records_to_each_disk():
+    scene = offloaded()
+    cluster = scene.cluster
+    cluster.do(lambda client: call(RESTORE_TOPIC, RestoreTopic(TOPIC, "back", untiered=True), client))
+    scene.world.until("the logs are not built", lambda: len([*cluster.replicas(("back", 0))]) == 2)
+    scene.world.run_for(3)
+    for replica in cluster.replicas(("back", 0)):
+        assert (replica.log.local_start_offset, replica.log.config.remote_storage_enable) == (0, False)
+        assert replica.log.end_offset >= 6
