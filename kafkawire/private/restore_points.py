@@ -127,6 +127,32 @@ class BeyondRepair(msgspec.Struct, frozen=True):
     damages: tuple[Damage, ...]
 
 
+class CopiesQuery(msgspec.Struct, frozen=True):
+    """Asks how far one broker's logs and the bucket's copies of these partitions go."""
+
+    partitions: Annotated[tuple[tuple[str, _Index], ...], msgspec.Meta(max_length=1000)]
+
+
+class PartitionCopies(msgspec.Struct, frozen=True):
+    """`uploaded_end` is None if the broker has no catalog. `local_end` leaves out diverged records."""
+
+    topic: str
+    partition: int
+    is_tiered: bool
+    local_end: int
+    uploaded_end: int | None
+
+
+class Copies(msgspec.Struct, frozen=True):
+    """The partitions that the caller may describe. `point` is the number of the newest catalog."""
+
+    point: int | None
+    partitions: tuple[PartitionCopies, ...]
+
+
+COMPARE_COPIES: Final = PrivateCall(
+    "backups.compare_copies", CopiesQuery, Copies, AclOperation.DESCRIBE, changes=False
+)
 LIST_POINTS: Final = PrivateCall(
     "backups.list_points", PointQuery, PointList, AclOperation.DESCRIBE, changes=False
 )
@@ -147,6 +173,7 @@ REPAIR_BACKUP: Final = PrivateCall(
 )
 
 POINT_CALLS: Final[tuple[PrivateCall[Any, Any], ...]] = (
+    COMPARE_COPIES,
     LIST_POINTS,
     DESCRIBE_POINT,
     VERIFY_POINT,

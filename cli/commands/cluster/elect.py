@@ -11,6 +11,7 @@ from cli.frame.changes import Impact
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.terminal.tables import Cell, Styled, Table
+from kraft.admin.operations.backups.elections import uploaded_records_at_stake
 from kraft.admin.operations.cluster.elections import (
     NONE_ALIVE,
     ElectionPlan,
@@ -56,6 +57,7 @@ async def elect(
         session.warn(*await hidden_topics(session.target))
     if unclean and plan.possible:
         session.warn("an unclean election loses the records that the new leader lacks")
+        session.warn(*await uploaded_records_at_stake(session.target, plan.possible))
     action, execute = f"elect {counted(len(plan.possible), 'leader')}", not session.is_preview
     if plan.possible and session.proceeds(action, Impact.DESTROYS if unclean else Impact.ALTERS):
         plan = await apply_elections(session.target, plan)

@@ -12,7 +12,10 @@ from msgspec.structs import replace
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.restore_points import (
     BeyondRepair,
+    Copies,
+    CopiesQuery,
     Damage,
+    PartitionCopies,
     PointChoice,
     PointContent,
     PointList,
@@ -24,6 +27,7 @@ from kafkawire.private.restore_points import (
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.object_store.inspection import Inspection
 from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
+from metadata.controller.settings.tiering import is_tiered
 from metadata.records import BucketDamage
 from replication.backups.names import CatalogName
 
@@ -83,6 +87,26 @@ class Inspector:
         for damage in verified.damages:  # other topics may share the object
             self._access.damage.suspect(damage.object_name)
         return verified
+
+    def compare_copies(self, query: CopiesQuery, is_visible: Callable[[str], bool]) -> Copies:
+        """Answer COMPARE_COPIES, without a request to the store."""
+        access, image = self._access, self._access.image
+        catalog = access.catalog if access.has_current_catalog else None
+        found = []
+        for name, index in query.partitions:
+            topic, replica = image.topics.get(name), access.base.replicas.get(name, index)
+            if topic is None or not is_visible(name):
+                continue
+            remote = None if catalog is None else access.remote_log((topic.topic_id.bytes, index))
+            local_end = 0 if replica is None else replica.log.end_offset
+            if remote is not None and replica is not None:
+                local_end = max(replica.log.agreed_end(remote), remote.start_offset)
+            uploaded_end = None if remote is None else remote.end_offset
+            found.append(
+                PartitionCopies(name, index, is_tiered(image.configs.topic(name)), local_end, uploaded_end)
+            )
+        newest = CatalogName.parse(image.bucket.catalog)
+        return Copies(None if newest is None else newest.number, tuple(found))
 
     def repair(self, asked: Repair) -> BeyondRepair:
         """Answer REPAIR_BACKUP. A partition of which this broker has no replica any more is skipped."""

@@ -36,6 +36,7 @@ from metadata.configs.bucket_keys import SECRETS_KEY
 from metadata.controller.bucket.bucket import check_commit
 from metadata.controller.bucket.urls import dependent_topic
 from metadata.controller.commands.bucket_commands import CommitCatalog, ConfirmMetadata
+from metadata.controller.settings.tiering import is_tiered
 from metadata.image import MetadataImage
 from metadata.levels import Level, allows
 from replication.backups import rounds
@@ -198,6 +199,8 @@ class Rounds:
                 number, self._time(before, time_ms), self._access.token(), rounds.is_whole(cut, before)
             )
             await self._write(before, name, cut.image, topics)
+            if before is not None:
+                _report_dropped_records(before, logs, cut.image)
         return is_late and any(cut.behind.get(key) is Obstacle.NOT_UPLOADED for key in logs)
 
     async def _upload(self, number: int, cut: Cut) -> dict[TopicIdPartition, RemoteLog]:
@@ -274,3 +277,30 @@ def restores_alike(catalog: Catalog, image: MetadataImage, key: str | None) -> b
         return False
     fresh = metadata_of(replace(catalog, metadata=metadata, secrets=secrets), key)
     return rounds.restorable(saved) == rounds.restorable(fresh)
+
+
+def _report_dropped_records(
+    before: Catalog, logs: Mapping[TopicIdPartition, RemoteLog], image: MetadataImage
+) -> None:
+    """Name the restore point with the tiered records that a stale leader's log has replaced."""
+    for key, new in logs.items():
+        old, topic = before.remote_log(key), image.topics.find(key[0])
+        if (
+            old is None
+            or topic is None
+            or topic.mirrored is not None
+            or not is_tiered(image.configs.topic(topic.name))
+        ):
+            continue
+        if old.epochs == new.epochs and old.end_offset <= new.end_offset:  # the usual case
+            continue
+        kept_end = max(old.agreed_end(new.epochs, new.end_offset), new.start_offset, old.start_offset)
+        if kept_end < old.end_offset:
+            Events("broker").error(
+                "backup.records_dropped",
+                topic=topic.name,
+                partition=key[1],
+                offset=kept_end,
+                end=old.end_offset,
+                point=before.name.number,
+            )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.restore_points import PointChoice, PointQuery, Repair, VerifyStep
+from kafkawire.private.restore_points import CopiesQuery, PointChoice, PointQuery, Repair, VerifyStep
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.network.dispatch import Request
 
@@ -15,7 +15,7 @@ METADATA_WAIT = 1.0
 async def answer_point_call(
     context: BrokerContext,
     request: Request,
-    asked: PointQuery | PointChoice | VerifyStep | Repair,
+    asked: CopiesQuery | PointQuery | PointChoice | VerifyStep | Repair,
     timeout: float,
 ) -> object:
     """The reply to a call, within about `timeout` seconds. Raises KafkaError."""
@@ -34,5 +34,7 @@ async def answer_point_call(
             return await inspector.describe(asked, lambda name: sees_all or may_describe(name), timeout)
         case VerifyStep():
             return await inspector.verify(asked, timeout)
+        case CopiesQuery():
+            return inspector.compare_copies(asked, rights.topic_filter(request))
         case Repair():
             return inspector.repair(asked)

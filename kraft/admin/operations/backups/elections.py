@@ -1,0 +1,51 @@
+"""Says what an unclean election would do to the records in the bucket."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from kafkawire.private.restore_points import COMPARE_COPIES, CopiesQuery, PartitionCopies
+from kraft.admin.operations.backups.status import ask
+from kraft.admin.operations.cluster.elections import PlannedElection
+from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.target import Target
+
+PARTITIONS_PER_CALL: Final = 1000
+
+
+async def uploaded_records_at_stake(target: Target, elections: Sequence[PlannedElection]) -> list[str]:
+    """A line for each partition of which the bucket has, or may have, more than the new leader."""
+    lines = []
+    for leader in sorted({election.after for election in elections}):
+        led = [(election.topic, election.partition) for election in elections if election.after == leader]
+        for first in range(0, len(led), PARTITIONS_PER_CALL):
+            query = CopiesQuery(tuple(led[first : first + PARTITIONS_PER_CALL]))
+            try:
+                copies = await ask(target, COMPARE_COPIES, query, leader)
+            except OperationError as error:
+                if error.kind is FailureKind.UNAVAILABLE:
+                    lines.append(f"broker {leader} has not compared its logs with a bucket: {error.reason}")
+                break  # otherwise the cluster has no bucket, or does not show it
+            if copies.point is not None:
+                lines += filter(None, (stake(found, leader, copies.point) for found in copies.partitions))
+    return lines
+
+
+def stake(copies: PartitionCopies, leader: int, point: int) -> str | None:
+    """The line for one partition, if the bucket may be ahead."""
+    name = f"{copies.topic}-{copies.partition}"
+    restore = f"`kraft backups restore {copies.topic} --at {point} --as NAME`"
+    if copies.uploaded_end is None:
+        unknown = f"{name}: broker {leader} cannot read the bucket, "
+        unknown += f"which may have records from offset {copies.local_end} on"
+        if copies.is_tiered:
+            return f"{unknown}. Waiting for the store would save them. Otherwise only {restore} has them"
+        return f"{unknown}. {restore} has them"
+    ahead = copies.uploaded_end - copies.local_end
+    if ahead <= 0:
+        return None
+    known = f"{name}: the bucket has {ahead:,} records that broker {leader} lacks"
+    if copies.is_tiered:
+        return f"{known}. The new leader keeps them, and waits for the store if it must"
+    return f"{known}. They leave the topic, and {restore} has them"

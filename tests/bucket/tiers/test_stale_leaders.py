@@ -1,0 +1,48 @@
+"""An unclean election without the store is announced before, and named afterwards."""
+
+import pytest
+
+from chaos.bucket.stores import Trouble
+from chaos.mirrors.operators import call
+from kafkawire.apis import ApiKey
+from kafkawire.private.restore_points import COMPARE_COPIES, CopiesQuery
+from kafkawire.protocol.topics.elect_leaders import ElectLeadersRequest
+from kraft.admin.operations.backups.elections import stake
+from kraft.process.events import Events
+from tests.bucket.rounds.scripts import forked
+from tests.bucket.tiers.scenes import TOPIC, Scene
+
+pytestmark = pytest.mark.cluster
+
+
+@forked
+def test_the_preview_says_what_waiting_saves_and_an_event_names_the_point_with_the_records():
+    errors = {}
+    Events.error = lambda _, event, **fields: errors.setdefault(event, fields)
+    scene = Scene(2, local_retention_ms=-2, min_insync_replicas=1)
+    leader, stale = scene.state.replicas
+    scene.produce(range(2))
+    scene.world.run_for(2)
+    scene.stop(stale)
+    scene.until_in_sync(1)
+    scene.produce(range(2, 6))
+    scene.world.until("nothing is uploaded", lambda: scene.remote.end_offset == 6)
+    scene.set_store(Trouble.AWAY)
+    scene.stop(leader)
+    scene.machines[stale].start()
+    scene.world.run_for(8)
+
+    async def compare(client):
+        await client.metadata([])
+        return await call(COMPARE_COPIES, CopiesQuery(((TOPIC, 0),)), client, stale)
+
+    copies = scene.cluster.do(compare)
+    line = stake(copies.partitions[0], stale, copies.point)
+    assert "from offset 2 on. Waiting for the store would save them" in line
+    election = ElectLeadersRequest(1, [ElectLeadersRequest.TopicPartitions(TOPIC, [0])], 9000)
+    scene.cluster.do(lambda client: client.call_any(ApiKey.ELECT_LEADERS, election))
+    scene.until_in_sync(1)
+    scene.set_store(None)
+    scene.world.until("no event names the records", lambda: "backup.records_dropped" in errors, 60)
+    dropped = errors["backup.records_dropped"]
+    assert (dropped["offset"], dropped["end"], dropped["point"] >= copies.point) == (2, 6, True)
