@@ -38,7 +38,7 @@ def await_expiry(cluster):
     cluster.world.until("restore points stay", lambda: catalogs() == [cluster.image.bucket.catalog])
 
 
-def deleted_topics_and_orphans_go_after_the_retention_and_then_requests_end():
+def deleted_topics_and_orphans_go_after_the_retention_and_then_only_signs_of_life_follow():
     cluster = with_topics("kept", "deleted", "revived")
     cluster.store.objects |= {data_name(1, "orphan"): b"an orphan", "data/notes.txt": b"a note"}
     for name in ("deleted", "revived"):
@@ -57,7 +57,8 @@ def deleted_topics_and_orphans_go_after_the_retention_and_then_requests_end():
     cluster.world.run_for(1.0)
     cluster.store.requests.clear()
     cluster.world.run_for(15.0)
-    assert cluster.store.requests == []
+    asked = {name.partition("/")[0] for _, name in cluster.store.requests}
+    assert asked <= {"alive", ""}  # signs of life, and their deletion
 
 
 def a_restored_cluster_outlives_the_backup_of_its_origin():
@@ -97,7 +98,7 @@ def copies_go_on_after_a_break_that_expiry_has_slept_through():
     "script",
     [
         copies_go_on_after_a_break_that_expiry_has_slept_through,
-        deleted_topics_and_orphans_go_after_the_retention_and_then_requests_end,
+        deleted_topics_and_orphans_go_after_the_retention_and_then_only_signs_of_life_follow,
         a_restored_cluster_outlives_the_backup_of_its_origin,
     ],
 )

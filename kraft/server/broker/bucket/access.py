@@ -50,7 +50,6 @@ class BucketAccess(Part):
         self.damaged: dict[TopicIdPartition, int] = {}
         """The offsets from which the next round uploads remote logs again."""
         self.damage = KnownDamage(self._keep_damaged_records)
-        base.replicas.on_added.append(self._note_damage)
         self._stores = OpenStores(open_store, base.directories.paths, base.clock.monotonic)
         self._stores.configure(base.configuration.store_settings(self.image))
         self._catalogs = CatalogFollower(base, self._stores, self.note_problem)
@@ -79,6 +78,7 @@ class BucketAccess(Part):
     def replica_added(self, replica: LocalReplica) -> None:
         """See `Part`."""
         self._catalogs.update_log(replica)
+        self._note_damage(replica)
 
     async def run(self) -> None:
         """See `Part`."""
