@@ -14,7 +14,7 @@ from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds import member
 from kraft.server.broker.bucket.rounds import round as rounds
-from kraft.server.broker.bucket.upkeep import expiry
+from kraft.server.broker.bucket.upkeep import deletion_guard, expiry
 from kraft.server.object_store.owners import owner_name
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION, COPY_RATE, STORE_URL
 from replication.leader import LeaderRole
@@ -148,6 +148,7 @@ def test_a_clone_on_the_same_prefix_is_named_and_deletes_nothing():
 
 @forked
 def test_an_original_that_wakes_behind_a_clones_expiry_keeps_its_new_records():
+    deletion_guard.allows = lambda *_: False  # as before level 12, when nobody writes signs of life
     BucketAccess._owner, expiry.LOOK_EVERY = owner_name("cloned", UUID(int=1)), 2.0
     scene = Scene(1)
     cluster = scene.cluster

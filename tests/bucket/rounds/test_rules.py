@@ -100,10 +100,10 @@ def test_only_the_dynamic_default_moves_the_bucket_and_the_move_voids_a_round(be
         decide(bench, CommitCatalog(1, "a", 2))
 
 
-def test_a_tiered_topic_keeps_its_bucket_and_its_catalog(bench):
+def test_a_tiered_topic_keeps_a_bucket_and_its_catalog(bench):
     bench.create((1,), remote_storage_enable="true")
-    for url in ("", "s3://logs/other"):
-        assert "while the topic 't' is tiered" in refusal(bench, STORE_URL, url)
+    assert "while the topic 't' is tiered" in refusal(bench, STORE_URL, "")
+    assert refusal(bench, STORE_URL, "s3://logs/other") is None
     assert refusal(bench, STORE_URL, f"{URL}/") is None
     with pytest.raises(KafkaError, match="the topic 't' needs it"):
         decide(bench, CommitCatalog(1, "", 2))
