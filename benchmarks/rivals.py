@@ -20,7 +20,7 @@ from interop import apache_kafka
 from interop.jvm import java, tail
 from kraft.launch.children import StartError, reserve_port
 from kraft.launch.local_cluster import HOST
-from kraft.process.parent_exit import die_with_parent
+from kraft.system.parent_exit import die_with_parent
 
 JVM_OPTIONS = (
     "-Xmx1G",

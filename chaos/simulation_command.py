@@ -29,6 +29,7 @@ from chaos.simulation.layers import (
     run_seeds,
 )
 from kraft.process.complaints import MISUSE, complain
+from kraft.system import posix
 from kraft.version import is_compiled
 
 LayerName = Annotated[
@@ -152,12 +153,12 @@ def _trace(console: Console, layer: str, plan: Plan) -> int:
     logging.getLogger("kraft").addHandler(handler)
     logging.getLogger("kraft").setLevel(logging.INFO)
     # A closed pipe, as with `| head`, ends the program and is not a failure of the history.
-    before = signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+    before = signal.signal(posix.signal.SIGPIPE, signal.SIG_DFL)
     try:
         return _print_result(console, layer, plan, run_plan(plan, layer, printed=True))
     finally:
         sys.stdout.flush()
-        signal.signal(signal.SIGPIPE, before)
+        signal.signal(posix.signal.SIGPIPE, before)
 
 
 def _print_result(console: Console, layer: str, plan: Plan, outcome: LayerResult) -> int:

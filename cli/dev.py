@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import shlex
 import shutil
-import signal
 import socket
 import sys
 import tempfile
@@ -33,9 +32,12 @@ from kraft.launch.local_cluster import (
 from kraft.launch.secure import PASSWORD_FILE
 from kraft.process.bind_errors import bind_failure
 from kraft.process.complaints import MISUSE, complain, complaints_in
-from kraft.process.signals import stop_signals
 from kraft.server.config import ConfigError
 from kraft.server.config.sources import from_assignments
+from kraft.system import loops
+from kraft.system.children import describe_exit
+from kraft.system.signals import stop_signals
+from kraft.system.sockets import ignore_old_connections
 from logstore.checkpoints import META_PROPERTIES, MetaPropertiesError, read_meta_properties
 from logstore.disk.storage import LocalStorage, StorageError
 
@@ -72,7 +74,7 @@ def run_dev(options: DevOptions) -> int:
         _check_security(plan, secure=options.secure, has_data=bool(kept))
         plan.directory.mkdir(parents=True, exist_ok=True)
         cluster = LocalCluster(plan, {**DEVELOPMENT_SETTINGS, **kept, **given}, secure=options.secure)
-        return asyncio.run(_supervise(cluster, kept=options.data_dir is not None))
+        return loops.run(_supervise(cluster, kept=options.data_dir is not None))
     except (ConfigError, ValueError) as error:
         return complain(str(error), MISUSE)
     except (StartError, StorageError) as error:
@@ -143,7 +145,7 @@ def _check_ports(plan: ClusterPlan) -> None:
         if port is None:
             continue
         with socket.socket() as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            ignore_old_connections(probe)
             try:
                 probe.bind((HOST, port))
             except OverflowError:
@@ -223,7 +225,6 @@ def _announce_clients(folder: Path, authority: Path) -> None:
 async def _report_end(process: ManagedProcess) -> None:
     """Report the exit of a node, with the error that the node printed."""
     status = await process.wait()
-    how = f"status {status}" if status >= 0 else signal.Signals(-status).name
-    announce(f"{process.name} ended ({how}); its log: {process.log_path}")
+    announce(f"{process.name} ended ({describe_exit(status)}); its log: {process.log_path}")
     for reason in complaints_in(process.log_tail()):
         announce(f"  {reason}")

@@ -23,6 +23,7 @@ from kraft.server.quorum.identity import listed
 from kraft.server.quorum.recovery import RecoveryError, RecoveryPlan, plan_recovery, recover
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY
 from kraft.server.quorum.voter_set import Voter
+from kraft.server.system.disks import open_storage
 from logstore.checkpoints import MetaPropertiesError, read_meta_properties
 from logstore.disk.files import LOG
 from logstore.disk.storage import LocalStorage, StorageError
@@ -71,7 +72,7 @@ def _read_own(directory: str) -> Voter:
 
 
 def _recover(config: NodeConfig, own: Voter, *, execute: bool) -> list[str]:
-    storage, directory = LocalStorage(), config.metadata_dir
+    storage, directory = open_storage(for_node=False), config.metadata_dir
     configured = {each.node_id: (each.address.host, each.address.port) for each in config.cluster.voters}
     plan = plan_recovery(storage, directory, own, configured)
     with ThreadPoolExecutor() as threads:

@@ -14,14 +14,13 @@ import signal
 from collections.abc import Iterator
 from multiprocessing.connection import Connection
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
 
 from kraft.credentials.private_files import replace_file
 from kraft.process.clock import SystemClock
-from kraft.process.parent_exit import die_with_parent
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.cluster_memory import CLUSTER_PROPERTIES
 from kraft.server.config import NodeConfig
@@ -30,6 +29,8 @@ from kraft.server.data_directories import FormatError
 from kraft.server.object_store.opening import open_store, parse_url
 from kraft.server.object_store.reading import list_catalogs
 from kraft.server.object_store.restore_point import find_authority, open_point
+from kraft.system import CAN_FORK, loops
+from kraft.system.parent_exit import die_with_parent
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import SECRETS_KEY, STORE_URL
 from metadata.configs.restore_keys import (
@@ -135,7 +136,9 @@ def _keep_authority(config: NodeConfig, authority: bytes) -> None:
 
 def _check_in_child(config: NodeConfig, url: str, at: str) -> _Checked:
     """The store's library hangs in a process that is forked after its first request, as by `--processes`."""
-    context = multiprocessing.get_context("fork")
+    if not CAN_FORK:
+        return loops.run(_check_backup(config, url, at))
+    context: Any = multiprocessing.get_context("fork")  # mypy knows no forks on Windows
     ours, theirs = context.Pipe(duplex=False)
     child = context.Process(target=_answer, args=(theirs, os.getpid(), config, url, at), daemon=True)
     with ours:

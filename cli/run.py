@@ -13,7 +13,6 @@ from cli.configs import report_mistakes
 from cli.node_import import import_node
 from kraft.process.complaints import complain
 from kraft.process.events import LogFormat
-from kraft.process.parent_exit import die_with_parent
 from kraft.server.config import ConfigError, NodeConfig, ProcessConfig, Setting, build_config
 from kraft.server.config.build import directories_in
 from kraft.server.config.machine import MachineDefaults, user_secret
@@ -21,6 +20,7 @@ from kraft.server.config.sources import collect_settings
 from kraft.server.config.start import Start, StartFlags
 from kraft.server.data_directories import FormatError, deriving_cluster_id
 from kraft.server.joining.errors import JoinError
+from kraft.system.parent_exit import die_with_parent
 from metadata.configs.restore_keys import RESTORE_POINT, RESTORE_URL
 
 KEYS: Final = {

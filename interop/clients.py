@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import hashlib
 import os
 import re
@@ -18,6 +17,7 @@ from pathlib import Path
 
 from interop.jvm import SHORT_LIVED
 from interop.targets import Unavailable
+from kraft.system import posix
 
 FOLDER = Path(__file__).parent
 ROOT = FOLDER.parent
@@ -30,7 +30,7 @@ _INSTALL_ATTEMPTS = 2
 _VERSION_ARGUMENT = {"go": "version", "java": "-version", "kcat": "-V"}
 _VERSION = re.compile(r"(?:librdkafka |\bgo|[vV ]|\")(\d+(?:\.\d+)*)")
 _TAIL = 40
-_LOCK = Path(tempfile.gettempdir()) / f"kraft-interop-{os.geteuid()}.lock"
+_LOCK = Path(tempfile.gettempdir()) / f"kraft-interop-{posix.os.geteuid()}.lock"
 _ENVIRONMENT = {
     "MAVEN_OPTS": " ".join(
         ("-Xmx512m", "-Dmaven.wagon.http.retryHandler.count=3", "-Dmaven.wagon.rto=60000", *SHORT_LIVED)
@@ -135,9 +135,9 @@ def _install_lock() -> Iterator[None]:
 
     Processes share the homes, and all checkouts share the download caches. Maven 3 does not lock its cache.
     """
-    descriptor = os.open(_LOCK, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
+    descriptor = os.open(_LOCK, os.O_RDWR | os.O_CREAT | posix.os.O_NOFOLLOW | posix.os.O_CLOEXEC, 0o600)
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        posix.fcntl.flock(descriptor, posix.fcntl.LOCK_EX)
         yield
     finally:
         os.close(descriptor)

@@ -8,7 +8,6 @@ import json
 import os
 import re
 import secrets
-import signal
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -18,6 +17,7 @@ from interop.clients import ROOT, Client
 from interop.steps import EXPECTED, FAILED, MISSING, OK, SHARE_STEPS, UNSUPPORTED
 from interop.targets import Target
 from kafkawire.errors import ErrorCode
+from kraft.system import posix
 
 _LINE_LIMIT = 1 << 20
 _STDERR_KEPT = 1 << 16
@@ -121,7 +121,7 @@ async def run_script(report: Report, command: Sequence[str], home: Path, seconds
     finally:
         # The script has its own session, so this kills only its processes.
         with contextlib.suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
+            posix.os.killpg(process.pid, posix.signal.SIGKILL)
         await process.wait()
         report.stderr = await stderr
     return report

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
 import hashlib
 import os
 import shutil
@@ -14,7 +13,8 @@ from pathlib import Path
 
 from interop.targets import Unavailable
 from kraft.launch.children import StartError
-from kraft.process.parent_exit import die_with_parent
+from kraft.system import posix
+from kraft.system.parent_exit import die_with_parent
 
 SHORT_LIVED = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 """Options that save CPU time in a JVM that does little work."""
@@ -35,7 +35,7 @@ def fetch(pom: Path, jars: Path, goal: str = "copy-dependencies") -> Path:
     stamp = jars / _STAMP
     jars.parent.mkdir(parents=True, exist_ok=True)
     with open(jars.parent / ".lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+        posix.fcntl.flock(lock, posix.fcntl.LOCK_EX)
         if not stamp.is_file() or stamp.read_text() != wanted:
             shutil.rmtree(jars, ignore_errors=True)
             _run_maven(pom, f"dependency:{goal}", f"-Djars={jars}")

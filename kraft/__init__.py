@@ -70,6 +70,7 @@ _MOVED = {
         ("kraft", "kraft.admin", "console operations"),
         ("kraft", "kraft.process", "clock complaints events readiness usage"),
         ("kraft", "kraft.launch", "local_cluster"),
+        ("kraft.process", "kraft.system", "child_exit huge_pages parent_exit signals"),
         ("kraft.sdk.schemas", "kraft.schemas", "prefix"),
         ("kraft.sdk.schemas", "kraft.schemas.protobuf", "proto_text"),
         ("kraft.process", "kraft.server.system", "long_lived loop_watch open_files sending"),

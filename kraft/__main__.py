@@ -8,12 +8,13 @@ In a checkout, `cli`, `metadata`, `logstore`, `replication`, `coordinator` and `
 from __future__ import annotations
 
 import gc
-import io
 import os
 import sys
 from pathlib import Path
 
-from kraft.process.signals import exit_on_sigterm_as_pid_1, exit_on_stop_signals
+from kraft.system import CAN_FORK
+from kraft.system.signals import exit_on_sigterm_as_pid_1, exit_on_stop_signals
+from kraft.system.terminals import set_up_streams
 
 COLLECT_AFTER = 100_000
 """New containers between a short-lived command's garbage collections. Large responses have no cycles."""
@@ -33,8 +34,7 @@ def main() -> None:
     else:
         exit_on_sigterm_as_pid_1()
     find_server()
-    if isinstance(sys.stdout, io.TextIOWrapper):  # the locale may lack a character of a name
-        sys.stdout.reconfigure(errors="backslashreplace")
+    set_up_streams()
     if sys.argv[1:2] == ["run"]:
         from cli.plain_arguments import read_arguments
 
@@ -51,6 +51,7 @@ def main() -> None:
     if sys.argv[1:2] not in (["run"], ["dev"], ["chaos"], ["top"], ["console"]):
         gc.set_threshold(COLLECT_AFTER)
     from cli.app import app
+    from kraft.process.complaints import complain
     from kraft.process.usage import invoke
 
     program = "kraft-node" if sys.argv[0].endswith("kraft-node") else "kraft"
@@ -61,6 +62,8 @@ def main() -> None:
     )
     def chaos() -> int:
         """Inject faults into throwaway clusters, and check that no record is lost."""
+        if not CAN_FORK:
+            return complain("kraft chaos does not run on Windows", advice="Use Linux, for example in WSL.")
         from chaos.__main__ import app as chaos_app
 
         return invoke(chaos_app, f"{program} chaos", sys.argv[2:])

@@ -9,7 +9,6 @@ from __future__ import annotations
 import gc
 import json
 import logging
-import os
 import selectors
 import signal
 from collections.abc import Mapping
@@ -23,6 +22,8 @@ from chaos.applications.history import ApplicationHistory, Main
 from chaos.applications.report import stack_of
 from kafkawire.errors import KafkaError
 from kraft.sdk.client import connect
+from kraft.server.system.threads import allowed_cores
+from kraft.system import posix
 from kraft.testing.virtual.forks import Finish, ForkedCall
 from kraft.testing.virtual.simulation import Simulation, SimulationOptions
 from metadata.configs.keys import broker_key
@@ -58,9 +59,9 @@ def first_failure(main: Main, options: SimulationOptions, seeds: range) -> Failu
     make_time_and_chance_virtual()
     if len(seeds) >= WORTH_WARMING:
         warm_up()
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    cores = allowed_cores()
     waiting, failures = iter(seeds), list[Failure]()
-    with selectors.PollSelector() as running:
+    with posix.selectors.PollSelector() as running:
         while True:
             for seed in islice(waiting, 0 if failures else min(cores, MAX_JOBS) - len(running.get_map())):
                 call = ForkedCall(partial(_run, main, options, seed, alone=len(seeds) == 1))
@@ -90,8 +91,10 @@ def _run(main: Main, options: SimulationOptions, seed: int, finish: Finish, *, a
             finish(json.dumps(history.timeline.report(problem)).encode())
         last_seen = history.now
 
-    signal.signal(signal.SIGPROF if alone else signal.SIGALRM, check_progress)
-    signal.setitimer(signal.ITIMER_PROF if alone else signal.ITIMER_REAL, STANDSTILL, STANDSTILL)
+    signal.signal(posix.signal.SIGPROF if alone else posix.signal.SIGALRM, check_progress)
+    posix.signal.setitimer(
+        posix.signal.ITIMER_PROF if alone else posix.signal.ITIMER_REAL, STANDSTILL, STANDSTILL
+    )
     finish(json.dumps(history.run_test(main)).encode())
 
 

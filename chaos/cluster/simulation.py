@@ -140,6 +140,7 @@ class ClusterHistory:
 
     faults_class: type[Faults] = AllFaults
     storage_class: type[CuttableStorage] = CuttableStorage
+    has_windows_rules = False
 
     def __init__(self, plan: Plan, *, printed: bool = False) -> None:
         self.plan = plan
@@ -220,6 +221,7 @@ class ClusterHistory:
             has_several_disks=has_several_disks(self._rates),
             process_of=shape.process_of,
             storage_class=self.storage_class,
+            has_windows_rules=self.has_windows_rules,
         )
         nodes = (*controllers, *range(1, shape.brokers + 1))
         machines = {node_id: Machine(site, node_id, DiskConditions()) for node_id in nodes}

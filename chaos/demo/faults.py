@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import resource
-import signal
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
 from kraft.launch.children import limit_files
 from kraft.launch.local_cluster import LocalCluster
+from kraft.system import posix
 
 STOPS_WITHIN = 1.0
 """Seconds within which a node with a full disk should stop."""
@@ -53,12 +52,12 @@ class DemoFaults:
 
     def pause(self, node_id: int) -> Fault:
         """Send SIGSTOP. The node's connections stay open but stall."""
-        self._cluster.processes[node_id].send_signal(signal.SIGSTOP)
+        self._cluster.processes[node_id].pause()
         return self._note("paused", node_id)
 
     def resume(self, node_id: int) -> Fault:
         """Send SIGCONT. The node continues as if no time had passed."""
-        self._cluster.processes[node_id].send_signal(signal.SIGCONT)
+        self._cluster.processes[node_id].resume()
         return self._note("resumed", node_id)
 
     async def restart(self, node_id: int) -> Fault:
@@ -88,7 +87,7 @@ class DemoFaults:
                 async with asyncio.timeout(STOPS_WITHIN):
                     await process.wait()
             except TimeoutError:
-                limit_files(process.pid, resource.RLIM_INFINITY)
+                limit_files(process.pid, posix.resource.RLIM_INFINITY)
         if not process.running:
             await process.start(self._start_timeout)
         return self._note("disk emptied", node_id)

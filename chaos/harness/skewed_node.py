@@ -7,13 +7,14 @@ as when a machine's clock is set.
 
 from __future__ import annotations
 
-import mmap
 import runpy
 import struct
 import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
+
+from kraft.system import posix
 
 OFFSET = struct.Struct("d")
 
@@ -27,7 +28,7 @@ def set_offset(path: Path, seconds: float) -> None:
 def skewed(path: Path) -> tuple[Callable[[], float], Callable[[], int]]:
     """`time.time` and `time.time_ns` with the offset in `path`; raises OSError."""
     with open(path, "rb") as file:
-        offset = mmap.mmap(file.fileno(), OFFSET.size, prot=mmap.PROT_READ)
+        offset = posix.mmap.mmap(file.fileno(), OFFSET.size, prot=posix.mmap.PROT_READ)
     true_time, true_time_ns = time.time, time.time_ns
 
     def seconds() -> float:

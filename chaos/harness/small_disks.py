@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from chaos.harness.power.mounting import mount_memory, unmount
 from kraft.launch.local_cluster import ClusterPlan
+from kraft.system import posix
 
 SIZE = "50%"
 """Share of the machine's memory that a disk may grow to."""
@@ -37,7 +37,7 @@ class SmallDisks:
     async def fill(self, node_ids: Sequence[int], room: int) -> list[int]:
         """Leave `room` bytes free on the disks of these nodes; returns the nodes."""
         for home in map(self._homes.__getitem__, node_ids):
-            status = os.statvfs(home)
+            status = posix.os.statvfs(home)
             mount_memory(home, str((status.f_blocks - status.f_bfree) * status.f_frsize + SLACK), again=True)
             fill_up(home / FILLER, room)
         return list(node_ids)
@@ -61,5 +61,5 @@ def fill_up(path: Path, room: int = 0) -> None:
 
 
 def _usable(path: Path) -> int:
-    status = os.statvfs(path)
-    return status.f_bavail * status.f_frsize
+    status = posix.os.statvfs(path)
+    return int(status.f_bavail * status.f_frsize)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import signal
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -141,7 +140,7 @@ class Stage:
         processes = self.nodes.processes
         for process in processes.values():
             if process.running:
-                process.send_signal(signal.SIGCONT)
+                process.resume()
         down = [node_id for node_id, process in processes.items() if not process.running]
         await asyncio.gather(*(self.faults.restart(node_id) for node_id in down))
 

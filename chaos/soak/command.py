@@ -25,8 +25,8 @@ from chaos.soak.run import Soak
 from kafkawire.errors import KafkaError
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.launch.children import StartError
-from kraft.process.huge_pages import refuse_huge_pages
 from kraft.process.printable import printable
+from kraft.system.huge_pages import refuse_huge_pages
 
 RESULTS: Final = "soak.json"
 _HELD_LINE: Final = f"it held: no memory grew by more than {TOLERANCE:.0%}, and nothing else beyond its noise"

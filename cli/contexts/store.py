@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,6 +12,7 @@ import msgspec
 
 from cli.contexts.client_settings import ADDRESS, canonical
 from kraft.admin.operations.errors import invalid, not_found
+from kraft.system import files
 
 
 class Colour(StrEnum):
@@ -96,16 +96,17 @@ def editing_contexts() -> Iterator[ContextFile]:
     path.parent.mkdir(0o700, parents=True, exist_ok=True)
     draft = path.with_suffix(".new")
     with open(path.with_suffix(".lock"), "wb", opener=_private) as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+        files.lock(lock.fileno(), wait=True)
         stored = load_contexts()
         yield stored
         draft.unlink(missing_ok=True)
         with open(draft, "xb", opener=_private) as file:
+            files.set_mode(file.fileno(), files.PRIVATE)
             file.write(msgspec.json.format(msgspec.json.encode(stored)) + b"\n")
             file.flush()
-            os.fsync(file)
-        draft.replace(path)
+            files.sync_file(file.fileno())
+        files.replace(draft, path)
 
 
 def _private(path: str, flags: int) -> int:
-    return os.open(path, flags, 0o600)
+    return os.open(path, flags, files.PRIVATE)

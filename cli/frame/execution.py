@@ -16,6 +16,7 @@ from kraft.admin.operations.errors import FAILURES, FailureKind, explain_failure
 from kraft.admin.operations.safe_text import counted, shortened
 from kraft.process.complaints import FAILURE, MISUSE, complaint
 from kraft.process.name_lookups import run_with_lookups
+from kraft.system.terminals import is_broken_pipe
 
 DEGRADED: Final = 3
 UNAVAILABLE: Final = 4
@@ -52,11 +53,11 @@ def execute(
         outcome = f"{_finished(session, hides_details)} {outlook}".strip() or "Nothing was changed."
         terminal.note(f"interrupted: {task}. {outcome}")
         return INTERRUPTED
-    except BrokenPipeError:  # as in `kraft topics list | head -1`
-        if session.finished:
-            terminal.note(complaint("the output was closed", _finished(session, hides_details)))
-        return FAILURE
     except FAILURES as failure:
+        if is_broken_pipe(failure):  # as in `kraft topics list | head -1`
+            if session.finished:
+                terminal.note(complaint("the output was closed", _finished(session, hides_details)))
+            return FAILURE
         error = explain_failure(failure)
         reason, advice = (HIDDEN_REASON, HIDDEN_ADVICE) if hides_details else (error.reason, error.next_step)
         message = reason if reason.startswith(("-", "cannot ")) else f"cannot {task}: {reason}"

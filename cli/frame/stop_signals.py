@@ -7,7 +7,7 @@ import signal
 import threading
 
 from cli.frame.invocation import Invocation
-from kraft.process.signals import stop_signals
+from kraft.system.signals import stop_signals
 
 
 def interrupt_on_stop_signals(session: Invocation) -> None:

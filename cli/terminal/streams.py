@@ -15,14 +15,13 @@ from typing import TYPE_CHECKING, Final, TextIO
 
 from cli.terminal.fitting import fitted
 from cli.terminal.tables import Block, Remark, Styled, Table, render
+from kraft.system.terminals import is_terminal, without_echo
 
 if TYPE_CHECKING:
     from cli.frame.connection import ConnectionOptions
 
 _ERASE_LINE: Final = "\r\x1b[K"
 _MAX_LINE: Final = 1024 * 1024
-_LOCAL_MODES: Final = 3
-"""The index of `lflag` in a terminal's attributes."""
 
 
 class Terminal:
@@ -35,10 +34,10 @@ class Terminal:
         self.err = err
         self.stdin = stdin
         self.defaults = defaults
-        self.is_screen = out.isatty()
+        self.is_screen = is_terminal(out)
         """Whether a person reads `out`."""
         self.is_styled = _has_colours(out)
-        self.is_interactive = stdin.isatty()
+        self.is_interactive = is_terminal(stdin)
         """Whether a person can answer `ask`."""
         self.width = shutil.get_terminal_size().columns
         self.fits_tables = self.is_screen
@@ -98,18 +97,11 @@ class Terminal:
 
     def ask_secret(self, prompt: str) -> str:
         """Read a line from the keyboard without showing the line, or else from `stdin`."""
-        if not self.stdin.isatty():
+        if not is_terminal(self.stdin):
             with _raising_interrupts():
                 return self.stdin.readline(_MAX_LINE).removeprefix("\ufeff").rstrip("\r\n")
-        import termios
-
-        before, silent = termios.tcgetattr(self.stdin), termios.tcgetattr(self.stdin)
-        silent[_LOCAL_MODES] = silent[_LOCAL_MODES] & ~termios.ECHO | termios.ECHONL
-        termios.tcsetattr(self.stdin, termios.TCSANOW, silent)
-        try:
+        with without_echo(self.stdin):
             return self._read_line(prompt)
-        finally:
-            termios.tcsetattr(self.stdin, termios.TCSANOW, before)
 
     def _read_line(self, prompt: str) -> str:
         line = ""

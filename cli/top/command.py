@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import codecs
-import locale
 import os
 import signal
 from collections.abc import Sequence
@@ -17,6 +16,7 @@ from cli.frame.connection import ConnectionOptions
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from kraft.admin.operations.errors import invalid
+from kraft.system.terminals import terminal_encoding
 
 _STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 """SIGHUP keeps its default action: Textual would wait forever to restore a terminal that is gone."""
@@ -84,7 +84,7 @@ async def _show(session: Invocation, words: Sequence[str]) -> int | str:
     from cli.top.navigation import TopNavigator
 
     loop, navigator = asyncio.get_running_loop(), TopNavigator(session)
-    encodings = {codecs.lookup(each).name for each in (locale.getencoding(), session.terminal.err.encoding)}
+    encodings = {codecs.lookup(each).name for each in (terminal_encoding(), session.terminal.err.encoding)}
     navigator.start(words)
     for number in _STOP_SIGNALS:
         loop.add_signal_handler(number, navigator.quit, _SIGNALLED + number)

@@ -12,7 +12,7 @@ from typing import Any
 
 from interop.shared.reporting import TIMEOUT, Unexpected
 from kafkawire.errors import ErrorCode
-from kraft.process.parent_exit import die_with_parent
+from kraft.system.parent_exit import die_with_parent
 
 SEPARATOR = "|"
 """Separates key and value in input and output lines."""

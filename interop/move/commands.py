@@ -10,7 +10,7 @@ import sys
 from collections.abc import AsyncIterator, Sequence
 
 from interop.jvm import tail
-from kraft.process.parent_exit import die_with_parent
+from kraft.system.parent_exit import die_with_parent
 
 PATIENCE = 180.0
 """Seconds for each command, and for each wait."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import ParamSpec, TypeVar
@@ -20,6 +19,7 @@ from kraft.client.errors import OutcomeUnknownError
 from kraft.sdk.errors import ClientClosedError, explain
 from kraft.sdk.runtime import RENEWING, ClientRuntime
 from kraft.sync.loop_thread import LoopThread
+from kraft.system.forks import at_fork
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -158,5 +158,4 @@ def _forget_loops() -> None:
     _resume_loops()
 
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(before=_pause_loops, after_in_parent=_resume_loops, after_in_child=_forget_loops)
+at_fork(before=_pause_loops, after_in_parent=_resume_loops, after_in_child=_forget_loops)

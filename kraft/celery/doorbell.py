@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import select
-import socket
 from contextlib import suppress
 
 from kraft.sync.threads import unpatched
+from kraft.system.sockets import native_pair
+from kraft.system.waits import wait_for_socket
 
 
 class Doorbell:
@@ -14,7 +14,7 @@ class Doorbell:
 
     def __init__(self) -> None:
         # gevent's sockets belong to one thread, so these are the interpreter's own.
-        self._reader, self._writer = unpatched("_socket", "socketpair")(socket.AF_UNIX)
+        self._reader, self._writer = native_pair(unpatched)
         self._reader.setblocking(False)
         self._writer.setblocking(False)
         self._is_rung = False
@@ -37,10 +37,8 @@ class Doorbell:
         self._is_rung = False
 
     def wait(self, timeout: float | None) -> None:
-        """Wait up to `timeout` seconds for a ring."""
-        poll = select.poll()
-        poll.register(self.fileno(), select.POLLIN)
-        poll.poll(None if timeout is None else timeout * 1000)
+        """Wait up to `timeout` seconds for a ring. The wait may end early."""
+        wait_for_socket(self.fileno(), timeout)
 
     def close(self) -> None:
         """Close the descriptors."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import errno
 import math
-import os
 import socket
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
@@ -24,6 +23,7 @@ from kafkawire.frequent.client_messages import decode_client_response, encode_cl
 from kafkawire.frequent.client_versions import ApiVersionsRequest, BrokerVersions
 from kafkawire.frequent.client_versions import ApiVersionsResponse as ApiVersionsResponse  # noqa: PLC0414
 from kraft.client.security.options import PLAINTEXT, SaslMechanism, Security
+from kraft.system.sockets import KEEPALIVE_IDLE_OPTION, error_text
 
 if TYPE_CHECKING:
     from kraft.client.security.session import SaslSession
@@ -80,7 +80,7 @@ def failure_reason(failure: BaseException) -> str:
     if f"[Errno {errno.ECONNREFUSED}]" in str(failure):
         return "connection refused"
     if isinstance(failure, OSError) and failure.errno and "Connect call failed" in str(failure):
-        return os.strerror(failure.errno).lower()
+        return error_text(failure.errno).lower()
     if isinstance(failure, OSError) and failure.strerror:
         return failure.strerror.lower()
     return str(failure) or type(failure).__name__
@@ -106,8 +106,8 @@ async def dial_tcp(make: Callable[[], Connection], host: str, port: int) -> None
     if (opened := transport.get_extra_info("socket")) is not None:
         with suppress(OSError):  # the broker may have closed the connection already
             opened.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            if idle := getattr(socket, "TCP_KEEPIDLE", getattr(socket, "TCP_KEEPALIVE", None)):
-                opened.setsockopt(socket.IPPROTO_TCP, idle, KEEPALIVE_IDLE)
+            if KEEPALIVE_IDLE_OPTION is not None:
+                opened.setsockopt(socket.IPPROTO_TCP, KEEPALIVE_IDLE_OPTION, KEEPALIVE_IDLE)
 
 
 class _InFlightRequest(NamedTuple):

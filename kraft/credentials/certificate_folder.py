@@ -12,7 +12,6 @@ A key store is one file, so that no reader meets a new key beside an old certifi
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import os
 import re
 import secrets
@@ -40,6 +39,7 @@ from kraft.credentials.certificates import (
     normal_hosts,
 )
 from kraft.credentials.private_files import PUBLIC, replace_file
+from kraft.system import files
 
 AUTHORITY_DAYS: Final = 3650
 CERTIFICATE_DAYS: Final = 365
@@ -90,12 +90,8 @@ class CertificateFolder:
     def locked(self) -> Iterator[None]:
         """Make the folder if it is missing, and let other writers wait until the block ends."""
         self.create()
-        descriptor = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
+        with files.locked_folder(self.path):
             yield
-        finally:
-            os.close(descriptor)
 
     @property
     def has_authority(self) -> bool:
@@ -241,7 +237,7 @@ class CertificateFolder:
         if self.next_key.exists():
             self._trust([each.certificate for each in self.authorities()], read_identity(self.next_key))
             self.keep_old_key()
-            os.replace(self.next_key, self.authority_key)
+            files.replace(self.next_key, self.authority_key)
         elif not self._has_old_authorities():
             raise CertificateFolderError("there is no new authority. Begin with the step `trust`.")
 

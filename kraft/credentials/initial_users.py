@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from kafkawire.access.scram_keys import DIGESTS, MAX_ITERATIONS, MIN_ITERATIONS, SALT_BYTES, derive_keys
+from kraft.system import files
 
 INITIAL_USERS: Final = "initial-users.json"
 MAX_USERS: Final = 1000
@@ -76,11 +77,12 @@ def write_initial_users(metadata_dir: str | Path, users: Iterable[InitialUser]) 
     path.parent.mkdir(parents=True, exist_ok=True)
     draft = path.with_suffix(".tmp")
     draft.unlink(missing_ok=True)
-    with open(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+    with open(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, files.PRIVATE), "wb") as file:
+        files.set_mode(file.fileno(), files.PRIVATE)
         file.write(msgspec.json.format(msgspec.json.encode(listed)) + b"\n")
         file.flush()
-        os.fsync(file.fileno())
-    draft.replace(path)
+        files.sync_file(file.fileno())
+    files.replace(draft, path)
 
 
 def parse_initial_users(text: str) -> list[InitialUser]:

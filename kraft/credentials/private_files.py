@@ -8,8 +8,10 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-PRIVATE: Final = 0o600
-PUBLIC: Final = 0o644
+from kraft.system import files
+
+PRIVATE: Final = files.PRIVATE
+PUBLIC: Final = files.PUBLIC
 
 
 def replace_file(path: Path, text: str, mode: int = PRIVATE) -> None:
@@ -25,23 +27,14 @@ def replace_file(path: Path, text: str, mode: int = PRIVATE) -> None:
     try:
         with open(descriptor, "wb") as file:
             with contextlib.suppress(FileNotFoundError, PermissionError):
-                earlier = path.stat()
-                os.fchown(descriptor, earlier.st_uid, earlier.st_gid)
-            os.fchmod(descriptor, mode)
+                files.take_owner(descriptor, path.stat())
+            files.set_mode(descriptor, mode)
             file.write(os.fsencode(text))
             file.flush()
-            os.fsync(descriptor)
-        os.replace(draft, path)
+            files.sync_file(descriptor)
+        files.replace(draft, path)
     except BaseException:
         Path(draft).unlink(missing_ok=True)
         raise
-    _sync_directory(path.parent)
-
-
-def _sync_directory(path: Path) -> None:
     with contextlib.suppress(OSError):  # some file systems cannot sync a directory
-        descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+        files.sync_folder(path.parent)

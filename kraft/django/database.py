@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import gc
 import logging
-import os
 import threading
 import traceback
 from collections.abc import Callable
@@ -15,6 +14,7 @@ from django.db import InterfaceError, InternalError, OperationalError, connectio
 
 from kraft.sdk.flows.failure_policy import doubled
 from kraft.sdk.outages import OutageLog
+from kraft.system.forks import at_fork
 
 _log = logging.getLogger(__name__)
 
@@ -121,8 +121,7 @@ def _discard(connection: Any) -> None:
 
 def separate_forked_children() -> None:
     """Let each child that this process forks open database connections of its own."""
-    if hasattr(os, "register_at_fork"):
-        os.register_at_fork(after_in_child=_forget_connections)
+    at_fork(after_in_child=_forget_connections)
 
 
 def _forget_connections() -> None:

@@ -24,8 +24,10 @@ import django
 from kraft.django.console_log import log_to_console
 from kraft.django.database import reset_connections, separate_forked_children
 from kraft.django.errors import TaskProcessError, TaskTimeoutError
-from kraft.process.parent_exit import die_with_parent
 from kraft.sdk.forks import as_worker
+from kraft.system import children
+from kraft.system.forks import at_fork
+from kraft.system.parent_exit import die_with_parent
 
 if TYPE_CHECKING:
     from kraft.django.models import StoredTask
@@ -76,8 +78,7 @@ class _TaskProcess:
     def kill(self) -> None:
         """End the process with its children."""
         assert self._process.pid is not None
-        with suppress(ProcessLookupError, PermissionError):  # the group is empty, or does not exist yet
-            os.killpg(self._process.pid, signal.SIGKILL)
+        children.kill_group(self._process.pid)
         self._process.kill()
         self._process.join()
 
@@ -141,12 +142,12 @@ class TaskProcesses:
 
 def _main(pipe: Connection, worker_pid: int, log_level: int, start_method: str) -> None:
     """The life of a process. Tasks run on a second thread, where no task can install a signal handler."""
-    os.setsid()
+    children.lead_group()
     die_with_parent(worker_pid)
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: None)  # systemd signals all processes, but only the worker decides
-    os.set_inheritable(pipe.fileno(), False)
-    os.register_at_fork(after_in_child=pipe.close)
+    children.keep_from_children(pipe.fileno())
+    at_fork(after_in_child=pipe.close)
     multiprocessing.set_start_method(start_method, force=True)
     django.setup()
     log_to_console(log_level)

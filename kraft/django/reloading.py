@@ -7,7 +7,6 @@ then replaces itself. A trial run comes first, so that a mistake in an edit does
 from __future__ import annotations
 
 import logging
-import os
 import subprocess
 import sys
 import threading
@@ -16,6 +15,8 @@ from pathlib import Path
 from typing import NoReturn
 
 from django.utils import autoreload
+
+from kraft.system.children import replace_process
 
 _log = logging.getLogger(__name__)
 
@@ -44,4 +45,4 @@ def start_again() -> NoReturn:
     """Replace this process by a new run of its command."""
     sys.stdout.flush()
     sys.stderr.flush()
-    os.execv(sys.executable, autoreload.get_child_arguments())
+    replace_process(autoreload.get_child_arguments())

@@ -9,18 +9,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import resource
 import signal
 import socket
-import subprocess
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
-from kraft.process.child_exit import ChildProcess, watch_exit
 from kraft.process.complaints import complaints_in
 from kraft.process.fair_timeout import ProcessIds, fair_timeout
 from kraft.process.readiness import NodeAddresses, parse_ready_line
+from kraft.system import children, posix
+from kraft.system.child_exit import ChildProcess, watch_exit
+from kraft.system.loops import read_line
+from kraft.system.sockets import ignore_old_connections
 
 T = TypeVar("T")
 
@@ -46,7 +47,7 @@ def reserve_port(host: str = "127.0.0.1", port: int = 0) -> int:
     connections.
     """
     with socket.socket() as listener, socket.socket() as client:
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        ignore_old_connections(listener)
         listener.bind((host, port))
         listener.listen(1)
         client.connect(listener.getsockname())
@@ -67,7 +68,8 @@ def reserve_pair(distance: int, host: str = "127.0.0.1") -> int:
 
 
 def limit_files(pid: int, size: int) -> None:
-    """Limit a process's files to `size` bytes each. The limit can be lifted later."""
+    """Limit a process's files to `size` bytes each. The limit can be lifted later. Needs Linux."""
+    resource = posix.resource
     _, hard = resource.prlimit(pid, resource.RLIMIT_FSIZE)
     resource.prlimit(pid, resource.RLIMIT_FSIZE, (size, hard))
 
@@ -90,15 +92,11 @@ def spawn_program(
     arguments: Sequence[str], environment: Mapping[str, str], log: int, ready: int
 ) -> ChildProcess:
     """A `Spawn` that executes the program in a child of this process."""
-    return subprocess.Popen(
-        [*arguments, "--ready-fd", str(ready), "--parent-pid", str(os.getpid())],
-        stdin=subprocess.DEVNULL,
-        stdout=log,
-        stderr=log,
-        env=environment,
-        pass_fds=(ready,),
-        start_new_session=True,
-    )
+
+    def command(ready_fd: int) -> list[str]:
+        return [*arguments, "--ready-fd", str(ready_fd), "--parent-pid", str(os.getpid())]
+
+    return children.start_with_pipe(command, environment, log, ready)
 
 
 class ManagedProcess:
@@ -163,8 +161,8 @@ class ManagedProcess:
         self._ended, pid = watch_exit(self._process), self._process.pid
         try:
             async with fair_timeout(timeout, lambda: (pid, *others())):
-                line = await _read_line(read_end)
-            return parse_ready_line(line)
+                line = await read_line(read_end, _MAX_READY_BYTES)
+            return parse_ready_line(line.decode(errors="replace"))
         except (TimeoutError, ValueError) as error:
             await self.kill()
             raise self._start_error(error) from None
@@ -201,9 +199,21 @@ class ManagedProcess:
         return kind(f"{self.name} {what}: {' '.join(complaints_in(tail)) or tail or 'its log is empty'}")
 
     def send_signal(self, number: signal.Signals) -> None:
-        """Send a signal: SIGSTOP pauses, SIGCONT resumes. Raises ValueError while nothing runs."""
+        """Send a signal, on Linux or macOS. Raises ValueError while nothing runs."""
         with contextlib.suppress(ProcessLookupError):  # reaped, and the loop is about to be notified
             os.kill(self.pid, number)
+
+    def _if_running(self, action: Callable[[ChildProcess], None]) -> None:
+        if self._process is not None and self.running:
+            action(self._process)
+
+    def pause(self) -> None:
+        """Freeze the process, as SIGSTOP does. Does nothing if the process has exited."""
+        self._if_running(children.pause)
+
+    def resume(self) -> None:
+        """Let a paused process go on."""
+        self._if_running(children.resume)
 
     async def wait(self) -> int:
         """Wait for the process to end. Returns its exit status, or the negative number of the signal."""
@@ -213,14 +223,12 @@ class ManagedProcess:
 
     def send_sigterm(self) -> None:
         """Send SIGTERM without waiting. Does nothing if the process has exited."""
-        with contextlib.suppress(ValueError):
-            self.send_signal(signal.SIGTERM)
+        self._if_running(children.ask_to_stop)
 
     async def terminate(self, timeout: float = 30.0) -> int:
         """SIGTERM, then SIGKILL after `timeout` seconds; returns the exit status."""
-        with contextlib.suppress(ValueError):
-            self.send_signal(signal.SIGTERM)
-            self.send_signal(signal.SIGCONT)
+        self.send_sigterm()
+        self.resume()
         try:
             async with asyncio.timeout(timeout):
                 return await self.wait()
@@ -229,8 +237,7 @@ class ManagedProcess:
 
     async def kill(self) -> int:
         """Send SIGKILL and wait for the exit. Also works on a paused process."""
-        with contextlib.suppress(ValueError):
-            self.send_signal(signal.SIGKILL)
+        self._if_running(children.kill)
         return await self.wait()
 
     def kill_now(self) -> None:
@@ -238,23 +245,3 @@ class ManagedProcess:
         if self._process is not None and self._process.returncode is None:
             self._process.kill()
             self._process.wait()
-
-
-async def _read_line(descriptor: int) -> str:
-    """Read a pipe up to the first newline or EOF, then close it."""
-    loop = asyncio.get_running_loop()
-    line: asyncio.Future[str] = loop.create_future()
-    received = bytearray()
-
-    def readable() -> None:
-        data = os.read(descriptor, _MAX_READY_BYTES)
-        received.extend(data)
-        if (not data or b"\n" in received or len(received) >= _MAX_READY_BYTES) and not line.done():
-            line.set_result(received.decode(errors="replace"))
-
-    loop.add_reader(descriptor, readable)
-    try:
-        return await line
-    finally:
-        loop.remove_reader(descriptor)
-        os.close(descriptor)

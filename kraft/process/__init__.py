@@ -1,1 +1,1 @@
-"""The parts that any of our programs needs: clock, log events, signals and error lines."""
+"""The parts that any of our programs needs: clock, log events and error lines."""

@@ -8,33 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
-from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
+
+from kraft.system.activity import Activity, activities
 
 CHECK_INTERVAL: Final = 0.25
-_RUNNABLE_OR_IN_DISK_WAIT: Final = (b"R", b"D")
 
 ProcessIds = Callable[[], Iterable[int]]
-
-
-class Activity(NamedTuple):
-    """Whether a process has work to do now, and its CPU seconds since its start."""
-
-    has_work: bool
-    cpu_seconds: float
-
-
-def activities(pids: Iterable[int]) -> dict[int, Activity]:
-    """The activity of each process that /proc shows."""
-    found = {}
-    for pid in pids:
-        with contextlib.suppress(OSError, IndexError):
-            fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
-            ticks = int(fields[11]) + int(fields[12])
-            found[pid] = Activity(fields[0] in _RUNNABLE_OR_IN_DISK_WAIT, ticks / os.sysconf("SC_CLK_TCK"))
-    return found
 
 
 def counted_seconds(elapsed: float, before: Mapping[int, Activity], after: Mapping[int, Activity]) -> float:

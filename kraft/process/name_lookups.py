@@ -14,6 +14,8 @@ from collections.abc import Coroutine
 from concurrent.futures import Future
 from typing import Final, Literal, NamedTuple, TypeVar
 
+from kraft.system.loops import EventLoop, run
+
 T = TypeVar("T")
 
 CACHE_SECONDS: Final = 2.0
@@ -73,11 +75,10 @@ async def getaddrinfo(
     return list(await asyncio.wrap_future(_look_up((host, port, family, type, proto, flags)).addresses))
 
 
-class _LookupLoop(asyncio.SelectorEventLoop):
+class _LookupLoop(EventLoop):
     getaddrinfo = staticmethod(getaddrinfo)
 
 
 def run_with_lookups(work: Coroutine[object, object, T]) -> T:
     """Run `work` on a new event loop. Under `asyncio.run`, abandoned lookups would hold the default pool."""
-    with asyncio.Runner(loop_factory=_LookupLoop) as runner:
-        return runner.run(work)
+    return run(work, _LookupLoop)

@@ -11,6 +11,9 @@ import os
 
 import msgspec
 
+from kraft.system.children import inherited_pipe
+from kraft.system.terminals import is_broken_pipe
+
 _PREFIX = "KRAFT READY "
 
 
@@ -50,11 +53,13 @@ def parse_ready_line(line: str) -> NodeAddresses:
         raise ValueError(f"not a readiness line: {line[:80]!r}") from error
 
 
-def announce_ready(descriptor: int, addresses: NodeAddresses) -> None:
-    """Write the line to `descriptor` and close it. An exited supervisor is not an error."""
+def announce_ready(ready_fd: int, addresses: NodeAddresses) -> None:
+    """Write the line to the pipe of `--ready-fd`, and close the pipe. An exited supervisor is no error."""
+    descriptor = inherited_pipe(ready_fd)
     try:
         os.write(descriptor, ready_line(addresses).encode())
-    except BrokenPipeError:
-        pass
+    except OSError as error:
+        if not is_broken_pipe(error):
+            raise
     finally:
         os.close(descriptor)

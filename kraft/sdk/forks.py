@@ -18,6 +18,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import NoReturn
 
+from kraft.system import posix
+from kraft.system.forks import at_fork
+
 _WORKERS: set[object] = set()
 """One item for each block of `as_worker` that is open in this process."""
 _forking = threading.local()
@@ -68,13 +71,15 @@ def _handled_signals() -> list[int]:
 
 def _block_signals() -> None:
     """A signal that reaches the child at once must wait until the worker's handler is gone."""
-    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _handled_signals()) if _WORKERS else None
+    _forking.mask = None
+    if _WORKERS:
+        _forking.mask = posix.signal.pthread_sigmask(posix.signal.SIG_BLOCK, _handled_signals())
 
 
 def _unblock_signals() -> None:
     mask = getattr(_forking, "mask", None)
     if mask is not None:
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        posix.signal.pthread_sigmask(posix.signal.SIG_SETMASK, mask)
 
 
 def _reset_signals() -> None:
@@ -98,7 +103,4 @@ def disconnect_inherited(descriptor: int) -> None:
     os.close(null)
 
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(
-        before=_block_signals, after_in_parent=_unblock_signals, after_in_child=_reset_signals
-    )
+at_fork(before=_block_signals, after_in_parent=_unblock_signals, after_in_child=_reset_signals)

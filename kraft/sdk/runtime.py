@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import os
 import time
 from _thread import RLock
 from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable
@@ -22,6 +21,7 @@ from kraft.sdk.settings import ClientSettings
 from kraft.sdk.settings.options import cluster_options, given_options
 from kraft.sdk.telemetry.providers import Telemetry
 from kraft.sdk.topic_lookup import TopicLookup
+from kraft.system.forks import at_fork
 
 if TYPE_CHECKING:
     from kraft.client.admin import Admin
@@ -303,7 +303,4 @@ def _disown_after_fork() -> None:
         runtime.is_forked, runtime._thread = True, None
 
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(
-        before=RENEWING.acquire, after_in_parent=RENEWING.release, after_in_child=_disown_after_fork
-    )
+at_fork(before=RENEWING.acquire, after_in_parent=RENEWING.release, after_in_child=_disown_after_fork)

@@ -12,7 +12,6 @@ A node starts without a failed log directory if its other directories have the l
 from __future__ import annotations
 
 import base64
-import fcntl
 import hashlib
 import os
 import uuid
@@ -26,6 +25,7 @@ import msgspec
 from kraft.credentials.initial_users import INITIAL_USERS, parse_initial_users
 from kraft.server.config import NodeConfig, Secret
 from kraft.server.config.start import MEMBERSHIP_FILE
+from kraft.system import files
 from logstore.checkpoints import (
     META_PROPERTIES,
     MetaProperties,
@@ -302,8 +302,8 @@ def locked_directories(
 def _lock(directory: str, descriptors: list[int]) -> None:
     try:
         os.makedirs(directory, exist_ok=True)
-        descriptors.append(os.open(f"{directory}/{LOCK_FILE}", os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o644))
-        fcntl.flock(descriptors[-1], fcntl.LOCK_EX | fcntl.LOCK_NB)
+        descriptors.append(os.open(f"{directory}/{LOCK_FILE}", os.O_CREAT | os.O_RDWR, 0o644))
+        files.lock(descriptors[-1], wait=False)
     except BlockingIOError:
         raise FormatError(
             f"{directory}: is in use by another process. Stop that node, or choose another directory."

@@ -65,8 +65,8 @@ from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.security.tls.settings import TlsError
 from kraft.server.status import add_health_route, add_metrics_route, add_status_routes, operators_permission
 from kraft.server.stepping.owned_tasks import OwnedTasks
+from kraft.server.system.disks import name_rules, open_storage
 from kraft.server.system.loop_watch import LoopWatch
-from kraft.server.system.node_storage import NodeStorage
 from kraft.server.transport.client.client import Peer, PeerOptions
 from kraft.server.transport.clock_check import ClockCheck, last_write_ms
 from kraft.server.transport.node_security import link_security
@@ -126,7 +126,7 @@ class Node:
         self._clock = clock or SystemClock()
         self._rng = random.Random()
         self._incarnation = uuid.uuid4()
-        self._storage = storage or NodeStorage()
+        self._storage = storage or open_storage()
         reserve_bytes = config.settings[RESERVE_KEY]
         assert isinstance(reserve_bytes, int)
         self._reserve = DiskReserve(self._storage, directories_of(config), self._clock, reserve_bytes)
@@ -504,7 +504,11 @@ class Node:
             quorum, addresses, config.metadata_dir, ThreadDiskWorker(), entry, network.node_listener_name
         )
         controller = ControllerConfig.from_settings(self._identity.cluster_id, config.static)
-        controller = replace(controller, initial_records=initial_records(self._storage, config))
+        controller = replace(
+            controller,
+            initial_records=initial_records(self._storage, config),
+            name_rules=name_rules(self._storage, config.metadata_dir),
+        )
         member = QuorumMember(
             setup, controller, self._storage, self._clock, self._rng, self._peer, self._fail
         )

@@ -13,10 +13,8 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from kraft.process.complaints import FAILURE, complain
 from kraft.process.events import Events, LogFormat, configure_logging
-from kraft.process.huge_pages import move_heap_to_huge_pages
 from kraft.process.loop_errors import report_loop_error
 from kraft.process.readiness import NodeAddresses, announce_ready
-from kraft.process.signals import stop_signals
 from kraft.server.config import NodeConfig
 from kraft.server.data_directories import (
     FormatError,
@@ -27,6 +25,9 @@ from kraft.server.data_directories import (
 from kraft.server.node import Node, NodeFailureError
 from kraft.server.system.long_lived import LongLived
 from kraft.server.system.open_files import raise_limit
+from kraft.system import loops
+from kraft.system.huge_pages import move_heap_to_huge_pages
+from kraft.system.signals import stop_signals
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.invariants import ViolatedInvariantError, watching_invariants
 
@@ -154,8 +155,6 @@ def _run(work: Coroutine[Any, Any, None]) -> None:
     try:
         from uvloop import new_event_loop
     except ImportError:
-        runner = asyncio.Runner()
+        loops.run(work)
     else:
-        runner = asyncio.Runner(loop_factory=new_event_loop)
-    with runner:
-        runner.run(work)
+        loops.run(work, new_event_loop)

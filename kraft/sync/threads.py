@@ -7,11 +7,11 @@ import selectors
 import sys
 import threading
 from collections.abc import Callable
-from queue import SimpleQueue
 from typing import Any, Protocol, TypeVar
 
 from kraft.sdk.errors import UsageError
 from kraft.sdk.workers import BlockingJob, WorkerThreads
+from kraft.system.waits import InterruptibleQueue
 
 T = TypeVar("T")
 
@@ -96,7 +96,7 @@ class ClientThreads:
 
     def new_inbox(self) -> Inbox:
         """Make the inbox of one call."""
-        return SimpleQueue()
+        return InterruptibleQueue()
 
     def start(self, run: Callable[[], None]) -> None:
         """Start the event loop's thread."""

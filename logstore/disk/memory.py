@@ -202,6 +202,8 @@ class MemoryStorage:
     as on a full disk. `lifetime` counts crashes; handles opened before a crash always fail.
     """
 
+    reserves_device_names = False
+
     def __init__(self, rng: CrashRandomness, *, capacity: int | None = None) -> None:
         self._rng = rng
         self.capacity = capacity
@@ -246,6 +248,10 @@ class MemoryStorage:
     def flip_bit(self, path: str, bit: int) -> None:
         """Simulate bit rot: invert `bit` of the file, counted from its first byte's highest bit."""
         self._files[path].content[bit // 8] ^= 0x80 >> (bit % 8)
+
+    def is_directory(self, path: str) -> bool:
+        """Whether a directory has this path."""
+        return path in self._directories
 
     @property
     def used(self) -> int:

@@ -98,6 +98,8 @@ class Storage(Protocol):
     cache: PageCache
     on_full: tuple[MakeRoom, ...]
     """Called when an operation finds no space. The operation is repeated for as long as space is freed."""
+    reserves_device_names: bool
+    """Whether names such as `con` and `nul.events` stand for devices, as on Windows."""
 
     def open(self, path: str, *, create: bool = False) -> File:
         """Open for reading and writing; FileNotFoundError if the file is missing and `create` is false."""
@@ -271,6 +273,7 @@ class LocalStorage:
 
     cache: PageCache = system_cache()
     on_full: tuple[MakeRoom, ...] = ()
+    reserves_device_names = False
 
     def repeat(self, operation: Callable[[], T], error: OSError, path: str, size: int = 0) -> T:
         """Repeat an operation that failed with `error`, while `on_full` frees space. Raises StorageError.

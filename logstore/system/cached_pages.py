@@ -50,7 +50,8 @@ def are_pages_cached(address: int, size: int) -> bool:
 
 def read_into(descriptor: int, buffer: memoryview, position: int) -> int:
     """Read at a position, and return the number of bytes. Raises OSError."""
-    assert sys.platform != "win32"
+    if sys.platform == "win32":
+        raise OSError(errno.ENOSYS, "Windows has no preadv")
     return os.preadv(descriptor, [buffer], position)
 
 

@@ -37,7 +37,8 @@ def sync_file_system(directory: str) -> int | None:
 
 
 def _kind_of(device: int) -> str | None:
-    assert sys.platform == "linux"
+    if sys.platform != "linux":
+        return None
     number = f"{os.major(device)}:{os.minor(device)}"
     with open("/proc/self/mountinfo", encoding="utf-8", errors="replace") as mounts:
         return next(

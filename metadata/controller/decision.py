@@ -12,6 +12,7 @@ from msgspec.structs import astuple, replace
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.steps import Steps
 from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigLayers, ConfigValue, value_of
+from metadata.controller.topics.topic_names import ANY_NAMES, NameRules
 from metadata.image import BrokerImage, BrokerState, MetadataImage
 from metadata.levels import ELR_VERSION, Level, allows, level_of
 from metadata.new_replicas import takes_new_replicas
@@ -115,6 +116,7 @@ class ControllerConfig(msgspec.Struct, frozen=True):
     """The users with which an empty metadata log begins."""
     quota_windows: Windows = DEFAULT_WINDOWS
     unclean_recovery_timeout: float = 300.0
+    name_rules: NameRules = ANY_NAMES
 
     @classmethod
     def from_settings(cls, cluster_id: str, static: Mapping[str, str]) -> ControllerConfig:

@@ -10,8 +10,9 @@ import pytest
 
 from kraft.launch.children import ManagedProcess, StartError
 from kraft.process import fair_timeout
-from kraft.process.fair_timeout import Activity, counted_seconds
+from kraft.process.fair_timeout import counted_seconds
 from kraft.process.readiness import NodeAddresses, ready_line
+from kraft.system.activity import Activity
 
 
 @pytest.mark.parametrize(

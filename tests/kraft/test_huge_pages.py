@@ -6,8 +6,8 @@ import ctypes
 import mmap
 from pathlib import Path
 
-from kraft.process import huge_pages
-from kraft.process.huge_pages import HUGE_PAGE, move_heap_to_huge_pages
+from kraft.system import huge_pages
+from kraft.system.huge_pages import HUGE_PAGE, move_heap_to_huge_pages
 
 SMAPS = """\
 00400000-00600000 r-xp 00000000 00:00 0

@@ -20,7 +20,7 @@ from kraft.process.readiness import NodeAddresses, announce_ready, parse_ready_l
 pytestmark = pytest.mark.cluster
 READY = """
 import os, signal, socket, sys
-from kraft.process.parent_exit import die_with_parent
+from kraft.system.parent_exit import die_with_parent
 from kraft.process.readiness import NodeAddresses, announce_ready
 port, descriptor, parent = int(sys.argv[1]), int(sys.argv[3]), int(sys.argv[5])
 die_with_parent(parent)

@@ -81,6 +81,29 @@ def test_everything_public_says_what_it_is() -> None:
     assert not missing, "without a docstring:\n" + "\n".join(missing)
 
 
+DOORS = ("kafkawire/system/", "logstore/system/", "kraft/system/", "kraft/server/system/")
+SYSTEM_MODULES = {"errno", "mmap", "os", "select", "selectors", "signal", "socket", "time"}
+
+
+def is_probe_of_the_system(node: ast.AST) -> bool:
+    """A question whether this system has a call. ruff refuses `sys.platform` and its like."""
+    match node:
+        case ast.Call(func=ast.Name(id="hasattr" | "getattr"), args=[ast.Name(id=module), *_]):
+            return module in SYSTEM_MODULES
+    return False
+
+
+def test_only_the_doors_ask_what_the_system_has() -> None:
+    probes = [
+        f"{name}:{node.lineno}"
+        for name, path in sources(*PACKAGES)
+        if not name.startswith(DOORS)
+        for node in nodes(parsed(path))
+        if is_probe_of_the_system(node)
+    ]
+    assert not probes, "move the question into a `system` package:\n" + "\n".join(probes)
+
+
 def test_cores_are_synchronous() -> None:
     asynchronous = ast.AsyncFunctionDef | ast.Await | ast.AsyncFor | ast.AsyncWith
     bad = [

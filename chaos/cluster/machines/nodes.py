@@ -14,6 +14,8 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, cast
 
+from msgspec.structs import replace
+
 from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.machines.failing_disks import DISKS, FailingStorage
 from chaos.cluster.machines.links import ProvenIdentity, SimulatedPeer, SimulatedServer
@@ -22,6 +24,7 @@ from chaos.cluster.machines.streams import StreamEnd, Streams, StreamTransport
 from chaos.simulation.batches import BatchOnDisk, stored_batches
 from chaos.simulation.disk import CuttableStorage, DiskConditions, PowerCutError, SimulatedDisk
 from chaos.simulation.virtual_time import SimulatedClock
+from chaos.simulation.windows_disk import WindowsDisk
 from kraft.server.broker.broker import BrokerNetwork, BrokerServer
 from kraft.server.broker.client_service import ClientSecurity
 from kraft.server.broker.cluster.controller_links import Controllers, VoterFile
@@ -43,9 +46,11 @@ from kraft.server.object_store.store import ObjectStore
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.storage.disk import DiskJob, DiskWorkDone
 from kraft.server.security.sasl.authenticator import Authenticator
+from kraft.server.system.disks import name_rules
+from kraft.server.system.windows_storage import WindowsStorage
 from kraft.server.transport.client.client import PeerOptions
 from logstore.checkpoints import META_PROPERTIES, MetaProperties, write_meta_properties
-from logstore.disk.storage import StorageError
+from logstore.disk.storage import Storage, StorageError
 from logstore.remote.extents import BucketError
 from metadata.controller.decision import ControllerConfig
 from metadata.delta import MetadataDelta
@@ -121,6 +126,8 @@ class Site:
     """Like `OpenStore`, with the node's id as the first argument."""
     has_logins: bool = False
     """Whether the brokers also have a listener for SCRAM, and give delegation tokens."""
+    has_windows_rules: bool = False
+    """Whether the disks have Windows' rules for files, and the nodes use their storage for Windows."""
 
     @property
     def founders(self) -> dict[int, Address]:
@@ -156,6 +163,13 @@ class Machine:
     @property
     def is_controller(self) -> bool:
         return self.node_id in self.site.controllers
+
+    def storage_for_process(self) -> Storage:
+        """The disk as a new process uses it. Faults and checks use `storage` itself."""
+        if not self.site.has_windows_rules:
+            return self.storage
+        disk = WindowsDisk(self.storage, self.rng)
+        return WindowsStorage(disk, pause=disk.pause)
 
     def start(self) -> NodeProcess:
         """Start a process. No process may be running."""
@@ -223,8 +237,9 @@ class NodeProcess:
         self.rng = random.Random(machine.rng.getrandbits(64))
         self._tasks: list[asyncio.Task[None]] = []
         self._leaving = False
+        self.storage = machine.storage_for_process()
         reserve_bytes = int(machine.site.settings.get(RESERVE_KEY, AUTOMATIC))
-        self.reserve = DiskReserve(machine.storage, machine.log_dirs, machine.clock, reserve_bytes)
+        self.reserve = DiskReserve(self.storage, machine.log_dirs, machine.clock, reserve_bytes)
 
     @property
     def is_leaving(self) -> bool:
@@ -409,7 +424,8 @@ class NodeProcess:
         entry = EntrySettings(servers, auto_join=self.node_id in site.spares[-1:])
         setup = VoterSetup(quorum, voters, f"{LOG_DIR}/__cluster_metadata-0", self, entry)
         controller = ControllerConfig.from_settings(site.cluster_id, site.settings)
-        storage, clock = self.machine.storage, self.machine.clock
+        controller = replace(controller, name_rules=name_rules(self.storage, LOG_DIR))
+        storage, clock = self.storage, self.machine.clock
         return QuorumMember(setup, controller, storage, clock, self.rng, self._peer, self._fail)
 
     def _claim_directory(self) -> DirectoryIds:
@@ -423,7 +439,7 @@ class NodeProcess:
             network=SimpleNamespace(protocols={}),
             needs_login=False,
         )
-        return claim_directories(self.machine.storage, cast(NodeConfig, config))
+        return claim_directories(self.storage, cast(NodeConfig, config))
 
     def _client_security(self) -> ClientSecurity:
         def image() -> MetadataImage:
@@ -440,7 +456,7 @@ class NodeProcess:
         log_dirs, node = ids.uuids(machine.log_dirs), site.process_of.get(self.node_id)
         identity = BrokerIdentity(self.node_id, site.cluster_id, self.incarnation, None, log_dirs, node)
         states = DirectoryStates(machine.log_dirs, (), ids.unusable, may_go_offline=ids.may_go_offline)
-        file = VoterFile(machine.storage, LOG_DIR)
+        file = VoterFile(self.storage, LOG_DIR)
         addresses = file.read() or site.founders
         search = partial(discover_voters, [*site.founders.values()], self._peer)
         controllers = Controllers(addresses, file, search) if site.spares else Controllers(addresses)
@@ -450,7 +466,7 @@ class NodeProcess:
                 self.node_id, site.settings, None, LOGINS.token_key if site.has_logins else None
             ),
             LogDirectories(
-                machine.storage, machine.log_dirs, machine.clock, reserve=self.reserve, states=states
+                self.storage, machine.log_dirs, machine.clock, reserve=self.reserve, states=states
             ),
             machine.clock,
             BrokerNetwork(

@@ -16,8 +16,8 @@ from pathlib import Path
 
 from chaos.harness.clients.journal import ClientJournal
 from chaos.harness.clients.tasks import Library, decode_task
-from kraft.process.parent_exit import die_with_parent
 from kraft.process.readiness import NodeAddresses, announce_ready
+from kraft.system.parent_exit import die_with_parent
 
 GAVE_UP = 3
 

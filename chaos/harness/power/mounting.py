@@ -15,6 +15,7 @@ import sys
 from pathlib import Path
 
 from chaos.launch import module_command
+from kraft.system import IS_LINUX, posix
 
 DEVICE = "/dev/fuse"
 _CLONE_NEWNS = 0x00020000
@@ -36,7 +37,7 @@ def _libc() -> ctypes.CDLL:
 def enter_private_mounts() -> None:
     """Make future mounts private to this process and its children. Raises OSError."""
     libc = _libc()
-    user, group = os.geteuid(), os.getegid()
+    user, group = posix.os.geteuid(), posix.os.getegid()
     _check(libc.unshare(_CLONE_NEWNS | (0 if user == 0 else _CLONE_NEWUSER)))
     if user != 0:
         Path("/proc/self/setgroups").write_text("deny")
@@ -47,8 +48,8 @@ def enter_private_mounts() -> None:
 
 def mount_fuse(directory: Path) -> int:
     """Mount a file system on `directory`; returns the descriptor to serve it on. Raises OSError."""
-    descriptor = os.open(DEVICE, os.O_RDWR | os.O_CLOEXEC | os.O_NONBLOCK)
-    options = f"fd={descriptor},rootmode=40000,user_id={os.geteuid()},group_id={os.getegid()}"
+    descriptor = os.open(DEVICE, os.O_RDWR | posix.os.O_CLOEXEC | posix.os.O_NONBLOCK)
+    options = f"fd={descriptor},rootmode=40000,user_id={posix.os.geteuid()},group_id={posix.os.getegid()}"
     try:
         _check(_libc().mount(b"kraft-chaos", bytes(directory), b"fuse.kraft-chaos", 0, options.encode()))
     except OSError:
@@ -78,7 +79,7 @@ def refusal(kind: str = "FUSE") -> str | None:
     """Try a FUSE or tmpfs mount in another process. Returns a one-line reason if it fails, else None."""
     if kind == "FUSE" and not os.path.exists(DEVICE):
         return f"needs FUSE, and there is no {DEVICE} here"
-    if sys.platform != "linux":
+    if not IS_LINUX:
         return "needs Linux"
     tried = subprocess.run(
         module_command("chaos.harness.power.mounting", kind), capture_output=True, text=True, check=False

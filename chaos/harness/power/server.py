@@ -21,8 +21,9 @@ from chaos.harness.power import protocol
 from chaos.harness.power.mounting import mount_fuse
 from chaos.harness.power.protocol import FuseRequest, Opcode, failure, parse_request, success
 from chaos.harness.power.volume import Inode, Volume, VolumeError
-from kraft.process.parent_exit import die_with_parent
 from kraft.process.readiness import NodeAddresses, announce_ready
+from kraft.system import posix
+from kraft.system.parent_exit import die_with_parent
 
 CAPACITY = 4 * 1024**3
 AT_ONCE = 64
@@ -49,7 +50,7 @@ class FileServer:
         self._valid_for = CACHED_FOR if is_cached else 0
         self._volume = volume
         self._clock = clock
-        self._owner = os.geteuid()
+        self._owner = posix.os.geteuid()
         self._handlers: dict[int, Callable[[FuseRequest], bytes]] = {
             Opcode.INIT: self._init,
             Opcode.LOOKUP: self._look_up,

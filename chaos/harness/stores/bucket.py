@@ -12,7 +12,7 @@ from chaos.harness.stores.proxy import ProxyFault, StoreProxy
 from chaos.harness.stores.seaweed import running_seaweed
 from kraft.credentials.secret_keys import variable_of
 from kraft.launch.children import spawn_program
-from kraft.process.child_exit import ChildProcess
+from kraft.system.child_exit import ChildProcess
 from metadata.configs.bucket_keys import (
     BACKUP_INTERVAL,
     BACKUP_RETENTION,

@@ -6,7 +6,6 @@ The module does not use obstore, so its caller may still fork nodes.
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import json
 import os
 import secrets
@@ -23,7 +22,8 @@ from pathlib import Path
 from chaos.launch import module_command
 from kraft.launch.children import StartError, reserve_pair
 from kraft.launch.local_cluster import HOST
-from kraft.process.parent_exit import die_with_parent
+from kraft.system import posix
+from kraft.system.parent_exit import die_with_parent
 from metadata.configs.bucket_keys import ACCESS_KEY, ACCESS_SECRET, STORE_ENDPOINT, STORE_REGION
 
 VERSION = "4.18"
@@ -63,7 +63,7 @@ def find_weed() -> str:
     cache.mkdir(parents=True, exist_ok=True)
     own = cache / f"seaweedfs{VERSION}"
     with open(cache / "seaweedfs.lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+        posix.fcntl.flock(lock, posix.fcntl.LOCK_EX)
         if not (own / "bin/weed").exists():
             _install(own)
     return str(own / "bin/weed")

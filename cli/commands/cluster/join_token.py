@@ -15,6 +15,7 @@ from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from kraft.admin.operations.cluster.join_tokens import rotate_join_token
 from kraft.admin.operations.errors import invalid
+from kraft.system.files import PRIVATE, set_mode
 
 noun = Noun()
 
@@ -65,7 +66,7 @@ def _keep_private(out: TextIO) -> None:
     """Let only the owner read the file to which the shell has redirected `out`."""
     with contextlib.suppress(OSError):
         if stat.S_ISREG(os.fstat(out.fileno()).st_mode):
-            os.fchmod(out.fileno(), 0o600)
+            set_mode(out.fileno(), PRIVATE)
 
 
 @noun.command(

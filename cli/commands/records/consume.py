@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import select
 from collections.abc import AsyncGenerator, Iterator
-from contextlib import aclosing, contextmanager, suppress
-from io import UnsupportedOperation
+from contextlib import aclosing, contextmanager
 from pathlib import Path
-from typing import Annotated, BinaryIO, Final, NamedTuple, TextIO
+from typing import Annotated, BinaryIO, Final, NamedTuple
 
 import typer
 from msgspec.structs import replace
@@ -30,6 +28,7 @@ from kraft.admin.operations.records.csv_rows import BYTE_ORDER_MARK
 from kraft.admin.operations.records.query import RecordFilter, RecordQuery, ValueFormat, parse_position
 from kraft.admin.operations.records.scanning.several import ReadRecord, TopicsScan
 from kraft.admin.operations.safe_text import counted
+from kraft.system.terminals import check_reader
 
 noun = Noun()
 
@@ -259,7 +258,7 @@ async def _print(session: Invocation, scan: TopicsScan, printer: RecordPrinter, 
             if records:
                 _write(terminal, printer.text(records))
             else:
-                _check_reader(terminal.out)
+                check_reader(terminal.out)
             records = await anext(steps, None)
     if terminal.is_screen and (is_filtered or not scan.matched):
         session.note(f"{scan.matched:,} found in {counted(scan.scanned, 'record')}")
@@ -305,13 +304,3 @@ def _new_file(path: Path) -> Iterator[BinaryIO]:
             f"cannot write {path}: {error.strerror}",
             "Check the path and the free space.",
         ) from error
-
-
-def _check_reader(out: TextIO) -> None:
-    """Raise BrokenPipeError if the pipe's reader has gone. Otherwise `| head` waits for a match."""
-    if hasattr(select, "poll"):
-        with suppress(UnsupportedOperation):
-            poll = select.poll()
-            poll.register(out, select.POLLERR)
-            if any(events & (select.POLLERR | select.POLLHUP) for _, events in poll.poll(0)):
-                raise BrokenPipeError

@@ -12,6 +12,7 @@ from typing import Final
 
 from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.units import format_size
+from kraft.system.loops import read_available
 
 MAX_LINE: Final = 128 * 1024 * 1024
 _CHUNK: Final = 64 * 1024
@@ -43,8 +44,11 @@ class InputStream:
 
     async def read(self) -> bytes:
         """The next available bytes; empty at the end."""
-        await (self._readable() if self.size is None else asyncio.sleep(0))
-        chunk = self._stream.read1(_CHUNK)
+        if self.size is None:
+            chunk = await read_available(self._stream, _CHUNK)
+        else:
+            await asyncio.sleep(0)
+            chunk = self._stream.read1(_CHUNK)
         self.position += len(chunk)
         return chunk
 
@@ -55,18 +59,6 @@ class InputStream:
             content += chunk
             _check_length(content, MAX_LINE)
         return bytes(content)
-
-    async def _readable(self) -> None:
-        loop, ready = asyncio.get_running_loop(), asyncio.Event()
-        try:
-            loop.add_reader(self._stream.fileno(), ready.set)
-        except (OSError, NotImplementedError):  # memory and /dev/null cannot be watched, and never block
-            await asyncio.sleep(0)
-            return
-        try:
-            await ready.wait()
-        finally:
-            loop.remove_reader(self._stream.fileno())
 
 
 class LineSplitter:

@@ -20,10 +20,9 @@ from kraft.admin.operations.target import DEFAULT_TIMEOUT, Target
 from kraft.client.security.tls import client_context
 from kraft.process.events import configure_logging
 from kraft.process.name_lookups import run_with_lookups
-from kraft.process.parent_exit import die_with_parent
+from kraft.system import children
+from kraft.system.parent_exit import die_with_parent
 
-NICENESS: Final = 5
-"""Lets the node go first when a search competes for a core."""
 GC_THRESHOLD: Final = 50_000
 """The threshold of a garbage collection. With the default, collections take a quarter of a large sample."""
 
@@ -53,22 +52,21 @@ async def _serve(settings: ChildSettings, control: socket.socket) -> None:
     target = login.nobody if login else Target(client)
     collecting = asyncio.create_task(collect_garbage())
     async with running(create_console(target, options)) as port:
-        while descriptors := (await asyncio.to_thread(socket.recv_fds, control, 1, 1))[1]:
-            connection = socket.socket(fileno=descriptors[0])
+        while connection := await asyncio.to_thread(children.receive_socket, control):
             await asyncio.get_running_loop().connect_accepted_socket(port.accept, connection)
     collecting.cancel()
     await target.close(failing=True)
 
 
 def main() -> None:
-    """Serve until the node closes the control socket, which is the standard input."""
+    """Serve until the node closes the control socket."""
     settings = msgspec.json.decode(sys.argv[1], type=ChildSettings)
     die_with_parent(settings.parent_pid)
-    os.nice(NICENESS)
+    children.lower_priority()  # the node goes first when a search competes for a core
     gc.freeze()
     gc.set_threshold(GC_THRESHOLD)
     configure_logging(settings.log_format, node_id=settings.node_id)
-    with socket.socket(fileno=sys.stdin.fileno()) as control:
+    with children.parent_socket() as control:
         run_with_lookups(_serve(settings, control))
 
 

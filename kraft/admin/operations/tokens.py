@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-import shlex
 import subprocess
 from collections.abc import Mapping
 from contextlib import suppress
@@ -22,6 +21,8 @@ from kraft.client.errors import SecurityError, SettingsError
 from kraft.client.security.options import TokenFunction, TokenResult
 from kraft.client.setting_files import read_setting_file
 from kraft.sdk.settings.dialects import parse_extensions
+from kraft.system.children import split_command
+from kraft.system.loops import with_subprocesses
 
 ENDPOINT: Final = "sasl.oauthbearer.token.endpoint.url"
 TOKEN_FILE: Final = "sasl.oauthbearer.token.location"
@@ -125,7 +126,7 @@ def _function(own: Mapping[str, str], jaas: Mapping[str, str], timeout: float) -
         return partial(_from_file, own[TOKEN_FILE])
     if own.get(TOKEN_COMMAND):
         with suppress(ValueError):
-            if words := shlex.split(own[TOKEN_COMMAND]):
+            if words := split_command(own[TOKEN_COMMAND]):
                 return partial(_from_command, words, timeout)
         raise invalid(
             f"{TOKEN_COMMAND} is malformed", "Give a program and its arguments, and close each quote."
@@ -173,6 +174,10 @@ def _from_file(path: str) -> str:
 
 
 async def _from_command(words: list[str], timeout: float) -> str:
+    return await with_subprocesses(_run_command(words, timeout))
+
+
+async def _run_command(words: list[str], timeout: float) -> str:
     """Run a program without a shell. Its other output is dropped, because that output may show secrets."""
     subject, advice = f"The token command {words[0]}", "Run the command by hand to see why."
     try:

@@ -12,6 +12,7 @@ from pathlib import Path
 from kraft.client.errors import SecurityError, SettingsError
 from kraft.client.security.stores import key_store_as_pem, pem_blocks, trust_store_as_pem
 from kraft.client.setting_files import read_setting_file
+from kraft.system.files import file_in_memory
 
 _ADVICE = {
     **dict.fromkeys((9, 10), "Renew the certificate, or correct the clock"),
@@ -54,16 +55,15 @@ def load_identity(context: ssl.SSLContext, pem: str, password: str | None) -> No
     blocks = pem_blocks(pem)
     password = password or ""  # with None, OpenSSL asks the terminal
     try:
-        if hasattr(os, "memfd_create") and os.path.isdir("/proc/self/fd"):
-            with open(os.memfd_create("key"), "wb", buffering=0) as file:
-                file.write("".join(blocks).encode())
-                context.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password=password)
-        else:
-            once = secrets.token_hex()
-            with tempfile.TemporaryDirectory() as directory:
-                path = Path(directory, "key")
-                path.write_bytes(b"".join(_encrypted(each, password, once) for each in blocks))
-                context.load_cert_chain(path, password=once)
+        with file_in_memory("".join(blocks).encode()) as in_memory:
+            if in_memory is not None:
+                context.load_cert_chain(in_memory, password=password)
+                return
+        once = secrets.token_hex()
+        with tempfile.TemporaryDirectory() as directory:
+            path = Path(directory, "key")
+            path.write_bytes(b"".join(_encrypted(each, password, once) for each in blocks))
+            context.load_cert_chain(path, password=once)
     except (ssl.SSLError, ValueError, TypeError):
         raise SettingsError(
             "cannot load the client certificate. "

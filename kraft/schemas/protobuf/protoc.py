@@ -16,6 +16,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from kraft.schemas.schema import InvalidSchemaError, MissingExtraError
+from kraft.system import IS_LINUX
 
 MAX_SECONDS: Final = 60
 MAX_MEMORY_BYTES: Final = 512 << 20
@@ -27,12 +28,12 @@ _ASIDE: Final = re.compile(r"(?i)warning:|^\[libprotobuf WARNING|^[IW][0-9]{4} "
 """The warnings and log lines that protoc may print before an error."""
 _PREFIX: Final = re.compile(r"^sources/|^[EF][0-9]{4} .*?\] ")
 
-_CHILD: Final = """
+_CHILD: Final = f"""
 import sys
 library, *limits = sys.argv[1:5]
 sys.path.append(library)
 from grpc_tools import _protoc_compiler
-if sys.platform == "linux":
+if {IS_LINUX}:
     from resource import *
     for kind, most in zip((RLIMIT_CPU, RLIMIT_AS, RLIMIT_FSIZE, RLIMIT_CORE), (*map(int, limits), 0)):
         if not 0 <= getrlimit(kind)[0] <= most:

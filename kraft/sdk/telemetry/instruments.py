@@ -5,7 +5,6 @@ A meter keeps only the first callback of an observable instrument. That callback
 
 from __future__ import annotations
 
-import os
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from functools import lru_cache, partial
@@ -14,6 +13,7 @@ from weakref import WeakValueDictionary
 
 from opentelemetry.metrics import CallbackOptions, MeterProvider, Observation, get_meter_provider
 
+from kraft.system.forks import at_fork
 from kraft.version import __version__
 
 SCOPE = "kraft"
@@ -42,8 +42,7 @@ class Observed(Protocol):
 CLIENTS: WeakValueDictionary[int, Observed] = WeakValueDictionary()
 """The open clients with telemetry, by their `id`."""
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=CLIENTS.clear)
+at_fork(after_in_child=CLIENTS.clear)
 
 
 class Instruments:

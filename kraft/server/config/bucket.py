@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import PurePath
 
 from kraft.server.config.reader import SettingsReader
+from kraft.system.files import path_in_url
 from metadata.configs.bucket_keys import STORE_URL
 from metadata.configs.store_urls import StoreUrl
 from metadata.configs.types import ConfigValue
@@ -25,6 +26,7 @@ def check_outside(url: str, log_dirs: Iterable[str]) -> None:
     """Raise ValueError if a `file://` URL and a log directory contain each other."""
     if (directory := StoreUrl.parse(url).directory) is None:
         return
+    directory = os.path.abspath(path_in_url(directory))
     for each in map(os.path.abspath, log_dirs):
         if PurePath(directory).is_relative_to(each) or PurePath(each).is_relative_to(directory):
             raise ValueError(

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from kraft.server.config.values import Secret, parse_secret
+from kraft.system import files
 
 _LOOKUP_TIMEOUT: Final = 1.0
 _MAX_SECRET_LENGTH: Final = 4096
@@ -48,18 +49,23 @@ def user_secret(environment: Mapping[str, str]) -> Secret:
 
     if state := environment.get("XDG_STATE_HOME"):
         path = Path(state, "kraft-node/cluster.secret")
-    elif home := environment.get("HOME"):
+    elif home := environment.get(files.HOME_VARIABLE):
         path = Path(home, ".local/state/kraft-node/cluster.secret")
     else:
-        raise ValueError("HOME is not set")
+        raise ValueError(f"{files.HOME_VARIABLE} is not set")
     if not path.exists():
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         # Nodes may start at the same moment. Only one hard link succeeds, and its file is complete.
-        with tempfile.NamedTemporaryFile(dir=path.parent, buffering=0) as draft:
-            draft.write(random_secret().reveal())
-            os.fsync(draft.fileno())
+        descriptor, draft = tempfile.mkstemp(dir=path.parent)
+        try:
+            with open(descriptor, "wb", buffering=0) as file:
+                files.set_mode(descriptor, files.PRIVATE)
+                file.write(random_secret().reveal())
+                files.sync_file(descriptor)
             with contextlib.suppress(FileExistsError):
-                os.link(draft.name, path)
+                os.link(draft, path)
+        finally:
+            files.remove(draft)
     return read_secret(str(path))
 
 

@@ -1,6 +1,6 @@
 """Starts the console's process, and connects to the process.
 
-The child's standard input is one end of a socket pair, the control socket. For each connection the node makes
+The child has one end of a socket pair, the control socket. For each connection the node makes
 another pair, and passes one end over the control socket. These sockets have no name: no other process can
 reach them, and they leave no file behind. Connections queue in the control socket while the child starts.
 """
@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
-import subprocess
 import sys
 from collections.abc import Sequence
 
@@ -20,20 +19,23 @@ from aiohttp.client_proto import ResponseHandler
 
 from kraft.admin.console.handover import TRUSTED_VARIABLE, ChildSettings
 from kraft.admin.console.page_files import PageFiles
-from kraft.process.child_exit import watch_exit
+from kraft.system import children
+from kraft.system.child_exit import ChildProcess, watch_exit
+from kraft.system.sockets import connect_pair_end
 
 
 class _PairConnector(aiohttp.BaseConnector):
-    def __init__(self, control: socket.socket) -> None:
+    def __init__(self, control: socket.socket, child: ChildProcess) -> None:
         super().__init__(force_close=True)
+        self._child = child
         self._control = control
 
     async def _create_connection(self, *_: object, **__: object) -> ResponseHandler:
         ours, theirs = socket.socketpair()
         with ours, theirs:
-            socket.send_fds(self._control, [b"c"], [theirs.fileno()])
+            children.send_socket(self._control, theirs, self._child)
             connection = ours.dup()
-        return (await asyncio.get_running_loop().create_unix_connection(self._factory, sock=connection))[1]
+        return await connect_pair_end(self._factory, connection)
 
 
 class ConsoleProcess:
@@ -46,22 +48,16 @@ class ConsoleProcess:
         # The node's own variables may hold the cluster's secret.
         environment = {k: v for k, v in os.environ.items() if not k.startswith(("KAFKA_", "KRAFT_"))}
         environment |= {f"{TRUSTED_VARIABLE}{number}": each for number, each in enumerate(trusted)}
-        ours, theirs = socket.socketpair()
-        with ours, theirs:
-            self._child = subprocess.Popen(
-                [sys.executable, "-P", "-m", "kraft.admin.console.child", msgspec.json.encode(settings)],
-                stdin=theirs.fileno(),
-                stdout=subprocess.DEVNULL,
-                env=environment | {"PYTHONPATH": os.pathsep.join(sys.path)},
-                process_group=0,  # Ctrl-C is for the node alone
-            )
-            self._control = socket.socket(fileno=ours.detach())
+        environment["PYTHONPATH"] = os.pathsep.join(sys.path)
+        argument = msgspec.json.encode(settings).decode()
+        command = [sys.executable, "-P", "-m", "kraft.admin.console.child", argument]
+        self._child, self._control = children.start_with_socket(command, environment, stderr=None)
         self._control.setblocking(False)
         self.pid = self._child.pid
         self.is_serving = True
         self._ended = watch_exit(self._child)
         self.http = aiohttp.ClientSession(
-            connector=_PairConnector(self._control),
+            connector=_PairConnector(self._control, self._child),
             cookie_jar=aiohttp.DummyCookieJar(),
             timeout=aiohttp.ClientTimeout(),
             auto_decompress=False,

@@ -6,7 +6,6 @@ written last, so an interrupted first start is simply repeated.
 
 from __future__ import annotations
 
-import asyncio
 import os
 import secrets
 import time
@@ -36,6 +35,7 @@ from kraft.server.joining.tokens import (
     parse_token,
     read_token,
 )
+from kraft.system import loops
 from logstore.checkpoints import MetaProperties
 
 if TYPE_CHECKING:
@@ -208,7 +208,7 @@ def _first_start(start: Start, check: Callable[[NodeConfig], object] | None) -> 
     if check is not None:
         check(config)
     if token is None:
-        asyncio.run(check_ports(config.network))
+        loops.run(check_ports(config.network))
         founded = _found(start, config, draft, owner)
         if start.host is None and is_guess(founded.host):
             Events("join").warning("join.host_guessed", host=founded.host, advice=_GIVE_HOST)
@@ -217,7 +217,7 @@ def _first_start(start: Start, check: Callable[[NodeConfig], object] | None) -> 
     application = Application(
         config.network.advertised_node_listener, secrets.token_hex(16), wanted, has_data=owner is not None
     )
-    result = asyncio.run(apply(token, application, config.network, is_replica=start.flags.init))
+    result = loops.run(apply(token, application, config.network, is_replica=start.flags.init))
     if isinstance(result, NoClusterYet):
         return _found(start, config, draft, owner)
     return _join(start, draft, token, result)
@@ -239,7 +239,7 @@ def _found(
     start: Start, config: NodeConfig, draft: MembershipFile, owner: MetaProperties | None
 ) -> MembershipFile:
     if owner is None and SECRET_KEYS.isdisjoint(start.given):  # nodes with that secret may wait already
-        asyncio.run(check_nobody_calls(config.network.node_listener))
+        loops.run(check_nobody_calls(config.network.node_listener))
     cluster_id = config.cluster.cluster_id or draft.cluster_id
     is_free = owner is None and "cluster.id" not in start.given and not start.has_token
     if is_free and not SECRET_KEYS.isdisjoint(start.given):

@@ -33,6 +33,7 @@ from kraft.server.joining.tokens import MAX_ADDRESSES, TOKEN_FILE, JoinToken, na
 from kraft.server.security.join_audit import JoinAudit
 from kraft.server.transport.server.routes import PROBES
 from kraft.server.transport.server.server import NodeServer
+from kraft.system.files import has_mode
 from metadata.controller.commands.client_commands import AlterUserScramCredentials, ScramUpsertion
 from metadata.image import MetadataImage, ScramKey
 from metadata.records import ScramMechanism
@@ -174,9 +175,7 @@ class MembershipKeeper:
         authority = "" if self._secure is None else self._secure.fingerprint()
         text = replace(self._token(image), authority=authority).text + "\n"
         path = Path(self._config.metadata_dir, TOKEN_FILE)
-        if not (
-            path.is_file() and path.read_bytes() == text.encode() and path.stat().st_mode & 0o777 == PRIVATE
-        ):
+        if not (path.is_file() and path.read_bytes() == text.encode() and has_mode(path, PRIVATE)):
             replace_file(path, text)
 
     def _write_membership(self, image: MetadataImage) -> None:

@@ -6,15 +6,14 @@ The choice is an IP address, because other machines often cannot resolve a machi
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import ipaddress
 import socket
-import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
 from kraft.server.config import Address
+from kraft.system import IS_LINUX, posix
 
 LOOPBACK: Final = "127.0.0.1"
 
@@ -88,14 +87,14 @@ def _machine_addresses() -> Iterator[str]:
 
 
 def _routed_addresses(*, default_only: bool) -> Iterator[str]:
-    if sys.platform != "linux":
+    if not IS_LINUX:
         yield from _named_addresses()
         return
     with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         for name in routed_interfaces(_ROUTES.read_text(), default_only=default_only):
             with contextlib.suppress(OSError):
                 yield socket.inet_ntoa(
-                    fcntl.ioctl(probe, _GET_ADDRESS, name.encode().ljust(40, b"\0"))[20:24]
+                    posix.fcntl.ioctl(probe, _GET_ADDRESS, name.encode().ljust(40, b"\0"))[20:24]
                 )
 
 

@@ -16,6 +16,7 @@ from typing import Any, Final, TypeVar
 from kafkawire.aliases import Buffer
 from kraft.server.object_store.store import StoredObject, check_name
 from kraft.server.object_store.threads import in_own_thread
+from kraft.system import files
 from logstore.remote.extents import BucketError, MissingObjectError
 from replication.backups.names import OWNERS
 
@@ -88,13 +89,13 @@ class DirectoryStore:
             with open(descriptor, "wb") as file:
                 file.write(data)
                 file.flush()
-                os.fsync(descriptor)
+                files.sync_file(descriptor)
             _confirm(draft, data)
             self._make(folder)
-            os.rename(draft, path)
+            files.replace(draft, path)
         except OSError:
             with contextlib.suppress(OSError):
-                os.unlink(draft)
+                files.remove(draft)
             raise
         _sync(folder)
 
@@ -147,7 +148,7 @@ class DirectoryStore:
             paths += [each.path for each in drafts if time.time() - each.stat().st_mtime > ABANDONED_AFTER]
         for path in paths:
             with contextlib.suppress(FileNotFoundError):
-                os.unlink(path)
+                files.remove(path)
         for folder in set(map(os.path.dirname, paths)):
             with contextlib.suppress(FileNotFoundError):
                 _sync(folder)
@@ -160,22 +161,18 @@ def _confirm(path: str, data: Buffer) -> None:
     """Read a synced file back from its volume, and raise OSError unless the file has these bytes."""
     expected = memoryview(data)
     with open(path, "rb") as file:
-        if hasattr(os, "posix_fadvise"):  # or the page cache would answer in place of the volume
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        files.drop_cached(file.fileno())  # or the page cache would answer in place of the volume
         for position in range(0, len(expected) + 1, _COMPARED_BYTES):
             if file.read(_COMPARED_BYTES) != bytes(expected[position : position + _COMPARED_BYTES]):
                 raise OSError(errno.EIO, "the volume returns other bytes than were written")
 
 
 def _sync(folder: str) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        os.fsync(descriptor)
+        files.sync_folder(folder)
     except OSError as error:
         if error.errno not in {errno.EINVAL, errno.ENOTSUP}:  # some network volumes sync no directory
             raise
-    finally:
-        os.close(descriptor)
 
 
 def _cause(error: OSError) -> str:
@@ -185,7 +182,7 @@ def _cause(error: OSError) -> str:
         case FileNotFoundError():
             return "the directory does not exist. Mount the volume, or create the directory"
         case PermissionError():
-            return f"the user {os.geteuid()} has no permission"
+            return f"the user {files.user_label()} has no permission"
         case OSError(errno=errno.ENOSPC | errno.EDQUOT):
             return "the volume is full"
     return (error.strerror or str(error)).lower()

@@ -8,6 +8,7 @@ from functools import partial
 from kraft.server.object_store.directory import DirectoryStore
 from kraft.server.object_store.store import ObjectStore
 from kraft.server.object_store.threads import in_own_thread
+from kraft.system.files import path_in_url
 from logstore.remote.extents import BucketError
 from metadata.configs.store_urls import StoreUrl
 
@@ -24,7 +25,7 @@ async def open_store(url: str, settings: Mapping[str, str]) -> ObjectStore:
     """See `OpenStore`. The store's `url` has the normal form. Raises BucketError."""
     parsed = parse_url(url)
     if parsed.directory is not None:
-        return DirectoryStore(str(parsed), parsed.directory)
+        return DirectoryStore(str(parsed), path_in_url(parsed.directory))
     return await in_own_thread(partial(_open_cloud, parsed, settings))
 
 

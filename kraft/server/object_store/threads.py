@@ -8,7 +8,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import TypeVar
 
-from kraft.server.stepping.loading import give_way
+from kraft.server.system.threads import give_way
 
 T = TypeVar("T")
 

@@ -12,6 +12,8 @@ from kraft.server.config import ConfigError, Role
 from kraft.server.config.start import Start
 from kraft.server.config.values import parse_items
 from kraft.server.processes.layout import MAX_PROCESSES, folder_of
+from kraft.server.system.threads import allowed_cores
+from kraft.system import CAN_FORK
 
 AUTO: Final = "auto"
 _CGROUPS: Final = Path("/sys/fs/cgroup")
@@ -28,6 +30,10 @@ def process_count(start: Start, wanted: str) -> int:
             )
         return 1
     needed, folder = _last_with_logs(start.log_dirs)
+    if not CAN_FORK and needed > 1:
+        raise ConfigError(f"{folder}: has the replicas of a further process. --processes needs Linux.")
+    if not CAN_FORK and wanted != "1":
+        raise ConfigError(f"--processes {wanted}: needs Linux. Remove the flag, or start several nodes.")
     if wanted == AUTO:
         return max(needed, min(usable_cores(), MAX_PROCESSES))
     if int(wanted) < needed:
@@ -40,7 +46,7 @@ def process_count(start: Start, wanted: str) -> int:
 
 def usable_cores(cgroups: Path = _CGROUPS) -> int:
     """The cores on which this process may run, within the CPU quota of its container."""
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    cores = allowed_cores()
     try:
         quota, period = map(int, (cgroups / "cpu.max").read_text("ascii").split())
     except (OSError, ValueError):  # no such file, or the quota "max"

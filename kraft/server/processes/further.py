@@ -26,12 +26,13 @@ from msgspec.structs import replace
 from kafkawire.errors import KafkaError
 from kraft.process.complaints import FAILURE
 from kraft.process.events import Events
-from kraft.process.parent_exit import die_with_parent
 from kraft.process.readiness import NodeAddresses, parse_ready_line
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.config import Address, ConfigError, NodeConfig
 from kraft.server.ports import local_address
 from kraft.server.processes.layout import further_configs
+from kraft.system import posix
+from kraft.system.parent_exit import die_with_parent
 from logstore.checkpoints import read_meta_properties
 from logstore.disk.storage import LocalStorage
 from metadata.levels import Level, allows, require
@@ -84,7 +85,9 @@ class FurtherProcesses:
         self._events = Events("node")
 
     def __enter__(self) -> Self:
-        signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # an ignored SIGCHLD is inherited, and loses statuses
+        signal.signal(
+            posix.signal.SIGCHLD, signal.SIG_DFL
+        )  # an ignored SIGCHLD is inherited, and loses statuses
         network = self._config.network
         uses_tls = network.node_protocol.uses_tls  # a certificate need not name the loopback address
         own = network.advertised_node_listener if uses_tls else local_address(network.node_listener)
@@ -101,13 +104,13 @@ class FurtherProcesses:
     def __exit__(self, *_: object) -> None:
         self._overdue = self._running_at(self.terminate())
         for child in self._overdue:
-            os.kill(child.pid, signal.SIGKILL)
+            os.kill(child.pid, posix.signal.SIGKILL)
         self._running_at(time.monotonic() + _KILL_TIMEOUT)
 
     def _running_at(self, deadline: float) -> list[_Child]:
         """Block until all processes have ended, or until `deadline`. Returns those that still run."""
         while True:
-            running = [each for each in self._children if not each.reap(os.WNOHANG)]
+            running = [each for each in self._children if not each.reap(posix.os.WNOHANG)]
             if not running or time.monotonic() >= deadline:
                 return running
             time.sleep(_REAP_INTERVAL)
@@ -116,7 +119,7 @@ class FurtherProcesses:
         ours, theirs = socket.socketpair()
         parent = os.getpid()
         with theirs:
-            if (pid := os.fork()) == 0:
+            if (pid := posix.os.fork()) == 0:
                 for each in (ours, *(child.channel for child in self._children)):
                     each.close()
                 self._run_child(config, parent, theirs)

@@ -7,14 +7,13 @@ node off from its peers.
 from __future__ import annotations
 
 import asyncio
-import threading
-import time
 from collections.abc import Callable, Collection
 from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import Final, TypeVar
 from weakref import WeakKeyDictionary
 
 from kraft.server.stepping.read_threads import ReadThreads
+from kraft.server.system.threads import HAS_THREAD_CLOCKS, own_cpu_clock
 
 T = TypeVar("T")
 
@@ -33,11 +32,11 @@ class ThreadJob:
     """
 
     def __init__(self) -> None:
-        self._clock: int | None = None
+        self._clock: Callable[[], int] | None = None
 
     def run(self, work: Callable[[], T]) -> T:
         """Do the work in the calling thread."""
-        self._clock = time.pthread_getcpuclockid(threading.get_ident())
+        self._clock = own_cpu_clock()
         try:
             return work()
         finally:
@@ -46,7 +45,7 @@ class ThreadJob:
     def progress(self) -> int:
         """A number that changes whenever the thread has run."""
         clock = self._clock
-        return 0 if clock is None else time.clock_gettime_ns(clock)
+        return 0 if clock is None else clock()
 
 
 _jobs: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[ThreadJob, None]] = WeakKeyDictionary()
@@ -71,7 +70,7 @@ def read_in_background(work: Callable[[], T]) -> asyncio.Future[T]:
 
 def _as_job(threads: Executor, work: Callable[[], T]) -> asyncio.Future[T]:
     loop = asyncio.get_running_loop()
-    if not hasattr(time, "pthread_getcpuclockid"):
+    if not HAS_THREAD_CLOCKS:
         return loop.run_in_executor(threads, work)
     job, jobs = ThreadJob(), _jobs.setdefault(loop, {})
     future = loop.run_in_executor(threads, job.run, work)

@@ -6,7 +6,6 @@ Each log directory has its own threads. A slow disk thus delays neither another 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 from collections.abc import Callable
 from functools import cache, partial
@@ -14,6 +13,7 @@ from typing import Final, TypeVar
 from weakref import WeakKeyDictionary
 
 from kraft.server.stepping.read_threads import ReadThreads
+from kraft.server.system.threads import give_way
 from logstore.segments.loads import DiskLoad, Load
 from logstore.steps import RemoteLoad
 
@@ -27,13 +27,6 @@ MAX_KEPT_BYTES: Final = 64 << 20
 """Limit of the memory that a process's finished loads take. The newest load may exceed the limit."""
 
 _kept: WeakKeyDictionary[DiskLoad, int] = WeakKeyDictionary()
-
-
-def give_way() -> None:
-    """Keep this thread's wake-ups from preempting the event loop (sched(7))."""
-    if hasattr(os, "SCHED_BATCH"):
-        with contextlib.suppress(OSError):
-            os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
 
 
 @cache

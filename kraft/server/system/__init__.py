@@ -1,1 +1,1 @@
-"""A node's use of the operating system: descriptors, memory and the event loop's health."""
+"""A node's door to the operating system: its disks, descriptors, threads, memory and clocks."""

@@ -17,6 +17,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
+from kraft.system import posix
 from logstore.disk.storage import LocalStorage, descriptors_are_scarce
 
 MOST_PENDING: Final = 256
@@ -73,7 +74,7 @@ class NodeStorage(LocalStorage):
     def _holding(self, path: str) -> Iterator[None]:
         descriptor = None
         with contextlib.suppress(OSError):
-            descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOFOLLOW)
+            descriptor = os.open(path, os.O_RDONLY | posix.os.O_NONBLOCK | posix.os.O_NOFOLLOW)
         try:
             yield
         finally:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import contextlib
 import os
-import resource
+import socket
+import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
@@ -23,40 +24,57 @@ _MACOS_OPEN_MAX: Final = 10240
 """macOS starts with 256 files, reports no hard limit, and may refuse more than this."""
 
 
-def raise_limit() -> None:
-    """Raise the soft limit to the hard limit, as the JVM does for Kafka (`MaxFDLimit`)."""
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    for wanted in (most, max(limit(), _MACOS_OPEN_MAX)):
-        with contextlib.suppress(OSError, ValueError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, most))
-            return
+if sys.platform == "win32":
 
+    def raise_limit() -> None:
+        """Do nothing: Windows has no limit that a process could raise."""
 
-def limit() -> int:
-    """Files that this process may have open now."""
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return 2**31 - 1 if soft == resource.RLIM_INFINITY else soft
+    def limit() -> int:
+        """Windows has no limit for sockets. This limit keeps the event loop's `select` quick."""
+        return 4096
 
+    def count() -> int:
+        """The number of open handles."""
+        import psutil
 
-def count() -> int:
-    """The number of open descriptors. Raises OSError if no descriptor is free."""
-    # Linux 6.2 and later report the count as a size. Listing 10,000 descriptors takes 10 ms and more.
-    with contextlib.suppress(FileNotFoundError):
-        if size := Path("/proc/self/fd").stat().st_size:
-            return size
-    return len(os.listdir("/dev/fd")) - 1  # exclude the listing's own descriptor
+        return int(psutil.Process().num_handles())
+
+else:
+    import resource
+
+    def raise_limit() -> None:
+        """Raise the soft limit to the hard limit, as the JVM does for Kafka (`MaxFDLimit`)."""
+        _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+        for wanted in (most, max(limit(), _MACOS_OPEN_MAX)):
+            with contextlib.suppress(OSError, ValueError):
+                resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, most))
+                return
+
+    def limit() -> int:
+        """Files that this process may have open now."""
+        soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+        return 2**31 - 1 if soft == resource.RLIM_INFINITY else soft
+
+    def count() -> int:
+        """The number of open descriptors. Raises OSError if no descriptor is free."""
+        # Linux 6.2 and later report the count as a size. Listing 10,000 descriptors takes 10 ms and more.
+        with contextlib.suppress(FileNotFoundError):
+            if size := Path("/proc/self/fd").stat().st_size:
+                return size
+        return len(os.listdir("/dev/fd")) - 1  # exclude the listing's own descriptor
 
 
 def duplicate_for_client(descriptor: int) -> int:
     """Duplicate a client's descriptor. Returns -1 if the duplicate would take a file kept for logs."""
     try:
-        duplicate = os.dup(descriptor)
+        duplicate = socket.dup(descriptor)
     except OSError:
         return -1
     # The system gives out the lowest free number, so the highest numbers stay free.
-    if duplicate < _limit_for_clients():
+    # The number of a socket on Windows is a handle, which says nothing about the limit.
+    if sys.platform == "win32" or duplicate < _limit_for_clients():
         return duplicate
-    os.close(duplicate)
+    socket.close(duplicate)
     return -1
 
 

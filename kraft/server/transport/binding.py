@@ -9,6 +9,8 @@ import socket
 from collections.abc import Sequence
 from typing import Final
 
+from kraft.system.sockets import ignore_old_connections
+
 _UNAVAILABLE: Final = frozenset({errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL})
 """A name may resolve to an IPv6 address on a machine without IPv6."""
 _ATTEMPTS: Final = 5
@@ -51,10 +53,10 @@ def _bind(family: int, address: tuple[object, ...]) -> socket.socket:
         bound.setblocking(False)
         if family == socket.AF_INET6:
             bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        ignore_old_connections(bound)
         bound.bind(address)
-        # With the option set, Linux lets others bind the same port until this socket listens.
-        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
+        # With SO_REUSEADDR set, Linux lets others bind the same port until this socket listens.
+        ignore_old_connections(bound, ignore=False)
     except OSError:
         bound.close()
         raise
@@ -63,7 +65,7 @@ def _bind(family: int, address: tuple[object, ...]) -> socket.socket:
 
 def start_listening(bound: socket.socket, backlog: int) -> None:
     """Listen on a socket of `bind_host`, even if connections of an earlier process linger on its port."""
-    bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    ignore_old_connections(bound)
     bound.listen(backlog)
 
 

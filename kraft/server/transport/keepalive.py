@@ -13,17 +13,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-import socket
 from collections.abc import Awaitable, Callable
-from struct import Struct
 from typing import Final, NamedTuple, Protocol
 
 import aiohttp
 
+from kraft.server.system.sending import idle_seconds
+
 CHECKS: Final = 4
 """Checks of a link per `dead_after` period."""
-
-_TCP_INFO: Final = Struct("<44xI4xI")
 
 
 class Silence(NamedTuple):
@@ -48,12 +46,8 @@ class ControlFrames(Protocol):
 
 def silence_of(link: Socket) -> Silence:
     """A TCP connection's idle times, from the kernel. Raises OSError if it is closed."""
-    if not hasattr(socket, "TCP_INFO"):
-        # macOS: always send. Calls, sessions and Raft notice a silent peer by their own timeouts.
-        return Silence(sent=math.inf, received=0.0)
-    info = link.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
-    sent, received = _TCP_INFO.unpack(info)
-    return Silence(sent / 1000, received / 1000)
+    # Without the times, always send. Calls, sessions and Raft notice a silent peer by their own timeouts.
+    return Silence(*(idle_seconds(link.getsockopt) or (math.inf, 0.0)))
 
 
 class Keepalive:

@@ -17,8 +17,9 @@ import socket
 import sys
 import weakref
 
-from kraft.process.parent_exit import die_with_parent
 from kraft.process.readiness import NodeAddresses, announce_ready
+from kraft.system import loops
+from kraft.system.parent_exit import die_with_parent
 from kraft.testing.network.callers import Ports, callers
 from kraft.testing.network.forwarding import CUT, Direction, End, join
 
@@ -137,7 +138,7 @@ def main() -> int:
     arguments = parser.parse_args()
     die_with_parent(arguments.parent_pid)
     try:
-        asyncio.run(serve(arguments.ports, arguments.ready_fd, arguments.parent_pid))
+        loops.run(serve(arguments.ports, arguments.ready_fd, arguments.parent_pid))
     except OSError as error:
         print(f"proxy: {error.strerror or error}", file=sys.stderr)
         return 1

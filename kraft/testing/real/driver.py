@@ -12,6 +12,7 @@ from typing import TypeVar
 
 from kafkawire.errors import KafkaError
 from kraft.launch.children import StartError
+from kraft.system.loops import EventLoop
 from kraft.testing.real.errors import ClusterError
 from kraft.testing.real.layout import ClusterLayout
 from kraft.testing.real.supervisor import TIMEOUT, ClusterSupervisor, supervised
@@ -24,7 +25,7 @@ class SupervisorThread:
 
     def __init__(self, layout: ClusterLayout) -> None:
         self._pid = os.getpid()
-        self._loop = asyncio.SelectorEventLoop()
+        self._loop = EventLoop()
         self._one_call = asyncio.Lock()
         started: concurrent.futures.Future[ClusterSupervisor] = concurrent.futures.Future()
         self._main_task = self._loop.create_task(self._supervise(layout, started))

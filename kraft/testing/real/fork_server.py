@@ -11,20 +11,21 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
-import signal
 import socket
 import sys
 
 from kraft.__main__ import find_server, main
-from kraft.process.huge_pages import refuse_huge_pages
-from kraft.process.parent_exit import die_with_parent
+from kraft.system import posix
+from kraft.system.files import skip_syncs
+from kraft.system.huge_pages import refuse_huge_pages
+from kraft.system.parent_exit import die_with_parent
+from kraft.system.posix import os, signal
 from kraft.testing.network.callers import name_as_node
 
 
 def _load_node() -> None:
     # Test clusters lose processes, but never the page cache, so syncs would only cost time.
-    os.fsync = os.fdatasync = lambda fd: None  # noqa: ARG005
+    skip_syncs()
     refuse_huge_pages()  # each node would copy the shared heap into its own huge pages
     find_server()
     import cli.run  # noqa: F401
@@ -48,7 +49,7 @@ def _serve() -> None:
     signal.signal(signal.SIGCHLD, reap)
     parent = os.getpid()
     with socket.socket(fileno=os.dup(0)) as requests:
-        while descriptors := socket.recv_fds(requests, 1, 3)[1]:
+        while descriptors := posix.socket.recv_fds(requests, 1, 3)[1]:
             channel, log, ready = socket.socket(fileno=descriptors[0]), descriptors[1], descriptors[2]
             with channel.makefile("rb") as lines:
                 arguments, environment = json.loads(lines.readline())

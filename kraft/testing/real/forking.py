@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import signal
 import socket
 import subprocess
 import sys
@@ -15,6 +14,7 @@ from pathlib import Path
 from typing import IO
 
 from kraft.launch.children import StartError
+from kraft.system import posix
 
 
 class ForkedChild:
@@ -29,14 +29,14 @@ class ForkedChild:
     def kill(self) -> None:
         """Send SIGKILL."""
         with contextlib.suppress(ProcessLookupError):
-            os.kill(self.pid, signal.SIGKILL)
+            os.kill(self.pid, posix.signal.SIGKILL)
 
     def wait(self) -> int:
         """Block until the child ends, and return its exit status. The server's end kills its children."""
         with self._waiting:
             if self.returncode is None:
                 with self._channel:
-                    self.returncode = int(self._channel.readline() or -signal.SIGKILL)
+                    self.returncode = int(self._channel.readline() or -posix.signal.SIGKILL)
             return self.returncode
 
 
@@ -64,7 +64,7 @@ class ForkServer:
             channel = ours.makefile("rb")
             try:
                 with theirs:
-                    socket.send_fds(self._requests, [b"\0"], [theirs.fileno(), log, ready])
+                    posix.socket.send_fds(self._requests, [b"\0"], [theirs.fileno(), log, ready])
                 ours.sendall(json.dumps([list(arguments), dict(environment)]).encode() + b"\n")
                 pid = int(channel.readline())
             except (OSError, ValueError):

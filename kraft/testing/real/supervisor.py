@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-import resource
 import secrets
 import shutil
-import signal
 import tempfile
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from enum import Enum
@@ -18,6 +16,7 @@ from kraft.client.connections import Connection, dial_tcp
 from kraft.client.security.options import PLAINTEXT
 from kraft.launch.children import ManagedProcess, concurrently, limit_files
 from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
+from kraft.system import CAN_FORK, IS_LINUX
 from kraft.testing.network.callers import CLIENT, OUTSIDE, SOCKET_TABLE
 from kraft.testing.network.forwarding import CUT
 from kraft.testing.network.links import Network, Way, behind_proxies, both_ways
@@ -79,13 +78,16 @@ async def supervised(layout: ClusterLayout) -> AsyncIterator[ClusterSupervisor]:
         directory = Path(tempfile.mkdtemp(prefix="kraft-test-"))
         stack.callback(shutil.rmtree, directory, ignore_errors=True)
         plan = behind_proxies(plan_cluster(layout.controllers, layout.brokers, directory), layout.host)
-        forks = ForkServer(directory / "fork-server.log")
-        stack.callback(forks.close)
         # Without an id, each node would derive the id from the secret by a slow password hash.
         settings = {"cluster.id": secrets.token_urlsafe(16), **dict(layout.settings)}
-        nodes = LocalCluster(
-            plan, settings, lambda _: ["kraft-node"], spawn=forks.spawn, secure=layout.secure
-        )
+        if CAN_FORK:
+            forks = ForkServer(directory / "fork-server.log")
+            stack.callback(forks.close)
+            nodes = LocalCluster(
+                plan, settings, lambda _: ["kraft-node"], spawn=forks.spawn, secure=layout.secure
+            )
+        else:
+            nodes = LocalCluster(plan, settings, secure=layout.secure)
         await stack.enter_async_context(nodes)
         network = await stack.enter_async_context(Network(plan, directory / "proxy.log"))
         await nodes.start(TIMEOUT)
@@ -223,12 +225,12 @@ class ClusterSupervisor:
 
     async def pause(self, node_id: int) -> None:
         """Send SIGSTOP."""
-        self._running(node_id).send_signal(signal.SIGSTOP)
+        self._running(node_id).pause()
         await self._note(node_id, _Fault.PAUSED)
 
     async def resume(self, node_id: int) -> None:
         """Send SIGCONT."""
-        self._running(node_id).send_signal(signal.SIGCONT)
+        self._running(node_id).resume()
         self._faults[node_id].discard(_Fault.PAUSED)
 
     async def cut(self, node_id: int, peers: Collection[int | str]) -> None:
@@ -245,14 +247,16 @@ class ClusterSupervisor:
 
     async def fill_disk(self, node_id: int) -> None:
         """Make every write to a file fail, by the process's limit of file sizes."""
-        if not hasattr(resource, "prlimit"):
+        if not IS_LINUX:
             raise ClusterError("fill_disk() needs Linux. Use kill() on this system.")
         limit_files(self._running(node_id).pid, 0)
         await self._note(node_id, _Fault.FULL_DISK)
 
     async def _delay(self, node_id: int, peers: Collection[int | str], seconds: float) -> None:
-        if not SOCKET_TABLE.exists():
-            raise ClusterError(f"cut() and slow() need Linux's {SOCKET_TABLE}. Use pause() on this system.")
+        if not (IS_LINUX and SOCKET_TABLE.exists()):
+            raise ClusterError(
+                f"cut() and slow() need Linux's {SOCKET_TABLE.as_posix()}. Use pause() on this system."
+            )
         delays = self._delays.setdefault(node_id, {})
         peers = peers or [*self.processes, *CLIENTS]
         for way in both_ways([node_id], [peer for peer in peers if peer != node_id]):
@@ -295,7 +299,7 @@ class ClusterSupervisor:
             await process.kill()  # a node that still runs may be about to stop
         faults.clear()
         if process.running:
-            process.send_signal(signal.SIGCONT)
+            process.resume()
         else:
             self._disturbed = True
             await process.start(TIMEOUT, self._pids)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-import signal
 import traceback
 import warnings
 from collections.abc import Callable
 from typing import NoReturn
 
-from kraft.process.parent_exit import die_with_parent
+from kraft.system import posix
+from kraft.system.parent_exit import die_with_parent
 
 Finish = Callable[[bytes], NoReturn]
 """Sends the result to the parent, and ends the process without running finalizers."""
@@ -23,7 +23,7 @@ class ForkedCall:
         parent = os.getpid()
         with warnings.catch_warnings():
             warnings.simplefilter("ignore", DeprecationWarning)  # pytest-xdist has an idle thread
-            self._pid = os.fork()
+            self._pid = posix.os.fork()
         if not self._pid:
             os.close(reading)
             _run_child(work, parent, writing)
@@ -40,7 +40,7 @@ class ForkedCall:
             with self._pipe:
                 result = self._pipe.read()
         except BaseException:
-            os.kill(self._pid, signal.SIGKILL)
+            os.kill(self._pid, posix.signal.SIGKILL)
             raise
         finally:
             code = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])

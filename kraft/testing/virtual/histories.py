@@ -9,9 +9,11 @@ import os
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from datetime import timedelta
 from typing import TypedDict
+from unittest import SkipTest
 
 from kraft.sdk.flows.durations import Duration
 from kraft.sdk.settings.from_text import options_from_text
+from kraft.system import CAN_FORK
 from kraft.testing.virtual.forks import Finish, ForkedCall
 from kraft.testing.virtual.server_imports import redirect_server_imports
 from kraft.testing.virtual.simulation import (
@@ -100,6 +102,8 @@ def _decorator(
         @functools.wraps(test)
         def run(*args: object, **kwargs: object) -> None:
             __tracebackhide__ = True
+            if not CAN_FORK:
+                raise SkipTest("simulated() does not run on Windows. Use Linux, for example in WSL.")
             given = outer.bind(*args, **kwargs).arguments
 
             def main(sim: Simulation) -> Awaitable[object]:

@@ -143,7 +143,7 @@ def _restore_one(
     if is_repeated_command:
         return view, ()
     check_not_internal(topic.name)
-    check_new_name(image, topic.name, TakenNames(image.topics.by_name))
+    check_new_name(image, topic.name, TakenNames(image.topics.by_name, view.config.name_rules))
     if source.urls[0] != image.bucket.url or source.number < image.bucket.expired_below:
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"The restore point {source.number} has expired.")
     added = Additions(view, image.leader_epochs_end)  # above each epoch in the restored batches

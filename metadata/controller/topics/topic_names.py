@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
-from typing import Final
+from collections.abc import Collection
+from typing import Final, NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.image import INTERNAL_TOPICS
@@ -19,6 +19,25 @@ METADATA_LOG_NAME: Final = "__cluster_metadata"
 """The name of the metadata log and its directory."""
 
 _LEGAL: Final = re.compile(r"[a-zA-Z0-9._-]+", re.ASCII)
+_DEVICE: Final = re.compile(r"(con|prn|aux|nul|com[0-9]|lpt[0-9])\.", re.IGNORECASE)
+"""Windows reserves these names with any extension. The directory `con-0` of the topic `con` is allowed."""
+
+
+class NameRules(NamedTuple):
+    """The limits that a node's disk sets for topics, whose names are part of their directories' names."""
+
+    ignores_case: bool = False
+    reserves_devices: bool = False
+
+    def device_problem(self, name: str) -> str | None:
+        """The reason why a topic's directories would be taken for a device, if they would."""
+        device = _DEVICE.match(name) if self.reserves_devices else None
+        return (
+            None if device is None else f"Windows reserves names that begin with '{device[0]}' for a device"
+        )
+
+
+ANY_NAMES: Final = NameRules()
 
 
 def check_name(name: str) -> None:
@@ -41,15 +60,24 @@ def check_name(name: str) -> None:
 class TakenNames:
     """Existing topic names, scanned once for any number of collision checks."""
 
-    def __init__(self, names: Iterable[str]) -> None:
+    def __init__(self, names: Collection[str], rules: NameRules = ANY_NAMES) -> None:
         self._names = names
+        self._rules = rules
+        self._by_lower_case = {each.lower(): each for each in names} if rules.ignores_case else {}
         self._by_plain: dict[str, str] | None = None
 
     def check(self, name: str) -> None:
         """Raise KafkaError(INVALID_TOPIC_EXCEPTION) if another name differs only by '.' and '_'.
 
-        These characters collide in metric names.
+        These characters collide in metric names. A name that the disk cannot hold is refused too.
         """
+        if problem := self._rules.device_problem(name):
+            raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION, f"Topic name is invalid: {problem}")
+        if twin := self._by_lower_case.get(name.lower()):
+            raise KafkaError(
+                ErrorCode.INVALID_TOPIC_EXCEPTION,
+                f"Topic '{name}' collides with existing topic: {twin}. This cluster's disks ignore case.",
+            )
         if not _is_ambiguous(name):
             return
         if self._by_plain is None:
@@ -64,6 +92,8 @@ class TakenNames:
 
     def add(self, name: str) -> None:
         """Reserve a checked name."""
+        if self._rules.ignores_case:
+            self._by_lower_case[name.lower()] = name
         if self._by_plain is not None and _is_ambiguous(name):
             self._by_plain[name.replace(".", "_")] = name
 

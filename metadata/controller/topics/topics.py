@@ -179,7 +179,7 @@ class Topics:
         placed = dict(zip(sizes, placements, strict=True))
         if len(command.topics) > ITEMS_PER_STEP:
             view = yield ()  # validation and placement used up a step
-        taken = TakenNames(view.image.topics.by_name)
+        taken = TakenNames(view.image.topics.by_name, view.config.name_rules)
         configs = _ShownConfigs(view)
         charges = MutationCharges(self._buckets, None if command.validate_only else command.quota, now)
         added = Additions(view)
@@ -191,7 +191,7 @@ class Topics:
                 view = yield () if command.validate_only else added.records()
                 added = Additions(view)
                 created = (result.name for result in results if not result.error_code)
-                taken = TakenNames([*view.image.topics.by_name, *created])
+                taken = TakenNames([*view.image.topics.by_name, *created], view.config.name_rules)
             items += 1 + config_items(value for _, value in topic.configs)
             try:
                 _check_unique(topic.name, repeated)

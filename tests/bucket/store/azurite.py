@@ -24,7 +24,7 @@ from pathlib import Path
 
 from kraft.launch.children import StartError, reserve_port
 from kraft.launch.local_cluster import HOST
-from kraft.process.parent_exit import die_with_parent
+from kraft.system.parent_exit import die_with_parent
 from metadata.configs.bucket_keys import ACCESS_KEY, ACCESS_SECRET, STORE_ENDPOINT
 
 VERSION = "3.35.0"

@@ -40,7 +40,7 @@ def test_replicas_are_compared_whatever_their_segments(tmp_path: Path) -> None:
 
 WRITER = """
 import os, signal, sys
-from kraft.process.parent_exit import die_with_parent
+from kraft.system.parent_exit import die_with_parent
 from kraft.process.readiness import NodeAddresses, announce_ready
 die_with_parent(int(sys.argv[5]))
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])

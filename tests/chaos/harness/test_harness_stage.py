@@ -14,7 +14,7 @@ from kraft.launch.local_cluster import LocalCluster, plan_cluster
 
 WAITING = """
 import signal, sys
-from kraft.process.parent_exit import die_with_parent
+from kraft.system.parent_exit import die_with_parent
 from kraft.process.readiness import NodeAddresses, announce_ready
 die_with_parent(int(sys.argv[4]))
 announce_ready(int(sys.argv[2]), NodeAddresses(1, ("127.0.0.1", 1)))

@@ -16,6 +16,7 @@ from kraft.django.flags import add_flags, checked_flags
 from kraft.django.framework import task_backends
 from kraft.django.reloading import start_again, watch_code
 from kraft.django.worker import Worker
+from kraft.system import loops
 
 
 class Command(BaseCommand):  # type: ignore[misc]
@@ -44,7 +45,7 @@ class Command(BaseCommand):  # type: ignore[misc]
         if flags["reload"]:
             watch_code(worker.stop_for_restart)
         try:
-            asyncio.run(worker.run())
+            loops.run(worker.run())
         except KafkaError as error:
             raise CommandError(str(error)) from error
         except asyncio.CancelledError:

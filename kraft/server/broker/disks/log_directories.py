@@ -36,6 +36,7 @@ from kraft.server.broker.disks.disk_waits import DiskWaits
 from kraft.server.broker.disks.found_logs import MOVED_IN, FoundLog, ambiguous, choose_log
 from kraft.server.broker.disks.future_logs import FUTURE, FutureLogs
 from kraft.server.broker.disks.log_names import DELETED, deleted_name, parent_of, stem_of
+from kraft.server.broker.disks.name_guard import NameGuard
 from kraft.server.broker.disks.offset_checkpoints import CHECKPOINTS, OffsetCheckpoints
 from kraft.server.broker.disks.partition_metadata import (
     TopicIds,
@@ -117,6 +118,7 @@ class LogDirectories:
         self._events = Events("log")
         self.shortened = ShortenedLogs(storage)
         self._opening: set[str] = set()
+        self._names = NameGuard(storage, paths)
         self._recreated: set[str] = set()
         self._live: dict[tuple[str, int], _LiveLog] = {}
         self._abandoned: dict[tuple[str, int], FileWork[Any]] = {}
@@ -236,6 +238,8 @@ class LogDirectories:
         if (work := self._abandoned.pop(key, None)) is not None:
             yield from in_thread(work.sync)  # waits for the end of the work
         yield from self._outdate_leftovers(key)
+        if name not in self._found:
+            self._names.check(name, self.states.online, self._opening)
         replaced = self._set_others_aside(topic_id, key)
         resumed = self._take_found(topic_id, key)
         if resumed is None and is_counted_on:
@@ -254,6 +258,8 @@ class LogDirectories:
                 self.placement.sync_later(f"{parent}/{name}")
         self._opening.add(name)
         try:
+            if resumed is None:  # another log may have come during the steps above
+                self._names.check(name, self.states.online, self._opening)
             for path in replaced:
                 yield from in_thread(partial(self._storage.sync_directory, path))
             log = yield from self._open_in(parent, topic_id, key, config, known, clean, is_new=not resumed)

@@ -135,11 +135,11 @@ class DiskReserve:
     def _make_room(self, path: str, size: int) -> bool:
         """See `MakeRoom`."""
         path = os.path.realpath(path)  # `metadata.log.dir` may be another name of a log directory
-        roots = {f"{os.path.realpath(each.path)}/": each for each in self.volumes.values()}
+        roots = {os.path.realpath(each.path) + os.sep: each for each in self.volumes.values()}
         root = max(filter(path.startswith, roots), key=len, default=None)
         if root is None:
             return False
-        volume, kind = roots[root], kind_of(path.removeprefix(root), size)
+        volume, kind = roots[root], kind_of(path.removeprefix(root).replace(os.sep, "/"), size)
         # A copy may be larger than the free space of a disk that has room for records.
         if kind is not Write.COPY and not volume.has_run_out:
             volume.has_run_out = True

@@ -12,7 +12,6 @@ connection then waits for a load. Old records also get smaller turns, so that a 
 from __future__ import annotations
 
 import asyncio
-import os
 import socket
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -309,7 +308,7 @@ class Outgoing:
     def _stop_watching(self) -> None:
         if self._watched >= 0:
             self._loop.remove_writer(self._watched)
-            os.close(self._watched)
+            socket.close(self._watched)
             self._watched = -1
 
     def _continue(self) -> None:

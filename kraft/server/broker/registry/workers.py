@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
-import signal
-import socket
 import subprocess
 import sys
 from typing import Final
 
 from coordinator.schemas.errors import Code, RegistryError
-from kraft.process.child_exit import watch_exit
 from kraft.process.events import Events
 from kraft.process.fair_timeout import fair_timeout
+from kraft.system import children
+from kraft.system.child_exit import watch_exit
 
 CPU_SECONDS: Final = 10.0
 WALL_SECONDS: Final = 60.0
@@ -33,17 +31,9 @@ class _Worker:
         environment = {
             name: value for name, value in os.environ.items() if not name.startswith(("KAFKA_", "KRAFT_"))
         }
-        ours, theirs = socket.socketpair()
-        with ours, theirs:
-            self._child = subprocess.Popen(
-                [sys.executable, "-P", "-m", _PROGRAM, str(CPU_SECONDS), str(MEMORY_BYTES)],
-                stdin=theirs.fileno(),
-                stdout=subprocess.DEVNULL,
-                stderr=subprocess.DEVNULL,
-                env=environment | {"PYTHONPATH": os.pathsep.join(sys.path)},
-                process_group=0,  # Ctrl-C is for the node alone
-            )
-            self.socket = socket.socket(fileno=ours.detach())
+        environment["PYTHONPATH"] = os.pathsep.join(sys.path)
+        command = [sys.executable, "-P", "-m", _PROGRAM, str(CPU_SECONDS), str(MEMORY_BYTES)]
+        self._child, self.socket = children.start_with_socket(command, environment, stderr=subprocess.DEVNULL)
         self.socket.setblocking(False)
         self.pid = self._child.pid
         self.ended = watch_exit(self._child)
@@ -63,8 +53,7 @@ class _Worker:
     def kill(self) -> None:
         """End the child with its own children."""
         if self._child.returncode is None:
-            with contextlib.suppress(OSError):
-                os.killpg(self._child.pid, signal.SIGKILL)
+            children.kill_group(self._child.pid)
 
 
 class Workers:
@@ -121,7 +110,7 @@ class Workers:
 
 def _failure(status: int) -> RegistryError:
     Events("registry").warning("registry.parser_ended", status=status)
-    if status in (-signal.SIGKILL, -signal.SIGTERM):
+    if children.was_killed(status):
         return RegistryError(Code.TIMEOUT, "The parser's process has not answered. Try again.")
     limits = f"{CPU_SECONDS:g} s of CPU and {MEMORY_BYTES >> 20} MiB"
     return RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: the parser cannot finish it with {limits}.")

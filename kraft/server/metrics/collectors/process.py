@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-import resource
 import time
-from pathlib import Path
 from typing import Final
 
 from prometheus_client import REGISTRY
@@ -14,10 +12,10 @@ from prometheus_client import REGISTRY
 from kraft.server.metrics.catalogue import NodeMetrics
 from kraft.server.metrics.exposition import Exposition
 from kraft.server.metrics.rates import RecentRatio
+from kraft.server.system import open_files
 from kraft.server.system.loop_watch import LoopWatch
+from kraft.server.system.usage import disk_bytes, resident_bytes
 
-_BLOCK: Final = 512
-"""Bytes of the blocks that `getrusage` counts."""
 _STARTED: Final = REGISTRY.get_sample_value("process_start_time_seconds")
 
 
@@ -41,19 +39,15 @@ async def collect_process(out: Exposition) -> None:
 
     prometheus-client's collector lists all open files in one step, and a broker may have tens of thousands.
     """
-    usage = resource.getrusage(resource.RUSAGE_SELF)
+    read, written = disk_bytes()
     out.add(NodeMetrics.STARTED, _STARTED)
     out.add(NodeMetrics.CPU, time.process_time())
-    out.add(NodeMetrics.DISK_READ, usage.ru_inblock * _BLOCK)
-    out.add(NodeMetrics.DISK_WRITTEN, usage.ru_oublock * _BLOCK)
-    out.add(NodeMetrics.MAX_FILES, resource.getrlimit(resource.RLIMIT_NOFILE)[0])
+    out.add(NodeMetrics.DISK_READ, read)
+    out.add(NodeMetrics.DISK_WRITTEN, written)
+    out.add(NodeMetrics.MAX_FILES, open_files.limit())
     with contextlib.suppress(OSError):  # without /proc, or without a free descriptor
-        out.add(NodeMetrics.MEMORY, _resident_bytes())
+        out.add(NodeMetrics.MEMORY, resident_bytes())
         out.add(NodeMetrics.OPEN_FILES, await _open_files(out))
-
-
-def _resident_bytes() -> int:
-    return int(Path("/proc/self/statm").read_bytes().split()[1]) * resource.getpagesize()
 
 
 async def _open_files(out: Exposition) -> int:

@@ -24,6 +24,7 @@ from kraft.server.config.sasl_model import KeySource, OAuthConfig
 from kraft.server.security.sasl.signed_tokens import PublicKey, lacks_key, parse_key_set, verify
 from kraft.server.security.sasl.steps import LoginIdentity, LoginRefused
 from kraft.server.stepping.backoff import Backoff
+from kraft.system.files import path_in_url
 
 MAX_BYTES: Final = 1024 * 1024
 READ_TIMEOUT: Final = 10.0
@@ -175,7 +176,7 @@ def _is_file(url: str) -> bool:
 
 
 def _read_file(url: str) -> bytes:
-    with open(unquote(urlsplit(url).path), "rb") as file:
+    with open(path_in_url(unquote(urlsplit(url).path)), "rb") as file:
         return file.read(MAX_BYTES + 1)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import sys
 import threading
 from typing import Protocol
 
@@ -39,10 +40,16 @@ def watch_exit(child: ChildProcess) -> asyncio.Future[int]:
         os.close(descriptor)
         reap()
 
-    try:
-        descriptor = os.pidfd_open(child.pid)
-    except (AttributeError, OSError):
+    descriptor = _open_pidfd(child.pid)
+    if descriptor < 0:
         threading.Thread(target=wait_in_thread, name="child-exit", daemon=True).start()
     else:
         loop.add_reader(descriptor, readable)
     return ended
+
+
+def _open_pidfd(pid: int) -> int:
+    if sys.platform == "linux":
+        with contextlib.suppress(AttributeError, OSError):
+            return os.pidfd_open(pid)
+    return -1

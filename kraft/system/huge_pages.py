@@ -7,6 +7,7 @@ request's time. Huge pages save 10 to 20 % of its CPU. Source: madvise(2), MADV_
 from __future__ import annotations
 
 import ctypes
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -23,9 +24,11 @@ def move_heap_to_huge_pages() -> int:
 
     Takes about two milliseconds per huge page. Does nothing where unsupported.
     """
+    if sys.platform != "linux":
+        return 0
     try:
         mappings = _MAPPINGS.read_text(errors="replace")
-    except OSError:  # macOS, or Linux without /proc
+    except OSError:  # without /proc
         return 0
     madvise = ctypes.CDLL(None).madvise
     gathered = 0
@@ -38,7 +41,7 @@ def move_heap_to_huge_pages() -> int:
 
 def refuse_huge_pages() -> None:
     """Keep this process and its children on normal pages. Does nothing where unsupported."""
-    if prctl := getattr(ctypes.CDLL(None), "prctl", None):
+    if sys.platform == "linux" and (prctl := getattr(ctypes.CDLL(None), "prctl", None)):
         prctl(_PR_SET_THP_DISABLE, *map(ctypes.c_ulong, (1, 0, 0, 0)))
 
 

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import os
 import signal
+import sys
 
 
 def stop_signals() -> list[signal.Signals]:
-    """SIGTERM, SIGINT and SIGHUP. Under `nohup`, SIGHUP stays ignored."""
+    """SIGTERM, SIGINT and SIGHUP. Under `nohup`, SIGHUP stays ignored. Windows has Ctrl-Break instead."""
+    if sys.platform == "win32":
+        return [signal.SIGTERM, signal.SIGINT, signal.SIGBREAK]
     under_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
     return [signal.SIGTERM, signal.SIGINT, *([] if under_nohup else [signal.SIGHUP])]
 

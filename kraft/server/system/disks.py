@@ -1,0 +1,41 @@
+"""Chooses the storage for this system, and finds out which names a disk can hold."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+from kraft.server.system.node_storage import NodeStorage
+from logstore.checkpoints import META_PROPERTIES
+from logstore.disk.storage import LocalStorage, Storage
+from metadata.controller.topics.topic_names import NameRules
+
+
+def open_storage(*, for_node: bool = True) -> Storage:
+    """The disks of this machine. A command without an event loop needs no storage `for_node`."""
+    if sys.platform == "win32":
+        from kraft.server.system.windows_storage import WindowsStorage
+
+        return WindowsStorage(LocalStorage(), _extended_path)
+    return NodeStorage() if for_node else LocalStorage()
+
+
+def _extended_path(path: str) -> str:
+    """The form in which Windows takes a path of more than 260 characters, as a long topic name needs."""
+    absolute = os.path.abspath(path)
+    if absolute.startswith("\\\\?\\"):
+        return absolute
+    is_share = absolute.startswith("\\\\")
+    return "\\\\?\\UNC" + absolute[1:] if is_share else "\\\\?\\" + absolute
+
+
+def name_rules(storage: Storage, directory: str) -> NameRules:
+    """The rules for the names in a formatted data directory.
+
+    The disk itself tells whether it ignores case. So do most disks of a Mac, and a folder that a container or
+    WSL shares with Windows.
+    """
+    return NameRules(
+        ignores_case=storage.exists(f"{directory}/{META_PROPERTIES.upper()}"),
+        reserves_devices=storage.reserves_device_names,
+    )

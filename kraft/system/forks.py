@@ -1,0 +1,13 @@
+"""Hooks around `os.fork`. Windows has no forks, so the hooks never run there."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable
+
+
+def at_fork(**hooks: Callable[[], object]) -> None:
+    """See `os.register_at_fork`."""
+    if sys.platform != "win32":
+        os.register_at_fork(**hooks)

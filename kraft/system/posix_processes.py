@@ -1,0 +1,156 @@
+"""The functions of `kraft.system.children` on Linux and macOS."""
+
+from __future__ import annotations
+
+import sys
+
+assert sys.platform != "win32"
+
+import contextlib
+import os
+import resource
+import shlex
+import signal
+import socket
+import subprocess
+from collections.abc import Callable, Mapping, Sequence
+from typing import NoReturn
+
+from kraft.system.child_exit import ChildProcess
+
+_NICENESS = 5
+
+
+def start_with_pipe(
+    command: Callable[[int], Sequence[str]], environment: Mapping[str, str], log: int, pipe: int
+) -> ChildProcess:
+    """Start a child that writes its output to `log`, and inherits a pipe's end. Raises OSError.
+
+    `command` gets the number that the child must pass to `inherited_pipe`.
+    """
+    return subprocess.Popen(
+        command(pipe),
+        stdin=subprocess.DEVNULL,
+        stdout=log,
+        stderr=log,
+        env=environment,
+        pass_fds=(pipe,),
+        start_new_session=True,
+    )
+
+
+def inherited_pipe(number: int) -> int:
+    """The descriptor of the pipe from `start_with_pipe`."""
+    return number
+
+
+def start_with_socket(
+    command: Sequence[str], environment: Mapping[str, str], *, stderr: int | None
+) -> tuple[ChildProcess, socket.socket]:
+    """Start a child that leads a group, and return a socket to its `parent_socket`. Raises OSError."""
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        child = subprocess.Popen(
+            command,
+            stdin=theirs.fileno(),
+            stdout=subprocess.DEVNULL,
+            stderr=stderr,
+            env=environment,
+            process_group=0,
+        )
+        return child, socket.socket(fileno=ours.detach())
+
+
+def parent_socket() -> socket.socket:
+    """The child's end of the socket from `start_with_socket`."""
+    return socket.socket(fileno=os.dup(0))
+
+
+def send_socket(control: socket.socket, sent: socket.socket, child: ChildProcess) -> None:
+    """Pass a copy of a socket to a child, over the socket from `start_with_socket`. Raises OSError."""
+    del child
+    socket.send_fds(control, [b"c"], [sent.fileno()])
+
+
+def receive_socket(control: socket.socket) -> socket.socket | None:
+    """Wait for the next socket from `send_socket`. None when the parent has closed `control`."""
+    descriptors = socket.recv_fds(control, 1, 1)[1]
+    return socket.socket(fileno=descriptors[0]) if descriptors else None
+
+
+def _send(child: ChildProcess, number: signal.Signals) -> None:
+    with contextlib.suppress(ProcessLookupError):  # reaped, and the loop is about to be notified
+        os.kill(child.pid, number)
+
+
+def ask_to_stop(child: ChildProcess) -> None:
+    """Send SIGTERM."""
+    _send(child, signal.SIGTERM)
+
+
+def pause(child: ChildProcess) -> None:
+    """Freeze a child."""
+    _send(child, signal.SIGSTOP)
+
+
+def resume(child: ChildProcess) -> None:
+    """Let a child go on, if it is paused."""
+    _send(child, signal.SIGCONT)
+
+
+def kill(child: ChildProcess) -> None:
+    """End a child at once, even a paused child."""
+    _send(child, signal.SIGKILL)
+
+
+def lead_group() -> None:
+    """Leave the parent's Ctrl-C, and let `kill_group` of this process end its children too."""
+    os.setsid()
+
+
+def keep_from_children(pipe: int) -> None:
+    """Keep the programs that this process starts from inheriting a pipe of `multiprocessing`."""
+    os.set_inheritable(pipe, False)
+
+
+def kill_group(pid: int) -> None:
+    """End a child that leads a group, with its own children."""
+    with contextlib.suppress(OSError):  # the group is empty, or does not exist yet
+        os.killpg(pid, signal.SIGKILL)
+
+
+def was_killed(status: int) -> bool:
+    """Whether another process has ended the child with this exit status."""
+    return status in (-signal.SIGKILL, -signal.SIGTERM)
+
+
+def describe_exit(status: int) -> str:
+    """An exit status in words, such as `status 1` or `SIGKILL`."""
+    return f"status {status}" if status >= 0 else signal.Signals(-status).name
+
+
+def split_command(line: str) -> list[str]:
+    """The words of a command line. Raises ValueError."""
+    return shlex.split(line)
+
+
+def lower_priority() -> None:
+    """Let other processes go first when they compete for a core."""
+    os.nice(_NICENESS)
+
+
+def limit_memory(size: int) -> None:
+    """Let allocations beyond `size` bytes fail, and write no core file."""
+    for limit, value in ((resource.RLIMIT_DATA, size), (resource.RLIMIT_CORE, 0)):
+        with contextlib.suppress(ValueError, OSError):  # the limit is lower already
+            resource.setrlimit(limit, (value, value))
+
+
+def limit_cpu(seconds: float) -> None:
+    """Have the kernel end this process after that much further CPU time, even within C code."""
+    signal.setitimer(signal.ITIMER_PROF, seconds)
+
+
+def replace_process(command: list[str]) -> NoReturn:
+    """Run another command of this Python in place of this process."""
+    os.execv(sys.executable, command)
