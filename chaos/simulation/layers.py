@@ -37,7 +37,8 @@ from chaos.simulation.planting import MisfitError, Mutant, fits
 from chaos.simulation.scenario import RANDOM, Scenario
 from chaos.soak.simulated import history as soak
 from chaos.soak.simulated.mutants import MUTANTS as SOAK_MUTANTS
-from kraft.process.huge_pages import move_heap_to_huge_pages
+from chaos.windows import history as windows
+from kraft.system.huge_pages import move_heap_to_huge_pages
 
 CHUNK = 32
 """Histories per worker process.
@@ -70,7 +71,7 @@ class Layer:
     run: Callable[[int, Scenario], LayerResult]
     mutants: Mapping[str, Mutant]
     heavy: bool = False
-    """Whether histories are long enough to benefit from `kraft.process.huge_pages`."""
+    """Whether histories are long enough to benefit from `kraft.system.huge_pages`."""
     history_class: type[simulation.PlannedHistory] | None = None
     """The class that runs a `Plan`, in a layer whose histories can be traced and shrunk."""
 
@@ -136,6 +137,13 @@ LAYERS: Mapping[str, Layer] = {
         BUCKET_MUTANTS,
         heavy=True,
         history_class=bucket.BucketHistory,
+    ),
+    "windows": Layer(
+        "a cluster whose disks have Windows' rules for files",
+        windows.run_history,
+        {},
+        heavy=True,
+        history_class=windows.WindowsHistory,
     ),
     "soak": Layer(
         "a cluster with a churn of short-lived things, in which no node may grow with age",

@@ -30,6 +30,7 @@ COUNTS = {
     "operations": Counts(4, 60, 15),
     "registry": Counts(1, 40, 15),
     "replication": Counts(6, 500, 25),
+    "windows": Counts(1, 200, 15),
     "quorum": Counts(20, 2000, 100),
 }
 

@@ -1,0 +1,1 @@
+"""Histories of a cluster whose disks have Windows' rules for files."""
