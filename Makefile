@@ -27,7 +27,8 @@ unexport PYTHONDONTWRITEBYTECODE
 .PHONY: tools prepare demo lint lint-console bench docs pictures interop bytecode lock clean \
 	test test-without-lint test-full test-long test-simulations test-long-runs test-properties test-tools \
 	test-lowest test-pythons test-bytecode test-django test-celery compiled test-compiled \
-	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest
+	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest \
+	prepare-windows test-windows lint-platforms
 
 $(RUNTIME): pyproject.toml kraft/version.py $(LOCK)
 	$(PYTHON) -m venv $(VENV)
@@ -60,6 +61,7 @@ prepare: $(WITH)test-apache
 	$(MAKE) $(LOWEST_VENV)/.installed-test-lowest $(LOWEST)
 	$(BIN)/python -m tests.sdk.servers.downloads
 	$(MAKE) compiled
+	$(MAKE) prepare-windows
 
 # Both files serve every Python that pyproject.toml allows. The first has the newest versions; the second has the
 # lowest versions of the runtime dependencies, and the newest tools that go with them.
@@ -84,6 +86,11 @@ lint: $(WITH)lint
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+
+# The types as on Windows and on macOS.
+lint-platforms: $(WITH)lint
+	$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/win32
+	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
 
 # The console's JavaScript and CSS. ARGS=--write formats them.
 lint-console: $(WITH)test-tools
@@ -195,6 +202,17 @@ test-compiled: $(WITH)test compiled
 		-k 'not hypothesis and not _model.py' $(or $(ARGS),tests/node/protocol tests/logstore tests/replication)
 	$(COMPILED)/bin/kraft chaos sim --histories 10 --jobs 2
 	$(COMPILED)/bin/kraft chaos demo
+
+# The wheel in Windows' CPython. Needs Wine, MinGW's linker and micromamba.
+$(VENV)/.prepared-windows: $(WITH)pytest .ci/wine
+	.ci/wine prepare
+	touch $@
+
+prepare-windows: $(VENV)/.prepared-windows
+
+test-windows: prepare-windows
+	.ci/wine install
+	.ci/wine test $(ARGS)
 
 # Celery's and kombu's own integration tests, with this broker. Needs redis-server. ARGS="--suite kombu" runs one.
 SOURCE_PACKAGES := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kraft-node/source-packages
