@@ -13,7 +13,6 @@ import hmac
 import os
 import secrets
 import subprocess
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from email.utils import formatdate
@@ -26,13 +25,13 @@ from kraft.launch.children import StartError, reserve_port
 from kraft.launch.local_cluster import HOST
 from kraft.system.parent_exit import die_with_parent
 from metadata.configs.bucket_keys import ACCESS_KEY, ACCESS_SECRET, STORE_ENDPOINT
+from tests.waiting import eventually
 
 VERSION = "3.35.0"
 LIBRARIES_BEFORE = "2025-09-01"
 """Azurite's libraries are the newest ones before this day, so each installation gets the same."""
 ACCOUNT = "shop"
 CONTAINER = "logs"
-START_TIMEOUT = 120.0
 
 _API_VERSION = "2023-11-03"
 _PROGRAM = "node_modules/azurite/dist/src/blob/main.js"
@@ -108,12 +107,10 @@ def running_azurite(directory: Path) -> Iterator[Azurite]:
             start_new_session=True,
         )
     try:
-        deadline = time.monotonic() + START_TIMEOUT
-        while not _create_container(server):
-            if process.poll() is not None or time.monotonic() > deadline:
-                said = " ".join(log_path.read_text(errors="replace").split())
-                raise StartError(f"Azurite did not start: {said[-300:]}")
-            time.sleep(0.2)
+        eventually(lambda: process.poll() is not None or _create_container(server))
+        if process.poll() is not None:
+            said = " ".join(log_path.read_text(errors="replace").split())
+            raise StartError(f"Azurite did not start: {said[-300:]}")
         yield server
     finally:
         process.kill()
