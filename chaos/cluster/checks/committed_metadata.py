@@ -10,7 +10,7 @@ from chaos.cluster.machines.nodes import NodeProcess
 from metadata.image import MetadataImage
 from metadata.loader import MetadataLoader
 from metadata.log import CommittedBatch
-from metadata.snapshot import encode_snapshot
+from metadata.snapshot import snapshot_records
 
 
 class CommittedMetadata:
@@ -88,8 +88,11 @@ class CommittedMetadata:
         image = process.member.service.image
         if image.next_offset > self.image.next_offset:
             raise ViolationError(f"controller {process.node_id} restored an uncommitted snapshot")
-        if image.next_offset == self.image.next_offset and encode_snapshot(image) != encode_snapshot(
-            self.image
-        ):
+        if image.next_offset == self.image.next_offset and _content(image) != _content(self.image):
             raise ViolationError(f"controller {process.node_id} restored a different image")
         self._positions[process] = image.next_offset
+
+
+def _content(image: MetadataImage) -> list[str]:
+    """The records of an image. The order of its configs depends on which batches were applied together."""
+    return sorted(map(repr, snapshot_records(image)))
