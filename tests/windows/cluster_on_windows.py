@@ -71,7 +71,7 @@ def test_retention_compaction_and_deletion_beside_a_reader(dev: Path) -> None:
     with kraft.sync.connect("127.0.0.1:9092") as client:
         for name, policy in policies.items():
             topic = client.topic(name, key=str, value=str)
-            topic.create(partitions=1, replication_factor=3, config=small | policy)
+            topic.create(partitions=1, replicas=3, config=small | policy)
             with topic.read() as reader:
 
                 def first_record_is_gone(topic=topic, name=name, reader=reader) -> bool:
@@ -83,7 +83,7 @@ def test_retention_compaction_and_deletion_beside_a_reader(dev: Path) -> None:
                 topic.send("oldest", key="key")
                 topic.send("newer", key="key")
                 eventually(first_record_is_gone)
-                output_of(["kraft", "topics", "delete", name, "--execute"])
+                output_of(["kraft", "topics", "delete", name, "--yes"])
                 eventually(lambda name=name: list(dev.glob(f"broker-*/{name}-0*")), lambda left: not left)
 
 
@@ -108,7 +108,7 @@ def test_names_that_windows_cannot_hold_are_refused(dev: Path) -> None:
 def test_the_schemas_of_the_readme(dev: Path, tmp_path: Path) -> None:
     schema = tmp_path / "order.proto"
     schema.write_text('syntax = "proto3"; message Order { string item = 1; }')
-    output_of(["kraft", "schemas", "register", "tea-value", str(schema), "--execute"])
+    output_of(["kraft", "schemas", "register", "tea-value", str(schema)])
     assert "tea-value" in output_of(["kraft", "schemas", "list"])
 
 
