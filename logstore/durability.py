@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from logstore.checkpoints import LEADER_EPOCHS
 from logstore.disk.storage import DirectoryNames, Storage, Syncable
-from logstore.epochs import EpochStart
 from logstore.segments.segment_files import FileSync
 from logstore.segments.segments import Segments
 
@@ -17,8 +16,8 @@ class LogSyncState:
         "_directory",
         "_storage",
         "_syncs",
-        "announced_epochs",
         "epochs_changed",
+        "lacks_room",
         "names_changed",
         "recovery_point",
         "unsynced",
@@ -32,8 +31,8 @@ class LogSyncState:
         """Whether files were created, renamed or removed since the directory was last synced."""
         self.epochs_changed = True
         """Whether the leader epoch checkpoint was written since its last sync."""
-        self.announced_epochs: tuple[EpochStart, ...] = ()
-        """The content of a synced epoch checkpoint that is ahead of the log (see `gap_epochs`)."""
+        self.lacks_room = False
+        """Whether the next sync goes on without the epochs or the manifest, which found the disk full."""
         self.unsynced: list[str] = []
         """Paths of further files that were written and not synced: indexes, snapshots."""
         self._syncs: list[int] = []  # the log's end when each running sync was requested
@@ -67,6 +66,7 @@ class LogSyncState:
         if self.names_changed:
             self.names_changed = False
             files.append(DirectoryNames(self._storage, self._directory))
+        self.lacks_room = False
         self._syncs.append(end_offset)
         self._bounds.append(end_offset)
         return files

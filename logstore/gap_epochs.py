@@ -9,33 +9,34 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Sequence
 
+from logstore.changes import Change
 from logstore.checkpoints import LEADER_EPOCHS, encode_entries
 from logstore.content import LogContent
 from logstore.disk.storage import StorageFullError
 from logstore.epochs import EpochCache, EpochStart
-from logstore.owed_syncs import SyncedChange
 from logstore.validation import StampedBatch
 
 
-def announce_gap_epochs(
+def epochs_with_gaps(
     content: LogContent, batches: Sequence[StampedBatch], starts: Sequence[EpochStart]
-) -> None:
-    """Owe the checkpoint that `batches` need, unless it is stored. Raises StorageError."""
+) -> list[EpochStart]:
+    """The log's epochs, up to the last one that begins in a gap before one of `batches`; else empty."""
     epochs, end = EpochCache(content.epochs.entries), content.end_offset
-    wanted: tuple[EpochStart, ...] = ()
+    wanted: list[EpochStart] = []
     for batch in batches:
         epoch, base_offset = batch.header.partition_leader_epoch, batch.header.base_offset
         if epoch > epochs.latest and epochs.assign_copied(epoch, end, base_offset, starts):
-            wanted = tuple(epochs.entries)
+            wanted = list(epochs.entries)
         end = batch.next_offset
-    if wanted != content.durability.announced_epochs[: len(wanted)]:
-        content.owed.owe(_storing(content, wanted))
+    return wanted
 
 
-def _storing(content: LogContent, entries: tuple[EpochStart, ...]) -> SyncedChange:
-    storage = content.segments.files.storage
-    with contextlib.suppress(StorageFullError):
-        yield from content.owed.replace_file(
-            storage, content.directory, LEADER_EPOCHS, encode_entries(entries)
-        )
-    content.durability.announced_epochs = entries
+def storing_gap_epochs(
+    content: LogContent, batches: Sequence[StampedBatch], starts: Sequence[EpochStart]
+) -> Change:
+    """Write and sync the checkpoint that `batches` need, if any. Raises StorageError."""
+    entries = epochs_with_gaps(content, batches, starts)
+    if entries:
+        with contextlib.suppress(StorageFullError):
+            text = encode_entries(entries)
+            yield from content.changes.replace_file(content.storage, content.directory, LEADER_EPOCHS, text)

@@ -1,19 +1,19 @@
 """One replica's log: appends batches, reads file ranges, and truncates at either end.
 
 A log is synchronous. It validates and stamps batches, writes each once, and keeps segments, indexes, leader
-epochs and producer state consistent. Callers decide when to sync, retain or truncate. Source:
-`org.apache.kafka.storage.internals.log.UnifiedLog`.
+epochs and producer state consistent. Callers decide when to sync, retain or truncate. An operation that must
+wait for a queued change of files answers `Busy` (`logstore.changes`). docs/design/log.md has the design.
+Source: `org.apache.kafka.storage.internals.log.UnifiedLog`.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Callable, Generator, Sequence
+from contextlib import AbstractContextManager
 from functools import partial
 from itertools import islice
 from typing import Final
-
-import msgspec
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
@@ -26,36 +26,42 @@ from kafkawire.records import (
     stamp,
     stamp_log_append_time,
 )
+from logstore import truncation
+from logstore.appends import LogAppendInfo, QueuedAppend, queue_append, writing_in_thread
+from logstore.busy import Busy
+from logstore.changes import ChangeKind, Job
 from logstore.compaction.compaction import Compaction
 from logstore.config import LOG_APPEND_TIME, LogConfig
-from logstore.content import AppendObserver, LogContent
+from logstore.content import NEVER_LARGE, AppendObserver, LogContent
+from logstore.copying import append_copied
 from logstore.disk.storage import Storage, StorageError, Syncable
 from logstore.epochs import EpochEnd, EpochStart
-from logstore.gap_epochs import announce_gap_epochs
 from logstore.invariants import violated
 from logstore.manifest import read_manifest
 from logstore.moving import LogCopy
-from logstore.owed_syncs import SyncedChange
-from logstore.preparation import BarredAppend, LongPreparation, prepare_at_once
+from logstore.preparation import LongPreparation, prepare_at_once
 from logstore.producers.producers import NO_EPOCH, ProducerState, ProducerStates, RememberedBatch
 from logstore.producers.replay import control_of, restore_producers
 from logstore.producers.snapshots import decode_snapshot
+from logstore.recovery import repair
 from logstore.recovery.integrity import MAX_VERIFIED_BYTES, Integrity
 from logstore.recovery.recovery import LoadedLog, LogLoader
 from logstore.recovery.summary import LogSummary, has_valid_end, prepare, restore, summarize
+from logstore.remote import offloading
 from logstore.remote.remote_log import RemoteLog
 from logstore.retention import delete_expired_segments
-from logstore.rolling import announce_roll, roll
+from logstore.retention_policy import RetentionPolicy
+from logstore.rolling import roll
 from logstore.segments.deletion import ExpiredFile
 from logstore.segments.loads import Load
+from logstore.segments.segment import Segment
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
+from logstore.steps import LogSteps
 from logstore.time_search import TimeSearch, TimestampOffset, find_by_time, find_max_timestamp
 from logstore.validation import (
     OffsetsOutOfOrder,
     Origin,
-    StampedBatch,
     check_client_batch,
-    check_leader_batches,
     no_batch,
     writable,
 )
@@ -63,31 +69,20 @@ from logstore.view import LogView
 
 __all__ = [
     "EMPTY_SLICE",
+    "Busy",
     "EpochEnd",
     "Log",
     "LogAppendInfo",
     "LogSlice",
     "OffsetsOutOfOrder",
     "Origin",
+    "QueuedAppend",
     "TimestampOffset",
 ]
 
 _CLIENT: Final = Origin.CLIENT  # looking up an enum member would cost every append
 _SAMPLED: Final = Origin.SAMPLED
 _FROM_CLIENTS: Final = (Origin.CLIENT, Origin.SAMPLED, Origin.PREPARED)
-_WRONG_CHECKSUM: Final = "the checksum is wrong"
-
-
-class LogAppendInfo(msgspec.Struct, frozen=True, gc=False):
-    """The offsets of an append. An empty append has `last_offset` below `first_offset`."""
-
-    first_offset: int
-    last_offset: int
-    log_append_time_ms: int
-    """The LogAppendTime; -1 if the records keep their CreateTime."""
-    log_start_offset: int
-    duplicate: bool
-    """Whether the log already had the batch at these offsets, so nothing was written."""
 
 
 class Log:
@@ -109,10 +104,10 @@ class Log:
         """The log's inside, for readers that need more than `read`."""
         self.loads = loaded.files.loads
         """Runs any read of this log without waiting for the disk."""
-        self.owed = content.owed
-        """The syncs that the log has left to a thread."""
-        self.is_moving = False
-        """Whether the files are being copied to another directory. Compaction would undo that work."""
+        self.changes = content.changes
+        """The queued changes of the log's files, for their runner and for changes that a shell adds."""
+        self._is_moving = False
+        self._large_append_bytes = NEVER_LARGE
         self.remote_damage: tuple[range, ...] = ()
         """The offsets that `remote` should have, and that the bucket is known to have lost."""
         self.remote: RemoteLog | None = None
@@ -149,9 +144,9 @@ class Log:
         local_start = log_start if loaded.listing is None else max(log_start, loaded.listing.start)
         content = LogContent(storage, directory, config, loaded, recovery_point=recovery_point, now_ms=now_ms)
         if local_start > content.end_offset:
-            content.reset(local_start)
+            truncation.reset(content, local_start)
         content.resume_starts(log_start, loaded.listing)
-        content.save_manifest()
+        content.changes.submit(content.recording_present_parts(), ChangeKind.BACKGROUND)
         return cls(directory, content, loaded)
 
     @classmethod
@@ -187,7 +182,7 @@ class Log:
             content.durability.names_changed = False
             content.durability.epochs_changed = summary.epochs_unsaved
         content.resume_starts(
-            start, read_manifest(storage, directory) if start < content.start_offset else None
+            start, read_manifest(storage, directory) if start < content.local_start else None
         )
         return cls(directory, content, loaded)
 
@@ -196,17 +191,17 @@ class Log:
     @property
     def start_offset(self) -> int:
         """The first offset that may be read, from the disk or from the bucket."""
-        return self._content.whole_start
+        return self._content.log_start
 
     @property
     def local_start_offset(self) -> int:
         """The first offset that may be read from the disk."""
-        return self._content.start_offset
+        return self._content.local_start
 
     @property
     def has_remote_head(self) -> bool:
         """Whether the log begins with records that only the bucket has."""
-        return self._content.whole_start < self._content.start_offset
+        return self._content.has_remote_head
 
     @property
     def first_segment_offset(self) -> int:
@@ -256,17 +251,46 @@ class Log:
         """Reject all further changes, because a failed sync has left the disk's content unknown."""
         self._content.fail(reason)
 
+    # Queued changes.
+
+    def serve(self, wake_runner: Callable[[], None], large_append_bytes: int) -> None:
+        """Leave the `changes` to a shell, and with them each append of at least `large_append_bytes`."""
+        self.changes.serve(wake_runner)
+        self._large_append_bytes = self._content.large_append_bytes = large_append_bytes
+
+    def busy(self) -> Busy | None:
+        """The wait for all queued changes; None without any."""
+        return self.changes.busy()
+
+    def busy_for_appends(self) -> Busy | None:
+        """The wait for the queued changes that block appends and new leader epochs; None without any."""
+        return self.changes.busy(ChangeKind.APPEND) if self.changes.blocks_appends else None
+
+    @property
+    def is_moving(self) -> bool:
+        """Whether the files are being copied to another directory. Compaction would undo that work."""
+        return self._is_moving
+
+    @is_moving.setter
+    def is_moving(self, is_moving: bool) -> None:
+        # A move ends at a moment without queued changes, which constant large appends would never leave.
+        self._is_moving = is_moving
+        self._content.large_append_bytes = NEVER_LARGE if is_moving else self._large_append_bytes
+
     # Appending.
 
     def append_as_leader(
         self, records: Buffer, leader_epoch: int, now_ms: int, *, origin: Origin = Origin.CLIENT
-    ) -> LogAppendInfo | LongPreparation:
-        """Stamp a batch with the next offset and `leader_epoch` and write it.
+    ) -> LogAppendInfo | QueuedAppend | LongPreparation | Busy:
+        """Stamp a batch with the next offset and `leader_epoch`, and write it.
 
-        `records` is one whole batch, stamped in place if writable, else copied. A duplicate batch is not
-        written: it gets the result of the original append. A client's batch that needs lengthy work is
-        not written either: append the outcome of the returned LongPreparation as `Origin.PREPARED`, unless
-        the configuration has changed. After a BarredAppend, append the batch again when `owed` allows that.
+        `records` is one whole batch, stamped in place if writable, else copied. The answers are:
+
+        - LogAppendInfo: the batch is in the log. A duplicate gets the result of the original append.
+        - QueuedAppend: a thread writes this large batch of a client.
+        - LongPreparation: a client's batch needs lengthy work first. Append the outcome of that work as
+          `Origin.PREPARED`, unless the configuration has changed.
+        - Busy: append the batch again later, for example after a roll.
 
         Raises StorageError, KafkaError: CORRUPT_MESSAGE, INVALID_RECORD, MESSAGE_TOO_LARGE,
         RECORD_LIST_TOO_LARGE, INVALID_TIMESTAMP, INVALID_PRODUCER_EPOCH, UNSUPPORTED_COMPRESSION_TYPE,
@@ -279,8 +303,8 @@ class Log:
             header = read_header(records)
         except KafkaError as error:
             raise no_batch(records, error) from None
-        if self.owed.changes and self.owed.bars_appends:
-            return BarredAppend(records, header, content.config, now_ms)
+        if self.changes.blocks_appends and (busy := self.busy_for_appends()) is not None:
+            return busy
         content.now_ms = now_ms
         if origin in _FROM_CLIENTS:
             return self._append_for_client(records, header, leader_epoch, now_ms, origin)
@@ -288,76 +312,96 @@ class Log:
 
     def _append_for_client(
         self, records: Buffer, header: BatchHeader, leader_epoch: int, now_ms: int, origin: Origin
-    ) -> LogAppendInfo | LongPreparation:
+    ) -> LogAppendInfo | QueuedAppend | LongPreparation | Busy:
         """Check a producer's batch and its sequence, decode its records if that is due, and write it."""
         content, config = self._content, self._content.config
         is_doubtful = check_client_batch(records, header, config, now_ms)
-        if not check_crc(records, 0, header):
-            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, _WRONG_CHECKSUM)
-        if header.producer_id >= 0:
-            original = content.producers.check(header)  # raises for a wrong epoch or sequence
-            if original is not None:
-                return self._duplicate_result(original)
-
         # The third origin, PREPARED, has been decoded already.
         must_decode = origin is _SAMPLED or (origin is _CLIENT and (is_doubtful or config.decodes_records))
+        is_stamped = config.message_timestamp_type == LOG_APPEND_TIME
+        is_large = len(records) >= content.large_append_bytes
+        # Decoding and stamping may compute a new checksum, so the producer's checksum must be checked first.
+        thread_verifies = is_large and not must_decode and not is_stamped
+        if not thread_verifies and not check_crc(records, 0, header):
+            raise _wrong_checksum()
+        if header.producer_id >= 0:
+            try:
+                original = content.producers.check(header)  # raises for a wrong epoch or sequence
+            except KafkaError:
+                _verify(records, header)  # a corrupt header must not pass for a producer's mistake
+                raise
+            if original is not None:
+                _verify(records, header)
+                return self._duplicate_result(original)
+
         if must_decode:
             prepared = prepare_at_once(records, header, config, now_ms)
             if isinstance(prepared, LongPreparation):
                 return prepared
             records, header = prepared, read_header(prepared)  # recompression makes a new batch
 
-        is_stamped = config.message_timestamp_type == LOG_APPEND_TIME
         timestamp = now_ms if is_stamped else header.max_timestamp
         end = content.end_offset + header.last_offset_delta + 1
         is_full = content.segments.must_roll(config, len(records), end, timestamp, now_ms)
-        if is_full and not announce_roll(content):
-            return BarredAppend(records, header, config, now_ms)
-        batch = writable(records)
+        if is_full and (busy := roll(content)) is not None:
+            return busy
+        batch, append_time_ms = writable(records), -1
         if is_stamped:
             stamp_log_append_time(batch, 0, header, now_ms)
-            return self._write(batch, read_header(batch), leader_epoch, append_time_ms=now_ms)
-        return self._write(batch, header, leader_epoch)
+            header, append_time_ms = read_header(batch), now_ms
+        stamp(batch, 0, content.end_offset, leader_epoch)
+        if leader_epoch != content.epochs.latest:
+            content.assign_newer_epoch(leader_epoch, content.end_offset)
+        if is_large:
+            return queue_append(
+                content, self._writing_large(batch, header, append_time_ms), ChangeKind.APPEND
+            )
+        return self._count(content.write(batch), len(batch), header, append_time_ms, None)
+
+    def _writing_large(
+        self, batch: Buffer, header: BatchHeader, append_time_ms: int
+    ) -> Generator[Job, None, LogAppendInfo]:
+        segment = yield from writing_in_thread(self._content, batch, 1, partial(_verify, batch, header))
+        return self._count(segment, len(batch), header, append_time_ms, None)
 
     def _append_for_cluster(
         self, records: Buffer, header: BatchHeader, leader_epoch: int, now_ms: int
-    ) -> LogAppendInfo | BarredAppend:
+    ) -> LogAppendInfo | Busy:
         """Write a batch of a coordinator or of the quorum's leader. The batch may be a transaction marker."""
         content = self._content
         if header.size != len(records):
             raise KafkaError(ErrorCode.INVALID_RECORD, f"one batch of {header.size} in {len(records)} bytes")
-        if not check_crc(records, 0, header):
-            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, _WRONG_CHECKSUM)
+        _verify(records, header)
         marker = control_of(records, 0, header) if header.producer_id >= 0 else None
         if marker is not None:
             content.producers.check_marker(header, marker)
         end = content.end_offset + header.last_offset_delta + 1
         is_full = content.segments.must_roll(content.config, header.size, end, header.max_timestamp, now_ms)
-        if is_full and not announce_roll(content):
-            return BarredAppend(records, header, content.config, now_ms)
-        return self._write(writable(records), header, leader_epoch, marker=marker)
+        if is_full and (busy := roll(content)) is not None:
+            return busy
+        batch = writable(records)
+        stamp(batch, 0, content.end_offset, leader_epoch)
+        if leader_epoch != content.epochs.latest:
+            content.assign_newer_epoch(leader_epoch, content.end_offset)
+        return self._count(content.write(batch), len(batch), header, -1, marker)
 
-    def _write(
+    def _count(
         self,
-        batch: bytearray | memoryview,
+        segment: Segment,
+        size: int,
         header: BatchHeader,
-        leader_epoch: int,
-        append_time_ms: int = -1,
-        marker: ControlRecord | None = None,
+        append_time_ms: int,
+        marker: ControlRecord | None,
     ) -> LogAppendInfo:
-        """Stamp a checked batch with the next offset and the epoch, and write it to the active segment."""
+        """Make a written batch a part of the log: of its segment, its end offset and its producers' state."""
         content = self._content
         first_offset = content.end_offset
         next_offset = first_offset + header.last_offset_delta + 1
-        stamp(batch, 0, first_offset, leader_epoch)
-        if leader_epoch != content.epochs.latest:
-            content.assign_newer_epoch(leader_epoch, first_offset)
-        segment = content.write(batch)
-        segment.note(len(batch), next_offset, header.max_timestamp)  # only now does the segment count it
+        segment.note(size, next_offset, header.max_timestamp)
         content.end_offset, content.last_written = next_offset, header
         if header.producer_id >= 0:
             content.note_producer(header, marker, first_offset)
-        return LogAppendInfo(first_offset, next_offset - 1, append_time_ms, content.whole_start, False)
+        return LogAppendInfo(first_offset, next_offset - 1, append_time_ms, content.log_start, False)
 
     def _duplicate_result(self, known: RememberedBatch) -> LogAppendInfo:
         append_time = known.timestamp if self.config.message_timestamp_type == LOG_APPEND_TIME else -1
@@ -370,91 +414,29 @@ class Log:
         gaps: bool = True,
         newest_epoch: int = 2**31 - 1,
         epoch_starts: Sequence[EpochStart] = (),
-        may_wait: bool = False,
         new_from: int = 0,
-    ) -> LogAppendInfo:
+    ) -> LogAppendInfo | QueuedAppend | Busy:
         """Write whole batches as the leader stamped them; a trailing partial batch is ignored.
 
         The batches must continue the log. `gaps` allows missing offsets, since the topic may once have been
-        compacted. `epoch_starts` are the leader's, and count where an epoch begins in a gap. Raises
+        compacted. `epoch_starts` are the leader's, and count where an epoch begins in a gap. The batches from
+        offset `new_from` on have just been written. The producers of earlier batches expire by their
+        timestamps.
+
+        The append is queued if it is large, or needs another change of files such as a roll. Raises
         OffsetsOutOfOrder or KafkaError(CORRUPT_MESSAGE, INVALID_RECORD) before any write. After a
-        StorageError, the batches before the failed batch may be in the log. With `may_wait`, the call ends at
-        the first `owed` change that bars appends: pass the other batches again after that change.
-
-        The batches from offset `new_from` on have just been written. The producers of earlier batches expire
-        by their timestamps.
+        StorageError, the batches before the failed batch may be in the log.
         """
-        content = self._content
-        content.check_usable()
-        end = content.end_offset
-        empty = end == content.whole_start
-        batches = check_leader_batches(records, end, gaps=gaps, inside_first=empty, newest_epoch=newest_epoch)
-        first_offset = batches[0].header.base_offset if batches else end
-        if batches and self._is_unbarred(may_wait):
-            if first_offset < end:  # only in an empty log, whose start lies inside the leader's batch
-                content.announce_inner_start(first_offset)
-            if epoch_starts:
-                announce_gap_epochs(content, batches, epoch_starts)
-            if self._is_unbarred(may_wait):
-                self._write_copied(memoryview(records), batches, epoch_starts, may_wait, new_from)
-        last_offset = content.end_offset - 1
-        first_offset = first_offset if content.end_offset > end else end
-        return LogAppendInfo(first_offset, last_offset, -1, content.whole_start, False)
-
-    def _is_unbarred(self, may_wait: bool) -> bool:
-        if self.owed.changes and not may_wait:
-            self._content.prepare_change()
-        return not (self.owed.changes and self.owed.bars_appends)
-
-    def _write_copied(
-        self,
-        records: memoryview,
-        batches: list[StampedBatch],
-        starts: Sequence[EpochStart],
-        may_wait: bool,
-        new_from: int,
-    ) -> None:
-        content = self._content
-        if (first_offset := batches[0].header.base_offset) < content.end_offset:
-            content.begin_inside_batch(first_offset)
-        # A run is the batches that go into one segment, with one write. Usually all batches form one run.
-        run: list[StampedBatch] = []
-        run_size = 0
-        for batch in batches:
-            size = batch.size
-            if run and (
-                content.segments.active.size + run_size + size > content.config.segment_bytes
-                or content.must_roll(run_size + size, batch)
-            ):
-                if not self._write_run(records, run, starts, may_wait, new_from):
-                    return
-                run, run_size = [], 0
-            run.append(batch)
-            run_size += size
-        self._write_run(records, run, starts, may_wait, new_from)
-
-    def _write_run(
-        self,
-        records: memoryview,
-        run: list[StampedBatch],
-        starts: Sequence[EpochStart],
-        may_wait: bool,
-        new_from: int,
-    ) -> bool:
-        """False if the log owes a roll first."""
-        content = self._content
-        if content.must_roll(run[0].size, run[0]):
-            if not may_wait:
-                roll(content)
-            elif not announce_roll(content):
-                return False
-        content.write_run(records, run, starts, new_from)
-        return True
+        self._content.check_usable()
+        if self.changes.blocks_appends and (busy := self.busy_for_appends()) is not None:
+            return busy
+        return append_copied(self._content, records, gaps, newest_epoch, epoch_starts, new_from)
 
     def assign_epoch(self, epoch: int) -> None:
-        """Start a leader epoch at the log end offset; raises StorageError if the log has failed."""
+        """Start a leader epoch at the log end, which must not be `busy_for_appends`. Raises StorageError."""
         content = self._content
-        content.prepare_change()
+        content.check_usable()
+        self.changes.require_none(ChangeKind.APPEND, "assign_epoch")
         if content.purged_to > content.end_offset:  # an unfinished copy was elected
             content.store_purge(content.end_offset)
             content.durability.names_changed = True
@@ -470,10 +452,10 @@ class Log:
         (see `integrity`). Waits for the disk, except within an attempt of `loads`.
         """
         content = self._content
-        if not content.start_offset <= offset <= content.end_offset:
+        if not content.local_start <= offset <= content.end_offset:
             raise KafkaError(
                 ErrorCode.OFFSET_OUT_OF_RANGE,
-                f"offset {offset} is outside the log's range, {content.start_offset} to {content.end_offset}",
+                f"offset {offset} is outside the log's range, {content.local_start} to {content.end_offset}",
             )
         if offset >= up_to:
             return EMPTY_SLICE
@@ -513,7 +495,7 @@ class Log:
     def known_checksum(self, offset: int) -> int | None:
         """The checksum of the uncompacted batch that ends with `offset`, if it is known without a read."""
         content = self._content
-        return content.known_checksum(offset + 1) if offset >= content.start_offset else None
+        return content.known_checksum(offset + 1) if offset >= content.local_start else None
 
     def epoch_at(self, offset: int) -> int:
         """The leader epoch in which `offset` was or will be written, -1 if it is not known."""
@@ -561,7 +543,7 @@ class Log:
         unstable = self.producers.first_unstable(high_watermark)
         if unstable is None or unstable >= high_watermark:
             return high_watermark
-        return max(unstable, self._content.whole_start)
+        return max(unstable, self._content.log_start)
 
     def aborted_transactions(self, start: int, end: int) -> list[tuple[int, int]]:
         """(producer id, first offset) of the aborted transactions with records in [start, end).
@@ -599,67 +581,70 @@ class Log:
 
     # Truncation and retention.
 
-    def announce_truncation(self, offset: int) -> None:
-        """Owe the change for which `truncate_to` would wait, if there is one. Raises StorageError."""
-        self._content.announce_truncation(offset)
-
-    def truncate_to(self, offset: int) -> None:
+    def truncate_to(self, offset: int) -> Busy | None:
         """Truncate the log, epochs and producer state from `offset` on.
 
         `end_offset` is then at most the start of that offset's batch. An offset in the remote head empties
         the log at its start, since the producers' state there is unknown. Raises StorageError, KafkaError.
         """
-        self._content.settle()
+        content = self._content
         if self.has_remote_head and offset < self.local_start_offset:
-            self.reset_to(min(offset, self.start_offset))
-        elif offset < self._content.segments.first_offset:
-            self.reset_to(offset)
-        elif offset <= self._content.end_offset:
-            gap = self.producers.gap
-            with self._content.segments.files.insisting_on_reads():
-                self._content.truncate(offset)
-            self.integrity.forget_truncated()
-            if self.producers.gap not in (None, gap):
-                self.integrity.mark_all_unverified()  # the next verification locates the damage
-
-    def reset_to(self, offset: int) -> None:
-        """Drop everything and start empty at `offset`; raises StorageError."""
-        self._content.reset(offset)
+            return self.reset_to(min(offset, self.start_offset))
+        if offset < content.segments.first_offset:
+            return self.reset_to(offset)
+        busy = self.busy()
+        if busy is not None or offset > content.end_offset:
+            return busy
+        content.check_usable()
+        gap_before = self.producers.gap
+        with content.segments.files.insisting_on_reads():
+            busy = truncation.truncate(content, offset)
         self.integrity.forget_truncated()
+        if self.producers.gap not in (None, gap_before):
+            self.integrity.mark_all_unverified()  # the next verification locates the damage
+        return busy
 
-    def begin_at_remote_end(self, remote: RemoteLog, producers: bytes | None) -> SyncedChange:
-        """Drop everything. The returned change takes all of `remote` as the remote head.
+    def reset_to(self, offset: int) -> Busy | None:
+        """Drop everything and start empty at `offset`; raises StorageError."""
+        if (busy := self.busy()) is not None:
+            return busy
+        truncation.reset(self._content, offset)
+        self.integrity.forget_truncated()
+        return None
 
-        `producers` is the snapshot of `remote`. A crash leaves the result, a prefix of the old log, or an
-        empty log that ends earlier. Raises CorruptSnapshotError before any change; StorageError. A full disk
-        leaves the log empty.
+    def begin_at_remote_end(
+        self,
+        remote: RemoteLog,
+        producers: bytes | None,
+        on_emptied: Callable[[], None] = lambda: None,
+        on_taken: Callable[[], None] = lambda: None,
+    ) -> Busy | None:
+        """Drop everything, and queue a change that takes all of `remote` as the remote head.
+
+        `producers` is the snapshot of `remote`. `on_emptied` is called between the two parts, and `on_taken`
+        after the second. A full disk leaves the log empty. A crash leaves the result, a prefix of the old
+        log, or an empty log that ends earlier. Raises CorruptSnapshotError before any change; StorageError.
         """
         states = ProducerStates(decode_snapshot(producers) if producers else ())
-        self.reset_to(remote.start_offset)
-        return self._take_head(remote, states)
-
-    def _take_head(self, remote: RemoteLog, producers: ProducerStates) -> SyncedChange:
-        yield from self._content.take_head(remote, producers)
-        self.integrity.forget_truncated()
-
-    def advance_start(self, offset: int) -> None:
-        """Raise the log start offset to `offset`; a lower offset is ignored. Retention frees the space.
-
-        Raises KafkaError(OFFSET_OUT_OF_RANGE) past the end, StorageError.
-        """
-        self.request_start(offset)
-        if offset > self.start_offset:
-            self._content.settle()
+        if (busy := self.reset_to(remote.start_offset)) is not None:
+            return busy
+        on_emptied()
+        taking = truncation.taking_remote_head(self._content, remote, states, on_taken)
+        self.changes.submit(taking, ChangeKind.BARRIER, self.integrity.forget_truncated)
+        return None
 
     def request_start(self, offset: int) -> None:
-        """As `advance_start`, without waiting: the start rises with the `owed` changes."""
+        """Queue a rise of the log start offset to `offset`; a lower offset is ignored.
+
+        Retention frees the space. Raises KafkaError(OFFSET_OUT_OF_RANGE) past the end, StorageError.
+        """
         if offset > self._content.end_offset:
             raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE, f"{offset} is past {self._content.end_offset}")
         self._content.request_start(offset)
 
     @property
     def requested_start(self) -> int:
-        """The log start offset after the `owed` syncs."""
+        """The log start offset after the queued changes."""
         return self._content.requested_start
 
     def apply_retention(
@@ -671,20 +656,39 @@ class Log:
         urgently: bool = False,
         finished_end: int = 0,
         by_age: bool = True,
-    ) -> int:
-        """See `delete_expired_segments`."""
-        deleted = delete_expired_segments(
-            self._content,
-            now_ms,
-            high_watermark,
-            at_most,
-            urgently=urgently,
-            finished_end=finished_end,
-            by_age=by_age,
-        )
+    ) -> int | Busy:
+        """Delete up to `at_most` expired segments, and return their number. Raises StorageError.
+
+        `urgently` also deletes the active segment if all its records are below the log start offset. In a log
+        that keeps unfinished tasks, only the segments below `finished_end` expire by age.
+        """
+        policy = RetentionPolicy.of_log(self.config, now_ms, finished_end=finished_end, by_age=by_age)
+        deleted = delete_expired_segments(self._content, policy, high_watermark, at_most, urgently=urgently)
         if deleted:
             self.integrity.forget_deleted()
         return deleted
+
+    def close_due_segments(
+        self, limit: int, now_ms: int, *, urgently: bool
+    ) -> offloading.DueSegments | Busy | None:
+        """Choose the segments to `offload` among those below `limit`, which the bucket has.
+
+        Segments are due by the local retention, or by damage. `urgently` makes the older half due in any
+        case. Raises StorageError.
+        """
+        damaged = self.integrity.damaged
+        return offloading.close_due_segments(self._content, damaged, limit, now_ms, urgently=urgently)
+
+    def offload(self, due: offloading.DueSegments, limit: int, at_most: int) -> int | Busy:
+        """Remove up to `at_most` due and synced segments below `limit`; return their number.
+
+        Raises StorageError.
+        """
+        removed = offloading.offload(
+            self._content, due, limit, at_most, partial(offloading.check_bucket_has, self)
+        )
+        self.integrity.forget_deleted()
+        return removed
 
     def take_expired_files(self, now_ms: int, *, urgently: bool = False) -> list[ExpiredFile]:
         """The files of segments that were deleted `file_delete_delay_ms` ago; the caller removes them.
@@ -699,7 +703,15 @@ class Log:
         """Delete the files from `take_expired_files`; returns their count. Raises StorageError."""
         return sum(file.remove() for file in self.take_expired_files(now_ms))
 
-    # Moving.
+    # Repairing and moving.
+
+    def prepare_repair(self) -> LogSteps[None]:
+        """Close the active segment if `repairing` needs that. Raises StorageError."""
+        return repair.prepare_repair(self._content, self.integrity)
+
+    def repairing(self, high_watermark: int, chunk: int) -> AbstractContextManager[repair.Repair]:
+        """See `logstore.recovery.repair.repairing`."""
+        return repair.repairing(self._content, self.integrity, high_watermark, chunk)
 
     def copy_to(self, directory: str) -> LogCopy:
         """Prepare a copy of the log's files in `directory`."""
@@ -736,13 +748,19 @@ class Log:
         self._content.on_appended += (observer,)
         self._content.reported_bytes = at_least
 
-    def announce_sync(self) -> bool:
-        """Owe the files that `files_to_sync` would write; False if there are none. Raises StorageError."""
-        return self._content.announce_sync()
-
-    def files_to_sync(self) -> list[Syncable]:
+    def files_to_sync(self) -> list[Syncable] | Busy:
         """The files to sync so that all current records are durable; raises StorageError."""
         return self._content.files_to_sync()
+
+    def sync(self) -> None:
+        """Make all records durable, in this thread. No shell may serve the log. Raises StorageError."""
+        if self.changes.is_served:
+            violated("the event loop never syncs a log", log=self.directory)
+        end, files = self.end_offset, self.files_to_sync()
+        assert not isinstance(files, Busy), "only a served log is ever busy"
+        for file in files:
+            file.sync()
+        self.synced_to(end)
 
     def synced_to(self, offset: int) -> None:
         """Record that the `files_to_sync` are synced. `offset` was the log end offset at that call."""
@@ -762,7 +780,7 @@ class Log:
 
     def prepare_summary(self) -> None:
         """Prepare `close_with_summary`. Call it before the last sync. Raises StorageError."""
-        self._content.settle()
+        self.changes.require_none(ChangeKind.BACKGROUND, "prepare_summary")
         prepare(self._content)
 
     def close_with_summary(self) -> LogSummary | None:
@@ -770,7 +788,7 @@ class Log:
 
         Raises StorageError.
         """
-        self._content.settle()
+        self.changes.require_none(ChangeKind.BACKGROUND, "close")
         summary = None if self.integrity.has_findings else summarize(self._content)
         self.close(clean=summary is None)
         return summary
@@ -778,6 +796,15 @@ class Log:
     def close(self, *, clean: bool = True) -> None:
         """Save state for a fast restart, unless the log has failed, and close every file.
 
-        A clean close does not sync, so sync first. Raises StorageError.
+        A clean close does not sync, so sync first, and wait until the log is not `busy`. Raises StorageError.
         """
         self._content.close(clean=clean)
+
+
+def _verify(records: Buffer, header: BatchHeader) -> None:
+    if not check_crc(records, 0, header):
+        raise _wrong_checksum()
+
+
+def _wrong_checksum() -> KafkaError:
+    return KafkaError(ErrorCode.CORRUPT_MESSAGE, "the checksum is wrong")

@@ -23,6 +23,7 @@ from typing import Final, NamedTuple
 import msgspec
 from crc32c import crc32c
 
+from logstore.changes import Change, ChangeQueue
 from logstore.disk.files import offset_in_name, path_of
 from logstore.disk.storage import Storage, StorageError, StorageFullError
 from logstore.segments.segment import Segment
@@ -74,6 +75,56 @@ class Listing(msgspec.Struct, frozen=True, omit_defaults=True):
 
 NEW_LOG: Final = Listing(0, (), 0, None)
 """The listing that needs no file."""
+
+
+class Manifest:
+    """Tracks the manifest of one open log. The methods raise StorageError."""
+
+    __slots__ = ("_listing", "_storage", "exists")
+
+    def __init__(self, storage: Storage, listing: Listing | None) -> None:
+        self._storage = storage
+        self._listing = listing
+        """The file's content, if this process knows it."""
+        self.exists = listing is not None
+
+    @staticmethod
+    def path(directory: str) -> str:
+        return f"{directory}/{MANIFEST}"
+
+    def look_for_file(self, directory: str) -> None:
+        """Find out whether the file `exists`, without reading it."""
+        self.exists = self._storage.exists(self.path(directory))
+
+    def differs_from(self, listing: Listing) -> bool:
+        """Whether the file exists, and may say something else than `listing`."""
+        return self.exists and listing != self._listing
+
+    def needs(self, listing: Listing, *, may_begin: bool) -> bool:
+        """Whether `listing` has to be written. `may_begin` allows a log's first manifest."""
+        return self.differs_from(listing) or (not self.exists and may_begin and listing != NEW_LOG)
+
+    def writing(
+        self, changes: ChangeQueue, directory: str, listing: Listing, first_offset: int, *, durable: bool
+    ) -> Change:
+        """Replace the file in a thread. `first_offset` is the base offset of the log's first segment."""
+        storage, is_first = self._storage, not self.exists
+
+        def write() -> bool:
+            if is_first:  # the first segments may have gone before the log had a mark
+                mark_first(storage, directory, first_offset, first_offset)
+            return write_manifest(storage, directory, listing, durable=durable)
+
+        had_room = yield from changes.in_thread(write)
+        self.exists = had_room and listing != NEW_LOG
+        self._listing = listing if self.exists else None
+
+    def remove(self, directory: str) -> None:
+        """Remove the file, before all segments of the log go."""
+        if self.exists:
+            self._storage.remove(self.path(directory))
+            self.exists = False
+            self._listing = None
 
 
 def read_manifest(storage: Storage, directory: str) -> Listing | None:

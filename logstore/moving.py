@@ -44,7 +44,7 @@ class _Copied(msgspec.Struct):
     edits: int
     size: int = 0
     is_synced: bool = False
-    settled_at: tuple[int, ...] | None = None
+    small_files_version: tuple[int, ...] | None = None
     """The log's `_changes` when the small files of the closed segment were copied."""
 
 
@@ -79,20 +79,20 @@ class LogCopy:
     def work_left(self) -> int:
         """The bytes that the next round would copy, with an allowance for small files."""
         segments = self._content.segments
-        unsettled = sum(not self._is_settled(each.base_offset) for each in segments.all[:-1])
-        return segments.size - self.size + unsettled * _SMALL_FILES_COST
+        outdated = sum(not self._has_current_small_files(each.base_offset) for each in segments.all[:-1])
+        return segments.size - self.size + outdated * _SMALL_FILES_COST
 
     @property
     def can_be_exact(self) -> bool:
         """Whether the log's files are at rest. A cleaning or a repair has files that are not copied."""
-        return not self._content.rewriting and not self._content.owed.changes
+        return not self._content.rewriting and self._content.changes.busy() is None
 
     @property
     def history(self) -> tuple[int | None, ...]:
         """A value that stays the same while the log only grows."""
         content, segments = self._content, self._content.segments
         edits = sum(each.file.edits for each in segments.all)
-        starts = content.whole_start, content.start_offset, segments.first_offset
+        starts = content.log_start, content.local_start, segments.first_offset
         return *self._changes(), *starts, content.purges.end, edits
 
     def _size_of(self, segment: Segment) -> int:
@@ -109,9 +109,9 @@ class LogCopy:
         content = self._content
         return content.rewrites, content.snapshots.rewrites, content.truncations
 
-    def _is_settled(self, base_offset: int) -> bool:
+    def _has_current_small_files(self, base_offset: int) -> bool:
         known = self._segments.get(base_offset)
-        return known is not None and known.settled_at == self._changes() and self._is_current(known)
+        return known is not None and known.small_files_version == self._changes() and self._is_current(known)
 
     def steps(self, chunk: int = CHUNK) -> LogSteps[None]:
         """One round. The log must not be closed or fail between steps.
@@ -179,7 +179,8 @@ class LogCopy:
         names = [
             name
             for name, offset in _log_files(self._storage, content.directory).items()
-            if not name.endswith(LOG) and not (name in self._synced_files and self._is_settled(offset))
+            if not name.endswith(LOG)
+            and not (name in self._synced_files and self._has_current_small_files(offset))
         ]
         for name in names:
             is_synced = name in self._synced_files
@@ -191,7 +192,7 @@ class LogCopy:
             else:
                 content.durability.unsynced.append(source)
         for copied in filter(None, closed):
-            copied.settled_at = changes if durable else None
+            copied.small_files_version = changes if durable else None
 
     def _remove_others(self) -> LogSteps[None]:
         """Remove the files that the log has no more."""

@@ -70,10 +70,6 @@ class LongPreparation:
         return prepare(self.records, self.header, self.config, self._now_ms, limit)
 
 
-class BarredAppend(LongPreparation):
-    """A batch that must wait for the changes that its log owes, such as a roll. It needs no `steps`."""
-
-
 def prepare_at_once(
     records: Buffer, header: BatchHeader, config: LogConfig, now_ms: int
 ) -> Buffer | LongPreparation:

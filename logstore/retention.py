@@ -1,127 +1,122 @@
-"""Deletes segments by age, by size, and below the log start offset.
+"""Deletes local segments: those that `retention_policy` lets expire, and those below the log start offset.
 
-Only whole segments below the high watermark are deleted, oldest first and without gaps. Source:
-`org.apache.kafka.storage.internals.log.UnifiedLog.deleteOldSegments`.
+Only whole segments below the high watermark are deleted, oldest first and without gaps.
 """
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Sequence
-
-from msgspec.structs import replace
+from itertools import takewhile
+from typing import NamedTuple
 
 from kafkawire.errors import KafkaError
-from logstore.config import UNLIMITED, LogConfig
+from logstore.busy import Busy
+from logstore.changes import Change, ChangeKind
 from logstore.content import LogContent
 from logstore.disk.storage import StorageFullError
-from logstore.rolling import announce_roll
+from logstore.invariants import violated
+from logstore.retention_policy import RetentionPolicy
+from logstore.rolling import roll
 from logstore.segments.indexes import NO_TIMESTAMP
 from logstore.segments.segment import Segment
 
 _TAIL = 64 * 1024
-_IsExpired = Callable[[Segment], bool]
 
 
 def delete_expired_segments(
-    content: LogContent,
-    now_ms: int,
-    high_watermark: int,
-    at_most: int,
-    *,
-    urgently: bool = False,
-    finished_end: int = 0,
-    by_age: bool = True,
-) -> int:
-    """Delete up to `at_most` expired segments, and return their number. Raises StorageError.
-
-    `urgently` also deletes the active segment if all its records are below the log start offset. In a log
-    that keeps unfinished tasks, only the segments below `finished_end` expire by age.
-    """
+    content: LogContent, policy: RetentionPolicy, high_watermark: int, at_most: int, *, urgently: bool
+) -> int | Busy:
+    """See `Log.apply_retention`."""
     content.check_usable()
-    if content.owed.bars_appends:
-        return 0
-    content.now_ms = now_ms
-    if content.whole_start < content.start_offset:  # the remote head expires first
-        high_watermark = min(high_watermark, content.start_offset)
-    count = expired_segments(
-        content.segments.all,
-        content.config if by_age else replace(content.config, retention_ms=UNLIMITED),
-        now_ms=now_ms,
-        high_watermark=high_watermark,
-        log_start=content.start_offset,
-        at_most=at_most,
-        finished_end=finished_end,
-    )
+    if (busy := content.changes.busy(ChangeKind.BARRIER)) is not None:
+        return busy
+    content.now_ms = policy.now_ms
+    limit = high_watermark
+    if content.has_remote_head:  # the remote head expires first
+        limit = min(limit, content.local_start)
     segments = content.segments
-    if urgently and segments.active.size and content.end_offset <= min(content.start_offset, high_watermark):
+    count = count_expired(content, policy, limit, at_most)
+    has_only_deleted_records = content.end_offset <= min(content.local_start, limit)
+    if urgently and segments.active.size and has_only_deleted_records:
         count = min(len(segments.all), at_most)
-    if count == len(segments.all):
-        try:
-            if not announce_roll(content):
-                return 0
-        except StorageFullError:
+
+    if count == len(segments.all):  # a log always has an active segment, so a new one must come first
+        if count > 1 and isinstance(content.roll_failure, StorageFullError):
             count -= 1  # the closed segments make room for the next attempt
-    return content.remove_segments(count, high_watermark) if count else 0
+        else:
+            try:
+                if (busy := roll(content)) is not None:
+                    return busy
+            except StorageFullError:
+                count -= 1
+    return remove_segments(content, count, limit) if count else 0
 
 
-def expired_segments(
-    segments: Sequence[Segment],
-    config: LogConfig,
-    *,
-    now_ms: int,
-    high_watermark: int,
-    log_start: int,
-    at_most: int,
-    finished_end: int,
+def count_expired(
+    content: LogContent, policy: RetentionPolicy, limit: int, at_most: int, *, offloads: bool = False
 ) -> int:
-    """The number of leading segments that may be deleted; raises StorageError."""
-    reasons = [lambda segment: _ends_before(segment, segments, log_start)]
-    if config.deletes:
-        reasons += [_by_age(config, now_ms, finished_end), _by_size(segments, config)]
-    return max(_while_deletable(segments, high_watermark, log_start, at_most, expired) for expired in reasons)
+    """The number of leading segments that may go, all of which end at or below `limit`. Raises StorageError.
 
+    `offloads` means that the records stay readable in the bucket.
+    """
+    segments, start = content.segments.all, content.local_start
+    future_from_ms = policy.now_ms if offloads else None
 
-def _while_deletable(
-    segments: Sequence[Segment], high_watermark: int, log_start: int, at_most: int, expired: _IsExpired
-) -> int:
-    """The number of expired segments. A hole has no known age or size, and goes only with a later segment."""
-    count = 0
-    for number, segment in enumerate(segments, 1):
-        last_and_empty = segment is segments[-1] and not segment.size
-        if count >= at_most or segment.next_offset > high_watermark or last_and_empty:
-            break
-        if segment.hole is None or segment.next_offset <= log_start:
-            if not expired(segment):
+    def is_below_start(local: _LocalSegment) -> bool:
+        return local.segment is not segments[-1] and local.segment.next_offset <= start
+
+    def count_while(expires: Callable[[_LocalSegment], bool], end: int) -> int:
+        count = 0
+        for number, segment in enumerate(segments, 1):
+            is_empty_and_active = segment is segments[-1] and not segment.size
+            if count >= at_most or segment.next_offset > end or is_empty_and_active:
+                break
+            # A segment that lacks batches has no known age or size. It goes only along with a later segment.
+            if segment.hole is not None and segment.next_offset > start:
+                continue
+            if not expires(_LocalSegment(segment, future_from_ms)):
                 break
             count = number
-    return count
+        return count
+
+    counts = [
+        count_while(rule.expires, min(limit, rule.end_offset)) for rule in policy.rules(content.segments.size)
+    ]
+    return max([count_while(is_below_start, limit), *counts])
 
 
-def _ends_before(segment: Segment, segments: Sequence[Segment], log_start: int) -> bool:
-    return segment is not segments[-1] and segment.next_offset <= log_start
+class _LocalSegment(NamedTuple):
+    """A segment as an `Expirable`."""
 
+    segment: Segment
+    future_from_ms: int | None
+    """If set, a segment with a later timestamp ages from its last write (KAFKA-20609).
 
-def _by_age(config: LogConfig, now_ms: int, finished_end: int) -> _IsExpired:
-    def expired(segment: Segment) -> bool:
-        if config.retention_ms < 0:
-            return False
-        if config.retention_keep_unfinished_tasks and segment.next_offset > finished_end:
-            return False
+    One record from a wrong clock would otherwise keep its segment, and all later segments, on the disk until
+    that time. Only an offload may ignore the timestamp, because an offload deletes no record.
+    """
+
+    @property
+    def size(self) -> int:
+        return self.segment.size
+
+    def is_older_than(self, time_ms: int) -> bool:
+        segment = self.segment
         try:
-            youngest = _largest_timestamp(segment)
+            youngest_ms = _largest_timestamp(segment)
         except KafkaError:  # a corrupt segment must still expire, and its repair has the whole retention time
-            return now_ms - segment.written_ms > config.retention_ms
-        if youngest == NO_TIMESTAMP:
-            return now_ms - segment.last_write_ms() > config.retention_ms
-        if now_ms - youngest <= config.retention_ms:
+            return segment.written_ms < time_ms
+        is_from_future = self.future_from_ms is not None and youngest_ms > self.future_from_ms
+        if youngest_ms == NO_TIMESTAMP or is_from_future:
+            return segment.last_write_ms() < time_ms
+        if youngest_ms >= time_ms:
             return False
-        if segment.largest_timestamp[0] != NO_TIMESTAMP:
+        is_from_index = segment.largest_timestamp[0] != NO_TIMESTAMP
+        if is_from_index:  # a corrupt index must not delete records
             with contextlib.suppress(KafkaError):
-                youngest = segment.confirm_largest_timestamp()
-        return now_ms - youngest > config.retention_ms
-
-    return expired
+                youngest_ms = segment.confirm_largest_timestamp()
+        return youngest_ms < time_ms
 
 
 def _largest_timestamp(segment: Segment) -> int:
@@ -139,14 +134,51 @@ def _largest_timestamp(segment: Segment) -> int:
     return timestamp
 
 
-def _by_size(segments: Sequence[Segment], config: LogConfig) -> _IsExpired:
-    excess = sum(segment.size for segment in segments) - config.retention_bytes
+def remove_segments(
+    content: LogContent, count: int, high_watermark: int, *, offloads: bool = False
+) -> int | Busy:
+    """Remove the `count` oldest segments, which must be closed, and return their number. Raises StorageError.
 
-    def expired(segment: Segment) -> bool:
-        nonlocal excess
-        if config.retention_bytes < 0 or excess < segment.size:
-            return False
-        excess -= segment.size
-        return True
+    With `offloads` their records stay in the log, as a part of the remote head.
 
-    return expired
+    The manifest must have the new local start before a segment goes, or the next start would take the missing
+    segment for damage. So only the segments below the recorded start go now. If there are none, the answer is
+    Busy for the write of the manifest.
+    """
+    segments = content.segments
+    end, new_first = segments.all[count - 1].next_offset, segments.all[count].base_offset
+    if end > high_watermark:
+        violated(
+            "retention deletes only committed records",
+            log=content.directory,
+            end=end,
+            high_watermark=high_watermark,
+        )
+    if new_first > content.local_start:
+        if content.has_remote_head and not offloads:
+            violated(
+                "a remote head expires before the local segments", log=content.directory, first=new_first
+            )
+        content.request_start(new_first, is_local=offloads)
+    count = min(count, segments.holding(content.local_start))
+    if not count:
+        return content.changes.busy() or 0
+    taken = segments.take_first(count)
+    content.producers.forget_deleted_gap(segments.first_offset)
+    content.changes.submit(_deleting(content, taken, segments.first_offset), ChangeKind.BACKGROUND)
+    return count
+
+
+def _deleting(content: LogContent, taken: Sequence[Segment], new_first: int) -> Change:
+    deleted = content.segments.deleted
+
+    def rename_files() -> int:
+        content.mark_first(taken[0].base_offset, new_first)
+        return len(list(takewhile(deleted.put_away, taken)))
+
+    renamed = yield from content.changes.in_thread(rename_files)
+    content.durability.names_changed = True
+    for segment in taken[:renamed]:
+        deleted.note(segment)
+    for segment in taken[renamed:]:  # a full disk has no room for a new name, so these are unlinked
+        deleted.add(segment)

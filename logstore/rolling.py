@@ -1,75 +1,66 @@
-"""Closes a log's active segment, and begins the next.
+"""Rolls a log: closes its active segment, and begins the next.
 
 A roll saves the producers' state and the segment's indexes, and creates the next segment last. It syncs
-nothing: a start recovers the old segment until the log's next sync has passed its end. After a StorageError
-the old segment stays active.
+nothing: a start recovers the old segment until the log's next sync has passed that segment's end. After a
+StorageError the old segment stays active, and the log stays usable.
 """
 
 from __future__ import annotations
 
-import contextlib
-
+from logstore.busy import Busy
+from logstore.changes import Change, ChangeKind
 from logstore.content import LogContent
 from logstore.disk.files import LOG, path_of, write_whole
-from logstore.disk.storage import StorageError, StorageFullError
-from logstore.owed_syncs import SyncedChange, sync_here
-from logstore.steps import LogSteps
+from logstore.disk.storage import StorageError
 
 
-def roll(content: LogContent) -> None:
-    """Roll at once. Raises StorageError."""
+def roll(content: LogContent) -> Busy | None:
+    """Have the log roll. None means that the active segment is empty now. Raises StorageError.
+
+    The roll runs in the queue, where no caller could catch its error. So the error is kept, and the next call
+    raises it in place of another attempt. For example, a producer's batch needs a roll on a full disk: the
+    first call answers Busy, and the producer's second call gets StorageFullError.
+    """
     content.check_usable()
-    content.settle()
-    if content.end_offset > content.segments.active.base_offset:  # unless an owed roll has just done that
-        sync_here(_rolling(content))
+    busy = content.changes.busy(ChangeKind.APPEND)
+    if busy is not None:
+        return busy
+    if content.end_offset == content.segments.active.base_offset:
+        return None
+    if content.roll_failure is None:
+        busy = content.changes.submit(_rolling_or_keeping_error(content), ChangeKind.BARRIER)
+    failure, content.roll_failure = content.roll_failure, None
+    if failure is not None:
+        raise failure
+    return busy
 
 
-def rolling_steps(content: LogContent) -> LogSteps[None]:
-    """As `roll`, with the waiting in a thread."""
-    yield from content.settling_steps()
-    content.check_usable()
-    if content.end_offset > content.segments.active.base_offset:
-        announce_roll(content)
-        yield from content.settling_steps()
-
-
-def announce_roll(content: LogContent) -> bool:
-    """Owe a roll if the log has a thread for that, or else roll at once. Returns whether the roll is done."""
-    if content.segments.has_roll_failed or not content.owed.observers:  # the caller must get the error
-        roll(content)
-        return True
-    content.owed.owe(_rolling_if_room(content))
-    return False
-
-
-def _rolling_if_room(content: LogContent) -> SyncedChange:
+def _rolling_or_keeping_error(content: LogContent) -> Change:
     try:
-        yield from _rolling(content)
-    except StorageFullError:
-        content.segments.has_roll_failed = True
+        yield from rolling(content)
+    except StorageError as error:
+        content.roll_failure = error.with_traceback(None)
 
 
-def _rolling(content: LogContent) -> SyncedChange:
+def rolling(content: LogContent) -> Change:
+    """The roll itself, as a part of a BARRIER change. Raises StorageError."""
     segments, offset = content.segments, content.end_offset
     storage, path = segments.files.storage, path_of(content.directory, offset, LOG)
-    save_snapshot, save_segment = (
-        content.snapshots.saving(offset, content.producers),
-        segments.active.saving(),
-    )
+    save_snapshot = content.snapshots.saving(offset, content.producers)
+    save_indexes = segments.active.saving()
 
     def write() -> list[str]:
-        unsynced = [save_snapshot(), *save_segment()]
+        unsynced = [save_snapshot(), *save_indexes()]
         write_whole(storage, path, b"")
         return unsynced
 
     try:
-        unsynced = yield from content.owed.in_thread(write)
+        unsynced = yield from content.changes.in_thread(write)
         segments.roll(offset, content.config, content.now_ms)
     except StorageError:
-        storage.remove(path)  # a recovery would cut the old segment there
+        storage.remove(path)  # a recovery would end the old segment at this offset
         raise
     content.durability.unsynced += unsynced
     content.durability.names_changed = True
-    segments.has_roll_failed = False
-    with contextlib.suppress(StorageError):  # a manifest may lag behind a new segment
-        content.update_manifest()
+    content.roll_failure = None
+    content.update_manifest()  # a manifest may lag behind a new segment

@@ -6,6 +6,7 @@
     `BlockingCall`  runs slow work in a thread, and waits for its end even when the node stops
     `BlockingRead`  runs a read of the disk in a thread, and may abandon that read
     `RemoteLoad`    waits for a request to the bucket, which needs no thread
+    `Busy`          waits for a queued change of the log's files
 
 The work of a thread touches no shared state. The log may change between two steps, and the generator may be
 closed at any step. A node takes these steps with `run_steps` (`kraft/server/stepping/runner.py`). Recovery
@@ -20,6 +21,7 @@ from typing import Any, Generic, TypeVar
 
 from kafkawire.errors import KafkaError
 from kafkawire.steps import Done, advance, run_to_end, take_while
+from logstore.busy import Busy
 from logstore.disk.storage import StorageError
 from logstore.invariants import violated
 
@@ -94,7 +96,7 @@ class RemoteLoad(ABC):
         """Undo `join`. The request goes on, and may take minutes."""
 
 
-LogStep = BlockingCall[Any] | BlockingRead[Any] | RemoteLoad | None
+LogStep = BlockingCall[Any] | BlockingRead[Any] | RemoteLoad | Busy | None
 LogSteps = Generator[LogStep, None, T]
 
 
@@ -106,6 +108,8 @@ def run(steps: LogSteps[T]) -> T:
 def _take_here(step: LogStep) -> None:
     if isinstance(step, RemoteLoad):
         violated("no thread waits for the bucket")
+    elif isinstance(step, Busy):
+        violated("no thread waits for the changes that a shell runs")
     elif step is not None:
         step()
 
@@ -144,7 +148,7 @@ def together(works: Sequence[LogSteps[T]]) -> LogSteps[list[T]]:
                 if isinstance(step, Done):
                     results[number] = step.result
                     del under_way[number]
-                elif isinstance(step, RemoteLoad):
+                elif isinstance(step, RemoteLoad | Busy):
                     yield step
                 elif step is not None:
                     calls.append(step)

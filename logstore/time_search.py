@@ -38,7 +38,7 @@ def find_by_time(content: LogContent, timestamp: int, up_to: int) -> TimeSearch:
     """See `Log.offset_for_time`."""
     return _restarting(
         content,
-        lambda: _first_at_or_after(content.segments, timestamp, start=content.start_offset, up_to=up_to),
+        lambda: _first_at_or_after(content.segments, timestamp, start=content.local_start, up_to=up_to),
     )
 
 
@@ -47,8 +47,8 @@ def find_max_timestamp(content: LogContent, up_to: int) -> TimeSearch:
 
     def search() -> TimeSearch:
         # As in Kafka, a log emptied by DeleteRecords names its latest record until the segment is deleted.
-        emptied = content.start_offset == content.end_offset
-        start = content.segments.first_offset if emptied else content.start_offset
+        emptied = content.local_start == content.end_offset
+        start = content.segments.first_offset if emptied else content.local_start
         return _first_with_max_timestamp(content.segments, start=start, up_to=up_to)
 
     return _restarting(content, search)

@@ -7,6 +7,7 @@ counting them takes 0.22 µs each, more than all other work on a record of 100 b
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import Enum, auto
 from typing import Final
 
@@ -145,12 +146,13 @@ class StampedBatch(msgspec.Struct, frozen=True, gc=False):
 
 
 def check_leader_batches(
-    records: Buffer, expected: int, *, gaps: bool, inside_first: bool, newest_epoch: int
+    records: Buffer, expected: int, *, gaps: bool, inside_first: bool, newest_epoch: int, unverified_size: int
 ) -> list[StampedBatch]:
     """The whole batches that a follower fetched for offset `expected`, without a partial last batch.
 
     `gaps` allows compacted offsets, and `inside_first` lets the first batch start before `expected`. Batches
     after `newest_epoch` are dropped: a leader deposed while sending may have mixed its old and new log.
+    The checksums of batches with `unverified_size` bytes or more are left to `verify_batches`.
     Raises OffsetsOutOfOrder, KafkaError(CORRUPT_MESSAGE, INVALID_RECORD).
     """
     batches: list[StampedBatch] = []
@@ -158,16 +160,30 @@ def check_leader_batches(
         base = header.base_offset
         if header.partition_leader_epoch > newest_epoch:
             break
-        if header.last_offset_delta < 0 or not check_crc(records, position, header):
-            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {base} is damaged")
+        size = LOG_OVERHEAD + header.batch_length
+        if header.last_offset_delta < 0 or (
+            size < unverified_size and not check_crc(records, position, header)
+        ):
+            raise _damaged(base)
         if base != expected:
             begins_before = inside_first and not batches and base < expected < header.next_offset
             if not begins_before and not (gaps and base > expected):
                 raise OffsetsOutOfOrder(expected, base)
         control = control_of(records, position, header) if header.producer_id >= 0 else None
-        size, expected = LOG_OVERHEAD + header.batch_length, base + header.last_offset_delta + 1
+        expected = base + header.last_offset_delta + 1
         batches.append(StampedBatch(position, header, control, size, expected, header.largest_timestamp))
     return batches
+
+
+def verify_batches(records: Buffer, batches: Sequence[StampedBatch]) -> None:
+    """Raise KafkaError(CORRUPT_MESSAGE) if a checksum is wrong. Any thread may call."""
+    for batch in batches:
+        if not check_crc(records, batch.position, batch.header):
+            raise _damaged(batch.header.base_offset)
+
+
+def _damaged(offset: int) -> KafkaError:
+    return KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {offset} is damaged")
 
 
 def writable(records: Buffer) -> bytearray | memoryview:

@@ -35,11 +35,11 @@ class LogView:
 
     @property
     def start_offset(self) -> int:
-        return self._content.whole_start
+        return self._content.log_start
 
     @property
     def local_start_offset(self) -> int:
-        return self._content.start_offset
+        return self._content.local_start
 
     @property
     def first_segment_offset(self) -> int:

@@ -10,6 +10,7 @@ Synchronous and without a clock: events carry `now` (monotonic seconds). Effects
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -17,11 +18,9 @@ from mypy_extensions import mypyc_attr
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD
-from logstore.disk.storage import StorageFullError
 from logstore.epochs import EpochStart
 from logstore.invariants import violated
-from logstore.log import EMPTY_SLICE, EpochEnd, Log, LogAppendInfo, LogSlice, Origin
-from logstore.owed_syncs import SyncedChange
+from logstore.log import EMPTY_SLICE, Busy, EpochEnd, Log, LogAppendInfo, LogSlice, Origin, QueuedAppend
 from logstore.preparation import LongPreparation
 from logstore.remote.remote_log import RemoteLog
 from metadata.image import PartitionImage
@@ -92,7 +91,7 @@ class LocalReplica:
         self._kept: tuple[int, int] | None = None
         """The range of offsets that was set aside for the next truncation."""
         self.postponed_image: PartitionImage | None = None
-        """The image whose role the replica takes after the syncs that its log owes."""
+        """The image whose role the replica takes after the queued changes of its log."""
         self.role: ReplicaRole = OfflineRole(-1)
         self.high_watermark = min(max(high_watermark, log.local_start_offset), log.end_offset)
         """The offset below which records are committed. Only `_set_high_watermark` changes it."""
@@ -186,10 +185,10 @@ class LocalReplica:
         self.configure(self._configured)
 
     def _must_wait_to_lead(self, image: PartitionImage) -> bool:
-        """Whether the replica is elected, and an owed sync bars appends or raises the log start."""
+        """Whether the replica is elected, and a queued change blocks appends or raises the log start."""
         log, leads = self.log, isinstance(self.role, LeaderRole) and self.role.epoch == image.leader_epoch
         is_elected = image.leader == self.local_id and not leads
-        return is_elected and (log.owed.bars_appends or log.requested_start > log.start_offset)
+        return is_elected and (log.changes.blocks_appends or log.requested_start > log.start_offset)
 
     def configure(self, settings: ReplicationSettings) -> None:
         """Apply new settings.
@@ -272,7 +271,7 @@ class LocalReplica:
         now_ms: int,
         origin: Origin = Origin.CLIENT,
         uses_reserve: bool = False,
-    ) -> LogAppendInfo | LongPreparation:
+    ) -> LogAppendInfo | QueuedAppend | LongPreparation | Busy:
         """Append one batch, as `Log.append_as_leader`, and wake the fetches that wait for records.
 
         Also raises the errors of `check_append` and of the holds. With `uses_reserve`, a full disk does not
@@ -288,17 +287,22 @@ class LocalReplica:
         ):
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "the leader's log is damaged, and it hands over")
         appended = self.log.append_as_leader(records, leader.epoch, now_ms, origin=origin)
-        if isinstance(appended, LogAppendInfo) and not appended.duplicate:
-            if self.activity.idle_checks:  # the partition was idle, and needs its periodic checks again
-                self.activity.note_append(self)
-            if leader.followers:
-                leader.appended(appended.first_offset, now)
-            if self.settings.sync_before_acknowledging or self._syncs.reaches_flush_messages():
-                self.outbox.want_sync(self)
-            self._advance_high_watermark(leader, now)  # commits at once if no follower or sync is awaited
-            if self.watchers:
-                self.notify_watchers()
+        if isinstance(appended, LogAppendInfo):
+            if not appended.duplicate:
+                self._note_leader_append(leader, appended.first_offset, now)
+        elif isinstance(appended, QueuedAppend):
+            appended.on_appended = partial(self._note_leader_append, leader, self.log.end_offset, now)
         return appended
+
+    def _note_leader_append(self, leader: LeaderRole, first_offset: int, now: float) -> None:
+        self._note_growth()
+        if self.role is not leader:  # the leadership has ended while a thread was writing
+            return
+        if leader.followers:
+            leader.appended(first_offset, now)
+        self._advance_high_watermark(leader, now)  # commits at once if no follower or sync is awaited
+        if self.watchers:
+            self.notify_watchers()
 
     def _check_holds(self, leader: LeaderRole, origin: Origin | None, now: float, uses_reserve: bool) -> None:
         for hold in self.holds.on_appends:
@@ -402,43 +406,38 @@ class LocalReplica:
     # -- logs that copy another cluster --------------------------------------------------------------
 
     def append_mirrored(
-        self, batches: bytearray, now: float, *, uses_reserve: bool = False, may_wait: bool = False
-    ) -> None:
-        """Append batches that have their offsets and this leader's epoch already. Raises as `append`.
-
-        See `Log.append_as_follower` for `may_wait`.
-        """
+        self, batches: bytearray, now: float, *, uses_reserve: bool = False
+    ) -> LogAppendInfo | QueuedAppend | Busy:
+        """Append batches that have their offsets and this leader's epoch already. Raises as `append`."""
         leader, first_offset = self.check_append(-1), self.log.end_offset
         if not self.settings.takes_copies:
             violated("only a read-only topic takes the batches of another cluster", replica=self)
         self._check_holds(leader, None, now, uses_reserve)
+        note_append = partial(self._note_leader_append, leader, first_offset, now)
         try:
-            self.log.append_as_follower(batches, may_wait=may_wait, new_from=_NO_OFFSET_IS_NEW)
+            appended = self.log.append_as_follower(batches, new_from=_NO_OFFSET_IS_NEW)
         finally:  # a full disk may have taken some of the batches
-            if self.log.failed is None:
-                if self.log.latest_epoch < leader.epoch:  # a failed write drops an epoch without batches
-                    self.log.assign_epoch(leader.epoch)
-                self._note_copied()
-                leader.appended(first_offset, now)
-                self._advance_high_watermark(leader, now)
-                self.notify_watchers()
+            if self.log.failed is None and self.log.end_offset > first_offset:
+                note_append()
+        if isinstance(appended, QueuedAppend):
+            appended.on_appended = note_append
+        return appended
 
-    def truncate_between_epochs(self, offset: int) -> bool:
+    def truncate_between_epochs(self, offset: int) -> Busy | None:
         """Truncate between two leader epochs. A log that would be incomplete afterwards is emptied.
 
-        False while the log owes syncs that come first.
+        See `Busy`.
         """
         log, compacted_to = self.log, self.log.compaction.compacted_to
         self._step_down(OfflineRole(self.role.epoch))
-        if not self.set_aside(offset):
-            return False
+        if (busy := self.set_aside(offset)) is not None:
+            return busy
         if offset > log.start_offset and offset >= max(compacted_to, log.local_start_offset):
             # Compaction has relied on the outcome of each transaction, so a cut marker counts too.
             reopened = log.first_undecided_at(offset) if compacted_to else None
             if reopened is None or reopened >= compacted_to:
                 return self._truncate(offset)
-        self._empty(0)
-        return True
+        return self._empty(0)
 
     # -- damaged logs ------------------------------------------------------------------------------
 
@@ -688,9 +687,10 @@ class LocalReplica:
         leader_high_watermark: int,
         leader_start: int,
         epoch_starts: Sequence[EpochStart] = (),
-    ) -> None:
+    ) -> QueuedAppend | Busy | None:
         """Append the leader's batches unchanged, and follow its high watermark and log start.
 
+        After a QueuedAppend has ended, call again without records, so that the two offsets follow too.
         Raises KafkaError CORRUPT_MESSAGE for corrupt batches, and StorageError.
         """
         if isinstance(self.role, LeaderRole):
@@ -698,14 +698,17 @@ class LocalReplica:
         if len(records):
             # Committed batches may be of any age, and so may all batches from another cluster.
             new_from = _NO_OFFSET_IS_NEW if self.settings.takes_copies else leader_high_watermark
-            self.log.append_as_follower(
+            appended = self.log.append_as_follower(
                 records,
                 newest_epoch=self.role.epoch,
                 epoch_starts=epoch_starts,
-                may_wait=True,
                 new_from=new_from,
             )
-            self._note_copied()
+            if not isinstance(appended, LogAppendInfo):
+                if isinstance(appended, QueuedAppend):
+                    appended.on_appended = self._note_growth
+                return appended
+            self._note_growth()
         committed = min(leader_high_watermark, self.log.end_offset)
         if committed > self.high_watermark:
             self._set_high_watermark(committed)
@@ -718,8 +721,9 @@ class LocalReplica:
             self.confirmed_start = leader_start  # lets consumers read here (see `check_readable`)
         if self.watchers:
             self.notify_watchers()
+        return None
 
-    def _note_copied(self) -> None:
+    def _note_growth(self) -> None:
         if self.activity.idle_checks:  # the partition was idle, and needs its periodic checks again
             self.activity.note_append(self)
         if self.settings.sync_before_acknowledging or self._syncs.reaches_flush_messages():
@@ -730,6 +734,8 @@ class LocalReplica:
 
         After an unclean election these may be records that have replaced earlier records in a compaction. The
         rest of the log is then incomplete, and is copied anew.
+
+        A busy log stays as it is. The follower's next fetch then leads here again.
         """
         if isinstance(self.role, LeaderRole):
             violated("a leader never truncates its log", replica=self, diverging=diverging)
@@ -738,7 +744,7 @@ class LocalReplica:
         was_compacted = max(end, log.start_offset) < log.compaction.compacted_to
         # An empty leader's reply equals COPY_ANEW, which only damaged and compacted logs get.
         is_replaced = diverging == COPY_ANEW and (self.health != ReplicaHealth.INTACT or log.config.compacts)
-        if (self._follows_unclean_election or not is_replaced) and not self._keep_committed(end):
+        if (self._follows_unclean_election or not is_replaced) and self._keep_committed(end) is not None:
             return
         if diverging == COPY_ANEW or (was_compacted and not self.is_electable):
             self._empty(0)
@@ -746,66 +752,62 @@ class LocalReplica:
             self._truncate(end)
 
     def restart_at(self, offset: int) -> None:
-        """Empty the log and copy from `offset` on."""
+        """Empty the log and copy from `offset` on. A busy log stays as it is, until the next fetch."""
         if isinstance(self.role, LeaderRole):
             violated("a leader never empties its log", replica=self, offset=offset)
-        if self._keep_committed(offset):
+        if self._keep_committed(offset) is None:
             self._empty(offset)
 
-    def restart_behind(self, remote: RemoteLog, producers: bytes) -> None:
-        """Empty the log, which goes on from the end of `remote` after its owed syncs, if the disk has room.
+    def restart_behind(self, remote: RemoteLog, producers: bytes) -> Busy | None:
+        """Empty the log. After a queued change it goes on from the end of `remote`, if the disk has room.
 
         Raises as `Log.begin_at_remote_end`.
         """
         if isinstance(self.role, LeaderRole):
             violated("a leader never empties its log", replica=self, offset=remote.end_offset)
-        taking_head = self.log.begin_at_remote_end(remote, producers)
-        self._set_high_watermark(remote.start_offset)
-        self._after_truncation()  # lowers the checkpoints first
-        self.log.owed.owe(self._commit_after(taking_head, remote.end_offset))
-
-    def _commit_after(self, change: SyncedChange, offset: int) -> SyncedChange:
-        try:
-            yield from change
-        except StorageFullError:
-            if self.log.failed is not None:
-                raise
-        else:
-            self._set_high_watermark(offset)
+        return self.log.begin_at_remote_end(
+            remote,
+            producers,
+            on_emptied=partial(self._after_emptying, remote.start_offset),  # lowers the checkpoints first
+            on_taken=partial(self._set_high_watermark, remote.end_offset),
+        )
 
     def delete_before(self, offset: int) -> None:
         """Raise the log start to an offset that an earlier leader has committed; see `Log.request_start`."""
         self._set_high_watermark(max(offset, self.high_watermark))
         self.log.request_start(offset)
 
-    def _keep_committed(self, offset: int) -> bool:
+    def _keep_committed(self, offset: int) -> Busy | None:
         """As `set_aside`, if any of the records may have been committed.
 
         The high watermark lags, above all after a kill. So after an unclean election all records count.
         """
         committed_end = self.log.end_offset if self._follows_unclean_election else self.high_watermark
-        return max(offset, self.log.local_start_offset) >= committed_end or self.set_aside(offset)
+        return self.set_aside(offset) if max(offset, self.log.local_start_offset) < committed_end else None
 
-    def set_aside(self, offset: int) -> bool:
-        """Have the records from `offset` on set aside. False while the log owes syncs: call again then."""
+    def set_aside(self, offset: int) -> Busy | None:
+        """Have the records from `offset` on set aside. None means that the log may be truncated now."""
         log = self.log
         offset = max(offset, log.local_start_offset)
-        if offset < log.end_offset and self._kept != (offset, log.end_offset):
+        is_kept = offset >= log.end_offset or self._kept == (offset, log.end_offset)
+        if not is_kept and not log.changes.blocks_appends:  # a queued append would move the end
             self.outbox.set_aside(self, offset)
             self._kept = offset, log.end_offset
-        return not log.owed.changes
+        return log.busy()
 
-    def _truncate(self, offset: int) -> bool:
-        """False while the log owes syncs that come first. A follower's next fetch then asks again."""
-        self.log.announce_truncation(offset)
-        if self.log.owed.changes:
-            return False
-        self.log.truncate_to(offset)
-        self._after_truncation()
-        return True
+    def _truncate(self, offset: int) -> Busy | None:
+        busy = self.log.truncate_to(offset)
+        if busy is None:
+            self._after_truncation()
+        return busy
 
-    def _empty(self, offset: int) -> None:
-        self.log.reset_to(offset)
+    def _empty(self, offset: int) -> Busy | None:
+        busy = self.log.reset_to(offset)
+        if busy is None:
+            self._after_emptying(offset)
+        return busy
+
+    def _after_emptying(self, offset: int) -> None:
         self._set_high_watermark(offset)
         self._after_truncation()
 

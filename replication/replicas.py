@@ -487,8 +487,8 @@ class Replicas:
         candidate.update(self.candidates.pop(candidate).image, self.broker_epoch_if_eligible, self._now)
         self._on_late_role()
 
-    def resume_after_syncs(self, partition: LocalReplica) -> None:
-        """Go on with whatever has waited for the syncs that a log owed. Raises StorageError."""
+    def resume_after_change(self, partition: LocalReplica) -> None:
+        """Go on with whatever has waited for a queued change of a log. Raises StorageError."""
         if self.up_to_date(partition.key) is not partition or partition.log.failed is not None:
             return
         if (image := partition.postponed_image) is not None:

@@ -66,7 +66,7 @@ def leader_checksum(leader: LocalReplica | None, batch: ComparedBatch) -> int | 
 
 def truncate_if_different(follower: LocalReplica, batch: ComparedBatch, checksum: int | EpochEnd) -> bool:
     """Apply the result of `leader_checksum`; return whether a reused epoch went. Raises StorageError."""
-    if follower.log.owed.changes:
+    if follower.log.busy() is not None:
         return False  # the follower asks again
     if isinstance(checksum, EpochEnd):
         follower.truncate_to_agreement(checksum)

@@ -10,7 +10,6 @@ from kafkawire.records import ControlType, build_batch, build_control_batch, hea
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, Origin
-from logstore.recovery.repair import repairing
 from logstore.steps import LogStep
 
 NOW_MS = 1_700_000_000_000
@@ -98,7 +97,7 @@ def filled(*configs: LogConfig, storage: MemoryStorage | None = None) -> list[Re
 def repair(damaged: Log, healthy: Log, do_all: DoAll, high_watermark: int | None = None) -> None:
     """Repair one replica from another as a broker does, without the network."""
     whole = damaged.end_offset if high_watermark is None else high_watermark
-    with repairing(damaged.integrity, whole, 1000) as work:
+    with damaged.repairing(whole, 1000) as work:
         do_all(work.copy())
         while work.next_offset < work.up_to:
             got = healthy.read(work.next_offset, 300, up_to=work.up_to)

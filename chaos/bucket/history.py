@@ -39,6 +39,7 @@ from chaos.cluster.clients.group_clients import LastOffsetFetcher
 from chaos.cluster.clients.operator_client import ALL_BROKERS, TOPIC_RESOURCE
 from chaos.cluster.clients.workers import LastWorker
 from chaos.cluster.machines.shortcuts import longer_pauses, shared_images
+from chaos.cluster.machines.thread_races import thread_races
 from chaos.cluster.plan import TOPIC, Plan
 from chaos.cluster.simulation import POLL_INTERVAL, ClusterResult, outcome_of
 from chaos.judge.anomalies import Judgement, check
@@ -65,6 +66,7 @@ class BucketHistory:
     """Runs one plan."""
 
     def __init__(self, plan: Plan, *, printed: bool = False) -> None:
+        self._plan = plan
         self._world = World(plan, printed=printed)
         self._rng = plan.chance("story")
         self._story = plan.scenario.operation or self._rng.choice((*STORIES, LAGGING_BROKER, PLANNED_END))
@@ -88,6 +90,7 @@ class BucketHistory:
             longer_pauses(),
             shared_images(),
             self._named_gaps.listening(),
+            thread_races(self._plan),
         ):
             self._begin()
             if self._story in (ONE_TOPIC, DELETED_TOPIC) or (

@@ -68,7 +68,7 @@ def _around(owner: object, name: str, bug: Callable[..., Any]) -> tuple[Replacem
 
 def _forget_the_head(resume: _Original, content: LogContent, *args: Any) -> None:
     resume(content, *args)
-    content.whole_start = content.start_offset
+    content.log_start = content.local_start
 
 
 def _has_closed_segment(has_work: _Original, uploader: Uploader, replica: LocalReplica) -> bool:

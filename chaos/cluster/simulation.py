@@ -60,6 +60,7 @@ from chaos.cluster.machines.loops import Simulator
 from chaos.cluster.machines.nodes import Machine, NodeProcess, Site
 from chaos.cluster.machines.shortcuts import longer_pauses, shared_images
 from chaos.cluster.machines.streams import Streams
+from chaos.cluster.machines.thread_races import thread_races
 from chaos.cluster.operator_faults import OperatorFaults
 from chaos.cluster.plan import TOPIC, Plan
 from chaos.cluster.voter_changes import SPARE_CONTROLLERS, VoterChanges
@@ -275,7 +276,7 @@ class ClusterHistory:
         """Run the history. Raises ViolationError or any unhandled exception."""
         served = TOPIC if "steady-clients" in self._shape.rare_clients else None
         watch = Watch(self.simulator.checks, self.invariants, self._started_after_power_cut, served)
-        with watch.watching(), longer_pauses(), shared_images():
+        with watch.watching(), longer_pauses(), shared_images(), thread_races(self.plan):
             for machine in self._machines.values():
                 machine.start()
             self._await("the cluster does not come up", 30.0, self._serves)

@@ -37,7 +37,7 @@ def _confirm_once(self: Integrity, found: LogSlice, offset: int) -> LogSlice:
 
 
 def _needs_end_unless_compacted(self: Integrity, segment: Segment) -> bool:
-    return _needs_whole_end(self, segment) and not self.content.is_compacted
+    return _needs_whole_end(self, segment) and not self._content.is_compacted
 
 
 def _look_unless_compacted(self: LogLoader, number: int) -> None:

@@ -21,6 +21,7 @@ from chaos.cluster.machines.loops import Simulator
 from chaos.cluster.machines.nodes import LEAVE_TIMEOUT
 from chaos.cluster.machines.shortcuts import longer_pauses, shared_images
 from chaos.cluster.machines.streams import Streams
+from chaos.cluster.machines.thread_races import thread_races
 from chaos.cluster.plan import TOPIC, Plan
 from chaos.cluster.simulation import (
     CONVERGENCE_TIMEOUT,
@@ -73,7 +74,7 @@ class MirrorHistory:
     def run(self) -> Judgement:
         """Run the history. Raises ViolationError or any unhandled exception."""
         old, new = self._sides
-        with PrefixWatch(old, new).watching(), longer_pauses(), shared_images():
+        with PrefixWatch(old, new).watching(), longer_pauses(), shared_images(), thread_races(self._plan):
             for machine in (*old.machines.values(), *new.machines.values()):
                 machine.start()
             self._until("the clusters do not come up", lambda: old.serves() and new.serves())

@@ -29,7 +29,7 @@ _ranges, _copy, _close = MirrorContext.ranges, GroupSurvey._copy, SourceCluster.
 
 def _start_at_the_resumed_offset(self: PartitionCopy, replica: LocalReplica, *args: Any) -> None:
     _init(self, replica, *args)
-    replica.log.advance_start(replica.high_watermark)
+    replica.log.request_start(replica.high_watermark)
 
 
 def _trimming(wrong_start: Callable[[Log, int, int], int]) -> Replacement:

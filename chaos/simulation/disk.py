@@ -6,18 +6,17 @@ import contextlib
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
+from chaos.simulation.paused_jobs import PAUSABLE_SHARE, JobPauses, PausableJob
+from chaos.simulation.paused_jobs import PowerCutError as PowerCutError  # noqa: PLC0414
 from chaos.simulation.virtual_time import Randomness, Scheduler
 from kraft.server.quorum.storage.disk import DiskJob
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
 
 Done = Callable[[StorageError | None], None]
-
-
-class PowerCutError(Exception):
-    """The machine lost power. Only the simulation catches this error."""
 
 
 class CuttableStorage(MemoryStorage):
@@ -113,13 +112,17 @@ class _Job:
     done: Done
     begun: bool = False
     error: StorageError | None = None
+    thread: PausableJob | None = None
 
 
 class SimulatedDisk:
     """Runs operations in order, each with a delay.
 
-    Bytes reach the storage at the start or end of the delay.
+    Bytes reach the storage at the start or end of the delay. With `pauses`, a job may also stop between its
+    file operations, and go on later.
     """
+
+    pauses: JobPauses | None = None
 
     def __init__(
         self, scheduler: Scheduler, rng: Randomness, storage: CuttableStorage, conditions: DiskConditions
@@ -145,7 +148,9 @@ class SimulatedDisk:
         self._lifetime += 1
         job = self._jobs[0] if self._jobs else None
         self._jobs.clear()
-        if job is not None and not job.begun:
+        if job is not None and job.thread is not None and job.thread.is_paused:
+            job.thread.kill()
+        elif job is not None and not job.begun:
             self.storage.cut_power_after(self._rng.randrange(0, 12))
             # The process is dead and cannot receive the disk error.
             with contextlib.suppress(PowerCutError, StorageError):
@@ -164,15 +169,30 @@ class SimulatedDisk:
     def _finish(self, lifetime: int) -> None:
         if lifetime != self._lifetime:
             return
-        job = self._jobs.popleft()
+        job = self._jobs[0]
         if not job.begun:
             self._do(job)
+        elif job.thread is not None and job.thread.is_paused:
+            job.thread.go_on()
+        if self.pauses is not None and job.thread is not None and job.thread.is_paused:
+            self._scheduler.call_at(
+                self._scheduler.time() + self.pauses.draw_seconds(), self._finish, lifetime
+            )
+            return
+        self._jobs.popleft()
         if self._jobs:
             self._begin()
         job.done(job.error)
 
     def _do(self, job: _Job) -> None:
         job.begun = True
+        if self.pauses is not None and self.pauses.rng.random() < PAUSABLE_SHARE:
+            job.thread = PausableJob(partial(self._work, job), self.storage, self.pauses)
+            job.thread.go_on()
+        else:
+            self._work(job)
+
+    def _work(self, job: _Job) -> None:
         try:
             job.work()
         except StorageError as error:

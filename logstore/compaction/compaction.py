@@ -19,6 +19,7 @@ from functools import partial
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, RawRecord
 from kafkawire.steps import take_while
+from logstore.changes import ChangeKind
 from logstore.compaction.batch_cleaning import BatchCleaner, KeepReason
 from logstore.compaction.cleanable import CleanableRange, find_cleanable, groups
 from logstore.compaction.cleaned_segment import BatchReader
@@ -26,12 +27,13 @@ from logstore.compaction.cleaned_transactions import CleanedTransactions
 from logstore.compaction.key_offsets import KeyOffsets
 from logstore.compaction.last_batches import LastBatches
 from logstore.content import LogContent
+from logstore.disk.storage import DirectoryNames
 from logstore.invariants import violated
 from logstore.producers.expiry import ProducerExpiry
 from logstore.producers.replay import control_of, load_producers, replay_range
 from logstore.segments.segment import Segment
 from logstore.segments.stored_records import visit_records
-from logstore.steps import LogSteps, in_thread
+from logstore.steps import LogSteps
 
 DEFAULT_CHUNK = 512 * 1024
 _NO_LIMIT = 2**63 - 1
@@ -82,7 +84,8 @@ class Compaction:
         if purged_to > content.purged_to:
             content.check_usable()
             content.note_purge(purged_to)
-            content.owe_names()
+            names = DirectoryNames(content.storage, content.directory)
+            content.changes.submit(iter([names]), ChangeKind.BARRIER)
 
     def cleanable(self, stable_offset: int, now_ms: int) -> CleanableRange:
         """The cleanable range below `stable_offset`, the last stable offset.
@@ -91,8 +94,8 @@ class Compaction:
         """
         content = self._content
         first = content.cleaned_to
-        if not content.start_offset <= first <= content.end_offset:
-            first = content.start_offset
+        if not content.local_start <= first <= content.end_offset:
+            first = content.local_start
         if gap := content.producers.gap:
             stable_offset = min(stable_offset, gap.start)
         return find_cleanable(
@@ -180,7 +183,7 @@ class _Cleaning:
                 cleaner = self._cleaner(keys, content.segments.first_offset)
                 waiting = self._groups(keys)
             else:
-                yield from self._sync_names()
+                yield from content.sync_names()
         content.cleaned_to = keys.end
         self.undecodable = cleaner.undecodable
 
@@ -274,7 +277,7 @@ class _Cleaning:
 
     def _check_whole(self, segment: Segment, end: int) -> None:
         """Raise KafkaError if a segment's batches stop early, at `end`. A cleaning would hide the hole."""
-        if max(end, self._content.start_offset) < segment.next_offset:
+        if max(end, self._content.local_start) < segment.next_offset:
             raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batches from offset {end} on are missing")
 
     def _collect_batch(self, keys: KeyOffsets, header: BatchHeader, data: bytes) -> LogSteps[bool]:
@@ -323,7 +326,7 @@ class _Cleaning:
             purged_to = cleaner.take_purged()
             content.note_purge(purged_to)
             yield from cleaned.finish()  # also syncs the name that `note_purge` has changed
-            yield from content.settling_steps()
+            yield from content.until_idle()
             content.swap(group)
             content.purges.count += purged_to > 0
             self._replacements = content.replacements
@@ -350,6 +353,3 @@ class _Cleaning:
             for state in emptied:
                 state.transaction_start = None
             yield from content.snapshots.rewrite(base_offset, states)
-
-    def _sync_names(self) -> LogSteps[None]:
-        yield from in_thread(self._content.sync_names)

@@ -80,7 +80,7 @@ class Integrity:
 
     def __init__(self, content: LogContent, inherited: Iterable[Segment]) -> None:
         """`inherited` are the segments that were not verified when the log was opened."""
-        self.content = content
+        self._content = content
         self.unverified: dict[File, UnverifiedRange] = {}
         self.damaged: dict[int, int] = {}
         self._epochs_refuted = False
@@ -98,27 +98,27 @@ class Integrity:
 
     def expect_repairs(self) -> None:
         """Treat missing segment files and failed reads as damage from now on."""
-        self.content.segments.files.is_repairable = True
+        self._content.segments.files.is_repairable = True
 
     def age(self) -> None:
         """End the freshness of the batches that were in the log at the previous call."""
         self.fresh_from = max(self.fresh_from, self._end_when_aged)
-        self._end_when_aged = self.content.end_offset
+        self._end_when_aged = self._content.end_offset
 
     def end_freshness(self) -> None:
         """Have reads verify all batches so far, because a reader may have refused one."""
-        self._distrust(self.content.segments.active)
+        self._distrust(self._content.segments.active)
 
     def is_fresh(self, offset: int) -> bool:
         """Whether a read at `offset` is served without verification."""
-        return offset >= self.fresh_from and offset >= self.content.segments.active.base_offset
+        return offset >= self.fresh_from and offset >= self._content.segments.active.base_offset
 
     def _distrust(self, segment: Segment) -> None:
         self.fresh_from = max(self.fresh_from, segment.next_offset)
 
     def _take_suspects(self) -> None:
         """Have the reported files verified before all others."""
-        for segment in self.content.segments.all if self._suspects else ():
+        for segment in self._content.segments.all if self._suspects else ():
             if segment.file in self._suspects:
                 self._distrust(segment)
                 if segment.base_offset not in self.damaged:
@@ -133,17 +133,17 @@ class Integrity:
             if segment.size or segment.next_offset > segment.base_offset:
                 base = segment.base_offset
                 self.unverified[segment.file] = UnverifiedRange(
-                    segment, segment.size, segment.next_offset, base, base, self.content.truncations
+                    segment, segment.size, segment.next_offset, base, base, self._content.truncations
                 )
 
     def mark_all_unverified(self) -> None:
         """Mark the whole log as unverified."""
-        self._mark_unverified(self.content.segments.all)
+        self._mark_unverified(self._content.segments.all)
         self.end_freshness()
 
     def retry_failed_reads(self) -> None:
         """Have the damaged segments verified again if reads have failed. A whole segment is then intact."""
-        segments = self.content.segments
+        segments = self._content.segments
         for base_offset, offset in self.damaged.items() if segments.files.has_failed_reads else ():
             segment = segments.all[segments.holding(base_offset)]
             span = self.unverified.get(segment.file)
@@ -189,13 +189,13 @@ class Integrity:
 
     def forget_deleted(self) -> None:
         """Drop the state of the segments that retention has deleted."""
-        first = self.content.segments.first_offset
+        first = self._content.segments.first_offset
         self.forget([span.segment for span in self.unverified.values() if span.segment.base_offset < first])
         self.damaged = {base: offset for base, offset in self.damaged.items() if base >= first}
 
     def forget_truncated(self) -> None:
         """Drop the state of the batches that a truncation or a reset has removed."""
-        content = self.content
+        content = self._content
         present = {segment.file for segment in content.segments.all}
         self.unverified = {file: span for file, span in self.unverified.items() if file in present}
         bases = {segment.base_offset for segment in content.segments.all}
@@ -219,11 +219,11 @@ class Integrity:
 
     def has_known_epoch(self, header: BatchHeader) -> bool:
         """Whether a batch has the known leader epoch of its offset."""
-        return not contradicts(self.content.epochs, header)
+        return not contradicts(self._content.epochs, header)
 
     def _resolve_epoch_conflict(self, header: BatchHeader, segment: Segment, position: int) -> bool:
         """Whether only a leader epoch is wrong, in the batch or in the checkpoint."""
-        content = self.content
+        content = self._content
         number = content.segments.holding(segment.base_offset)
         before, successor = neighbours(content.segments.all, number, position, header)
         if any(each is not None and contradicts(content.epochs, each) for each in (before, successor)):
@@ -246,7 +246,7 @@ class Integrity:
 
         None in any doubt, which an exact read and `confirm` then resolve. Raises StorageError.
         """
-        segments = self.content.segments
+        segments = self._content.segments
         segment = segments.all[segments.holding(offset)]
         if (found := segment.estimate(offset, max_bytes)) is None:
             return None
@@ -263,7 +263,7 @@ class Integrity:
         Raises KafkaError(CORRUPT_MESSAGE) if the first batch is corrupt; StorageError.
         """
         if found.size:
-            segments = self.content.segments
+            segments = self._content.segments
             number = segments.holding(offset)
             while segments.all[number].file is not found.file:  # compaction may have emptied segments
                 number += 1
@@ -286,7 +286,7 @@ class Integrity:
             return None
         size = min(found.size + BATCH_OVERHEAD, segment.size - found.position)
         segment.file.expect(found.position, size)
-        run, epochs = segment.file.take_run(found.position, size), self.content.epochs
+        run, epochs = segment.file.take_run(found.position, size), self._content.epochs
         if (
             run is None
             or run.base_offsets[0] < segment.base_offset
@@ -303,7 +303,7 @@ class Integrity:
         """The bytes of valid batches, their end offset, and the first base offset."""
         size = found.size if found.size <= _WINDOW_OF_SMALL_BATCHES else _window(found)
         data, base_offset = found.file.read_at(found.position, size + BATCH_OVERHEAD), -1
-        ends, view, epochs = [(0, -1)], memoryview(data)[:size], self.content.epochs
+        ends, view, epochs = [(0, -1)], memoryview(data)[:size], self._content.epochs
         while len(data) - (position := ends[-1][0]) >= BATCH_OVERHEAD:
             try:
                 header = read_header(data, position)
@@ -333,7 +333,7 @@ class Integrity:
 
         Verifies the batches from the last index entry before `offset` to the batch found.
         """
-        segments = self.content.segments
+        segments = self._content.segments
         for segment in segments.all[segments.holding(offset) :]:
             try:
                 if self._holds_next_batch(segment, offset, found):
@@ -357,8 +357,8 @@ class Integrity:
 
     def _needs_whole_end(self, segment: Segment) -> bool:
         """Whether a segment's batches must reach the next segment. Compaction keeps the last batch."""
-        content = self.content
-        return segment is not content.segments.active and segment.next_offset > content.start_offset
+        content = self._content
+        return segment is not content.segments.active and segment.next_offset > content.local_start
 
     def _confirm_before(self, segment: Segment, offset: int, end: int) -> None:
         """Check that no batch before position `end` contains `offset`."""
@@ -381,13 +381,13 @@ class Integrity:
 
     def _mark_damaged(self, segment: Segment, offset: int) -> None:
         known = self.damaged.get(segment.base_offset, offset)
-        is_deleted = known < self.content.start_offset <= offset
+        is_deleted = known < self._content.local_start <= offset
         self.damaged[segment.base_offset] = offset if is_deleted else min(known, offset)
         self._distrust(segment)
 
     def unreadable(self, offset: int) -> KafkaError:
         """Record a failed lookup of `offset`, and return the error to raise."""
-        segments = self.content.segments
+        segments = self._content.segments
         self._mark_damaged(segments.all[segments.holding(offset)], offset)
         return _damaged(offset)
 
@@ -395,7 +395,7 @@ class Integrity:
         """Raise KafkaError(CORRUPT_MESSAGE) if [start, end) has transactional records; StorageError."""
         while (
             start < end
-            and (found := self.content.segments.read_closed(start, MAX_VERIFIED_BYTES, end, True)).size
+            and (found := self._content.segments.read_closed(start, MAX_VERIFIED_BYTES, end, True)).size
         ):
             for _, header in scan_headers(found.file, found.position, found.position + found.size):
                 if header.is_transactional and not header.is_control:
@@ -409,13 +409,13 @@ class Integrity:
 
         Returns True for a newly missing file that is still open. `scrub` writes that file again.
         """
-        segments = self.content.segments
+        segments = self._content.segments
         segment = segments.all[segments.holding(checked.base_offset)]
         if segment is not checked:  # deleted or replaced meanwhile
             return False
         storage, file = segments.files.storage, segment.file
         stamp = storage.stamp(file.path)
-        if stamp is None and (segment in self._removed or not storage.exists(self.content.directory)):
+        if stamp is None and (segment in self._removed or not storage.exists(self._content.directory)):
             return False
         if stamp is None and file.keep_removed():
             self._removed.append(segment)
@@ -429,14 +429,14 @@ class Integrity:
         while self._removed:
             try:
                 with contextlib.suppress(StorageFullError):  # the next `check_file` finds the file again
-                    if self._removed[0] in self.content.segments.all:
-                        yield from restore_file(self.content, self._removed[0])
+                    if self._removed[0] in self._content.segments.all:
+                        yield from restore_file(self._content, self._removed[0])
             finally:
                 del self._removed[0]
         self._take_suspects()
         if self._epochs_refuted:
             yield from self._find_epochs()
-        files = {segment.file for segment in self.content.segments.all}
+        files = {segment.file for segment in self._content.segments.all}
         self.unverified = {file: span for file, span in self.unverified.items() if file in files}
         for span in self.unverified.values():
             if self._is_due(span):
@@ -444,19 +444,19 @@ class Integrity:
                 with contextlib.closing(self._scrub_range(span, chunk)) as steps:
                     for step in steps:
                         yield step
-                        if self._changes != changes or self.content.segments.has_deleted(span.segment):
+                        if self._changes != changes or self._content.segments.has_deleted(span.segment):
                             return  # the file may be closed; the next scan continues
                 return
 
     @property
     def _changes(self) -> tuple[int, int, str | None]:
         """A value that changes when segments are truncated or replaced."""
-        content = self.content
+        content = self._content
         return content.truncations, content.replacements, content.failure
 
     def _find_epochs(self) -> LogSteps[None]:
         """Rebuild the leader epochs from the batches."""
-        content = self.content
+        content = self._content
 
         def state() -> object:
             return self._changes, content.segments.first_offset, content.epochs.entries
@@ -473,7 +473,7 @@ class Integrity:
 
     def _scrub_range(self, span: UnverifiedRange, chunk: int) -> LogSteps[None]:
         segment = span.segment
-        span.restart_if_truncated(self.content.truncations)
+        span.restart_if_truncated(self._content.truncations)
         reader = BatchReader(segment, span.start, chunk)
         # The batch at `span.end` is read too: only a successor shows that a base offset is too high.
         while reader.position <= span.end and reader.position < segment.size:
@@ -516,9 +516,9 @@ class Integrity:
         The offset follows the damage closely, unless a corrupt header hides the next batches. Raises
         StorageError.
         """
-        content = self.content
+        content = self._content
         offset = max(self.damaged.values(), default=-1)
-        if offset < content.start_offset:
+        if offset < content.local_start:
             return None
         segment, distance = content.segments.all[content.segments.holding(offset)], 1
         while (probed := offset + distance) < segment.next_offset:
@@ -537,7 +537,7 @@ class Integrity:
 
         Raises KafkaError(CORRUPT_MESSAGE) if there is no such batch; StorageError.
         """
-        segments = self.content.segments
+        segments = self._content.segments
         segment = segments.all[segments.holding(offset)]
         position = find_anchored_batch(segment, offset)
         found = None if position is None else next(scan_valid(segment.file, position, segment.size), None)
@@ -550,8 +550,8 @@ class Integrity:
 
         Raises KafkaError(CORRUPT_MESSAGE) if a corrupt batch may hide a transaction's start.
         """
-        found = [each for each in self.content.segments.aborted_from(start) if each.last_offset < end]
-        if gap := self.content.producers.gap:
+        found = [each for each in self._content.segments.aborted_from(start) if each.last_offset < end]
+        if gap := self._content.producers.gap:
             for each in found:
                 if each.first_offset < gap.end and each.last_offset >= gap.start:
                     raise _unknown_outcome(each.first_offset)

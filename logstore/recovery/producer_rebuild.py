@@ -74,22 +74,22 @@ class ProducerRebuild:
                 if base_offset < old_end and not (yield from _is_intact(segment, chunk)):
                     # The repair of this segment rebuilds the state again.
                     states.note_gap(base_offset, segment.next_offset)
-                aborted = yield from self._replay_settled(segment)
+                aborted = yield from self._replay_until_idle(segment)
                 self._keep_old_gap()
                 if not states.incomplete and list(aborted) != list(segment.aborted):
                     segment.aborted = aborted
                     yield from self._save_aborted(segment)
             start = later[-1].base_offset + 1
 
-    def _replay_settled(self, segment: Segment) -> LogSteps[AbortedTransactions]:
-        """Replay a segment until the log owes nothing. An owed roll or snapshot would store the old state."""
+    def _replay_until_idle(self, segment: Segment) -> LogSteps[AbortedTransactions]:
+        """Replay a segment until no change is queued. A queued roll or snapshot would store the old state."""
         content, states = self._content, self.states
         aborted = yield from replay_segment(
             states, segment, segment.base_offset, math.inf, content.producer_expiry
         )
-        while content.owed.changes:
+        while content.changes.busy() is not None:
             start = segment.next_offset
-            yield from content.settling_steps()
+            yield from content.until_idle()
             if start < segment.next_offset:
                 for each in (
                     yield from replay_segment(states, segment, start, math.inf, content.producer_expiry)

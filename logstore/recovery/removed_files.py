@@ -6,6 +6,7 @@ import contextlib
 from functools import partial
 from typing import Final
 
+from logstore.changes import ChangeKind
 from logstore.content import LogContent
 from logstore.segments.segment import Segment
 from logstore.steps import LogSteps, in_thread
@@ -34,14 +35,19 @@ def restore_file(content: LogContent, segment: Segment) -> LogSteps[None]:
         with contextlib.closing(storage.open(temporary, create=True)) as target:
             target.truncate(0)
             copied = 0
-            while is_unchanged() and segment.size - copied > _CHUNK:
-                yield from in_thread(partial(copy, copied))
-                copied += _CHUNK
+            while is_unchanged():
+                if segment.size - copied > _CHUNK:
+                    yield from in_thread(partial(copy, copied))
+                    copied += _CHUNK
+                elif (busy := content.changes.busy(ChangeKind.APPEND)) is not None:
+                    yield busy  # a thread may be writing to the removed file
+                else:
+                    break
             if is_unchanged():
                 target.write_at(copied, read_at(copied, _CHUNK))  # without a pause: no append is missed
                 storage.rename(temporary, path)
                 file.reopen()
                 yield from in_thread(target.sync)
-                yield from in_thread(content.sync_names)
+                yield from content.sync_names()
     finally:
         storage.remove(temporary)

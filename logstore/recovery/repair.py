@@ -23,11 +23,11 @@ from logstore.content import LogContent
 from logstore.epochs import NO_EPOCH, EpochCache
 from logstore.recovery.integrity import Integrity
 from logstore.recovery.producer_rebuild import ProducerRebuild
-from logstore.rolling import roll, rolling_steps
+from logstore.rolling import roll
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.scan import MAX_SPAN
 from logstore.segments.segment import Segment
-from logstore.steps import LogSteps, guarded, in_thread
+from logstore.steps import LogSteps, guarded
 
 _BASE_OFFSET = attrgetter("base_offset")
 
@@ -45,13 +45,14 @@ class Repair:
 
     def __init__(
         self,
+        content: LogContent,
         integrity: Integrity,
         old: list[Segment],
         cleaned: CleanedSegment,
         chunk: int,
         compacted: bool,
     ) -> None:
-        content = self._content = integrity.content
+        self._content = content
         self._integrity = integrity
         self._old = old
         self._cleaned = cleaned
@@ -65,7 +66,7 @@ class Repair:
         """The epochs before the log's first known epoch, which were lost with their checkpoint."""
         self.next_offset = self._end
         self.up_to = old[-1].next_offset
-        self._log_start = content.start_offset
+        self._log_start = content.local_start
         self._starts_log = compacted or self._log_start > self._end
         """Whether the new segment starts without producer state.
 
@@ -202,7 +203,7 @@ class Repair:
         clear_snapshot = None
         if self._starts_log:
             clear_snapshot = yield from self._content.snapshots.stage_empty(self._old[0].base_offset)
-        yield from self._content.settling_steps()
+        yield from self._content.until_idle()
         self.check()
         if rebuild is not None:
             yield from guarded(rebuild.replay_later(self._chunk), self.check)
@@ -216,13 +217,16 @@ class Repair:
         if self._compacted:
             self._content.purges.count += 1
             self._content.cleaned_to = min(self._content.cleaned_to, self._old[0].base_offset)
-        yield from in_thread(self._content.sync_names)
+        yield from self._content.sync_names()
 
 
-def prepare_repair(integrity: Integrity) -> LogSteps[None]:
-    """Roll in a thread if `repairing` would have to roll. Raises StorageError."""
-    if integrity.damaged and _needs_roll(integrity.content, min(integrity.damaged)):
-        yield from rolling_steps(integrity.content)
+def prepare_repair(content: LogContent, integrity: Integrity) -> LogSteps[None]:
+    """Wait for the roll without which `repairing` would give up. Raises StorageError."""
+    while integrity.damaged and _needs_roll(content, min(integrity.damaged)):
+        busy = roll(content)
+        if busy is None:
+            return
+        yield busy
 
 
 def _needs_roll(content: LogContent, base_offset: int) -> bool:
@@ -231,12 +235,11 @@ def _needs_roll(content: LogContent, base_offset: int) -> bool:
 
 
 @contextlib.contextmanager
-def repairing(integrity: Integrity, high_watermark: int, chunk: int) -> Iterator[Repair]:
+def repairing(content: LogContent, integrity: Integrity, high_watermark: int, chunk: int) -> Iterator[Repair]:
     """Start repairing the first corrupt segment. An unfinished repair is discarded on exit.
 
     Only committed records can be repaired. Raises RepairAborted, StorageError, FileNotFoundError.
     """
-    content = integrity.content
     content.check_usable()
     segments = content.segments
     base_offset, offset = min(integrity.damaged.items(), default=(-1, -1))
@@ -249,8 +252,8 @@ def repairing(integrity: Integrity, high_watermark: int, chunk: int) -> Iterator
     if content.purged_to > content.end_offset:
         raise RepairAborted("the log is still being copied")
     (number,) = found
-    if _needs_roll(content, base_offset):
-        roll(content)
+    if _needs_roll(content, base_offset) and roll(content) is not None:
+        raise RepairAborted("the active segment is not closed yet")
     compacted = content.is_compacted
     old = _replaced(content, number) if compacted else [segments.all[number]]
     if old[-1].next_offset > high_watermark:
@@ -258,7 +261,7 @@ def repairing(integrity: Integrity, high_watermark: int, chunk: int) -> Iterator
     if old[-1].next_offset - old[0].base_offset > MAX_SPAN:
         raise RepairTooLarge("the range to repair has too many offsets for one segment")
     with content.cleaned_segment(old[0].base_offset, chunk) as cleaned:
-        yield Repair(integrity, old, cleaned, chunk, compacted)
+        yield Repair(content, integrity, old, cleaned, chunk, compacted)
 
 
 def _replaced(content: LogContent, number: int) -> list[Segment]:

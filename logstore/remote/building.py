@@ -18,13 +18,13 @@ from logstore.disk.files import sync_file
 from logstore.disk.storage import Storage, StorageFullError
 from logstore.epochs import EpochCache
 from logstore.log import Log
-from logstore.owed_syncs import sync_here
 from logstore.producers.producers import RESET_PRODUCER_ID, ProducerState, ProducerStates
 from logstore.producers.snapshots import decode_snapshot
 from logstore.recovery.recovery import LogLoader
 from logstore.remote.remote_log import RemoteLog
 from logstore.remote.spans import Span
 from logstore.rolling import roll
+from logstore.truncation import reset
 
 SYNCED_BYTES: Final = 64 << 20
 """Bytes between syncs, which bound the dirty pages."""
@@ -57,7 +57,9 @@ class LogBuilder:
 
     def begin_at_end(self, producers: bytes) -> None:
         """Leave all records of a tiered log in the bucket. `producers` is the remote log's snapshot."""
-        sync_here(self._log.begin_at_remote_end(self._remote, producers))
+        self._log.begin_at_remote_end(self._remote, producers)
+        if self._log.end_offset < self._remote.end_offset:
+            raise StorageFullError(self._log.directory, "No space left on device")
 
     def begin(self, producers: bytes) -> None:
         """Begin at the first remote segment, with the producers' state that no batch from there on shows."""
@@ -65,7 +67,7 @@ class LogBuilder:
         first_offset = min([remote.start_offset, *(each.base_offset for each in remote.spans)])
         if not first_offset:
             return
-        content.reset(first_offset)
+        reset(content, first_offset)
         content.cleaned_to = 0
         known = decode_snapshot(producers) if producers else []
         content.producers = ProducerStates(filter(None, (_before(each, first_offset) for each in known)))
@@ -162,9 +164,7 @@ class LogBuilder:
         self._append(marker)
 
     def _sync(self) -> None:
-        for file in self._log.files_to_sync():
-            file.sync()
-        self._log.synced_to(self._log.end_offset)
+        self._log.sync()
         self._unsynced = 0
 
 

@@ -174,7 +174,7 @@ class Segment:
         self.size = position + size
         self.next_offset = next_offset
 
-    def cut_file(self) -> None:
+    def truncate_file(self) -> None:
         """Cut the file after the last batch, as after a failed write or `truncate`; raises StorageError."""
         self.file.truncate(self.size)
 

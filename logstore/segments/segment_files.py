@@ -169,6 +169,15 @@ class SegmentFile:
         held = self.held or self.descriptor()
         held.file.write_at(end, data)
 
+    def appender(self) -> Callable[[int, Buffer], None]:
+        """`append_at` for another thread. The file stays open for that thread. Raises StorageError."""
+        held = self.descriptor()
+
+        def append_at(end: int, data: Buffer) -> None:
+            held.file.write_at(end, data)
+
+        return append_at
+
     def write_at(self, position: int, data: Buffer) -> None:
         held = self.held or self.descriptor()
         self.edits += 1

@@ -34,7 +34,6 @@ class Segments:
         "all",
         "deleted",
         "files",
-        "has_roll_failed",
     )
 
     def __init__(self, files: SegmentFiles, segments: list[Segment], sync_soon: SyncSoon) -> None:
@@ -47,8 +46,6 @@ class Segments:
         files.activate(self.active.file)
         files.rest()
         self.deleted = DeletedSegments(files.storage)
-        self.has_roll_failed = False
-        """Whether a roll in a thread has found the disk full, and no roll has succeeded since."""
         self._bases = [segment.base_offset for segment in segments]
         self._warm: list[Segment] = []
 
@@ -102,7 +99,7 @@ class Segments:
     def _create(self, base_offset: int, config: LogConfig, now_ms: int) -> Segment:
         segment = Segment(self.files, base_offset, interval=config.index_interval_bytes, now_ms=now_ms)
         if segment.file.size():
-            segment.cut_file()
+            segment.truncate_file()
         return segment
 
     def _append(self, segment: Segment) -> None:

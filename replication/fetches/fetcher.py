@@ -11,10 +11,10 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.aliases import TopicIdPartition
-from kafkawire.batches.header import BATCH_OVERHEAD, headers, read_header, size_of_batches
+from kafkawire.batches.header import BATCH_OVERHEAD, read_header, size_of_batches
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.disk.storage import StorageFullError
-from logstore.log import EpochEnd, OffsetsOutOfOrder
+from logstore.log import Busy, EpochEnd, OffsetsOutOfOrder, QueuedAppend
 from replication.fetches.fetch_messages import (
     MAX_REPLIES,
     NEW_SESSION,
@@ -50,8 +50,8 @@ the other replies, whose bytes no budget has paid for."""
 
 _Fetch = TypeVar("_Fetch", bound=ReplicaFetch)
 
-ApplySteps = Iterator[LocalReplica | None]
-"""The steps of a reply. A replica stands for a short wait until its log takes appends again."""
+ApplySteps = Iterator[Busy | None]
+"""The steps of a reply. The shell may wait briefly for a Busy log, and must then go on in any case."""
 
 
 class _Asked(msgspec.Struct):
@@ -72,7 +72,7 @@ class ReplicaFetcher:
     A session consists either of calls (`next_request`), with one call in flight, or of the fetches of one
     stream (`next_on_stream`). No request may be built while a reply is half applied.
 
-    A replica does not fetch while its appends are barred, or it withholds acknowledgements.
+    A replica does not fetch while its log is busy for appends, or it withholds acknowledgements.
     The shell calls `follow` later.
     """
 
@@ -216,8 +216,7 @@ class ReplicaFetcher:
             partition = self.partitions.get(key)
             if partition is None:
                 continue
-            owed = partition.log.owed
-            if (owed.changes and owed.bars_appends) or partition.holds.on_commits:
+            if partition.log.changes.blocks_appends or partition.holds.on_commits:
                 self._give_up(key)
             elif partition.needs_comparison:  # once after a restart
                 self._to_compare[key] = None
@@ -368,8 +367,8 @@ class ReplicaFetcher:
                 asked.offset = fetched.offset
             if fetched.size > _BYTES_FOR_ONE_STEP:
                 yield from self._apply_in_pieces(key, asked, fetched, records, now)
-            elif self._apply_one(key, asked, fetched, records, now):
-                yield from self._apply_held_up(key, asked, fetched, records, now)
+            elif queued := self._apply_one(key, asked, fetched, records, now):
+                yield from self._await_append(key, asked, fetched, queued, now)
             asked.offset = max(fetched.next_offset, asked.offset)
 
     def _apply_in_pieces(
@@ -379,8 +378,8 @@ class ReplicaFetcher:
         log = self.partitions[key].log
         while (size := size_of_batches(records, BATCHES_PER_STEP)) < len(records):
             end_before = log.end_offset
-            if self._apply_one(key, asked, fetched, records[:size], now):
-                yield from self._apply_held_up(key, asked, fetched, records[:size], now)
+            if queued := self._apply_one(key, asked, fetched, records[:size], now):
+                yield from self._await_append(key, asked, fetched, queued, now)
             if log.end_offset <= end_before or key not in self._asked:
                 return  # the piece was ignored or has failed
             last = read_header(records, size_of_batches(records, BATCHES_PER_STEP - 1))
@@ -391,36 +390,53 @@ class ReplicaFetcher:
             yield None
             if self._asked.get(key) is not asked:
                 return  # the partition was dropped meanwhile
-        if self._apply_one(key, asked, fetched, records, now):
-            yield from self._apply_held_up(key, asked, fetched, records, now)
+        if queued := self._apply_one(key, asked, fetched, records, now):
+            yield from self._await_append(key, asked, fetched, queued, now)
 
-    def _apply_held_up(
-        self, key: TopicIdPartition, asked: _Asked, fetched: FetchedPartition, records: memoryview, now: float
+    def _await_append(
+        self,
+        key: TopicIdPartition,
+        asked: _Asked,
+        fetched: FetchedPartition,
+        queued: QueuedAppend,
+        now: float,
     ) -> ApplySteps:
-        """Append the rest after a roll. Giving up at once would discard all replies in flight."""
-        partition, is_held_up = self.partitions[key], True
-        while is_held_up:
-            end = asked.offset = partition.log.end_offset
-            rest = next((at for at, header in headers(records) if header.next_offset > end), len(records))
-            records = records[rest:]
-            yield None
-            yield partition
-            is_held_up = self._asked.get(key) is asked and self._apply_one(key, asked, fetched, records, now)
+        """Wait briefly for a large append or a roll. Giving up would discard all replies in flight."""
+        partition = self.partitions[key]
+        yield None  # the shell may drop the first step of a reply
+        yield queued.busy
+        is_still_asked = self._asked.get(key) is asked and partition.follows(
+            self.leader_id, asked.leader_epoch
+        )
+        if not is_still_asked:
+            return
+        if not queued.busy.is_over:
+            self._give_up(key)  # the append goes on, and `follow` is called after its end
+            return
+        try:
+            queued.result()
+        except (KafkaError, StorageFullError) as error:
+            self._note_refusal(partition, fetched, error, now)
+            return
+        partition.replicate(b"", fetched.high_watermark, fetched.log_start)
+        if partition.settings.follower_throttle is not None:
+            self._charge(partition, 0, fetched.high_watermark, now)
+        self._fetch_when_durable(partition)
 
     def _apply_one(
         self, key: TopicIdPartition, asked: _Asked, fetched: FetchedPartition, records: memoryview, now: float
-    ) -> bool:
+    ) -> QueuedAppend | None:
         """Act on one partition's entry: recover from an error, truncate, or append the records.
 
-        Returns whether the records have led to a change that bars appends, and so may be held up.
+        Pass a queued append on to `_await_append`.
         """
         partition = self.partitions[key]
         if not partition.follows(self.leader_id, asked.leader_epoch):
-            return False  # the leader or its epoch has changed since the request
-        owed = partition.log.owed
+            return None  # the leader or its epoch has changed since the request
+        log = partition.log
         may_truncate = fetched.adjust_to >= 0 and not fetched.size
-        if owed.changes and (owed.bars_appends or may_truncate):  # the reply would wait for them
-            self._give_up(key)
+        if log.changes.blocks_appends or (may_truncate and log.busy() is not None):
+            self._give_up(key)  # `follow` is called when the log is ready
         elif fetched.error:
             self._asked.pop(key)
             if fetched.error == ErrorCode.OFFSET_OUT_OF_RANGE:
@@ -440,48 +456,56 @@ class ReplicaFetcher:
             if self._retry_after.pop(key, None) is not None:
                 partition.outbox.moved.pop(partition, None)
             if partition.log.end_offset == asked.offset:
-                self._replicate(partition, fetched, records, now)
-                return bool(owed.changes) and owed.bars_appends and key in self._asked
+                return self._replicate(partition, fetched, records, now)
             self._give_up(key)  # the records would not continue the log, so ask again
             if key not in self._unsynced:
                 self._changed[key] = None
-        return False
+        return None
 
     def _replicate(
         self, partition: LocalReplica, fetched: FetchedPartition, records: memoryview, now: float
-    ) -> None:
+    ) -> QueuedAppend | None:
         """Append the records, and have the next request acknowledge them. After a failure, retry later."""
-        start_before, end_before = partition.log.start_offset, partition.log.end_offset
+        log = partition.log
+        start_before, end_before = log.start_offset, log.end_offset
         purged_to = fetched.adjust_to
         epoch_starts = fetched.epoch_starts if type(fetched) is FetchedWithEpochs else ()
         try:
             if purged_to > 0:
-                partition.log.compaction.adopt_purges(purged_to)
-                if partition.log.owed.bars_appends:
-                    self._give_up(partition.key)
-                    return
-            partition.replicate(records, fetched.high_watermark, fetched.log_start, epoch_starts)
-        except StorageFullError:
-            if partition.log.failed is not None:
-                raise
-            self._wait_for_room(partition, fetched, now)
-            return
-        except (KafkaError, OffsetsOutOfOrder):
+                log.compaction.adopt_purges(purged_to)
+            unfinished = partition.replicate(records, fetched.high_watermark, fetched.log_start, epoch_starts)
+        except (KafkaError, OffsetsOutOfOrder, StorageFullError) as error:
+            self._note_refusal(partition, fetched, error, now)
+            return None
+        if isinstance(unfinished, Busy):
+            self._give_up(partition.key)  # `follow` is called when the log is ready
+            return None
+        if partition.settings.follower_throttle is not None:
+            self._charge(partition, len(records), fetched.high_watermark, now)
+        if unfinished is not None:
+            return unfinished
+        if len(records) and log.end_offset == end_before:
+            # All batches are from a later leader epoch; wait for the metadata.
+            self._give_up(partition.key)
+            self._retry_later(partition.key, now)
+        elif len(records) or log.start_offset != start_before:
+            # Report the new log start too: a DeleteRecords request may be waiting for it.
+            self._fetch_when_durable(partition)
+        return None
+
+    def _note_refusal(
+        self, partition: LocalReplica, fetched: FetchedPartition, error: Exception, now: float
+    ) -> None:
+        """Back off from a partition whose log has not taken the records. Raises a failed log's error."""
+        if not isinstance(error, StorageFullError):
             # The batches are corrupt or do not continue the log. Only this partition retries.
             # The retry is the report: the leader verifies the batches that it sends again.
             self._give_up(partition.key)
             self._retry_later(partition.key, now)
-            return
-        if partition.settings.follower_throttle is not None:
-            self._charge(partition, len(records), fetched.high_watermark, now)
-        if len(records) and partition.log.end_offset == end_before and not partition.log.owed.bars_appends:
-            # All batches are from a later leader epoch; wait for the metadata.
-            self._give_up(partition.key)
-            self._retry_later(partition.key, now)
-            return
-        if len(records) or partition.log.start_offset != start_before:
-            # Report the new log start too: a DeleteRecords request may be waiting for it.
-            self._fetch_when_durable(partition)
+        elif partition.log.failed is None:
+            self._wait_for_room(partition, fetched, now)
+        else:
+            raise error
 
     def _wait_for_room(self, partition: LocalReplica, fetched: FetchedPartition, now: float) -> None:
         """Back off after a write to a full disk. Some batches of the reply may be in the log."""

@@ -33,7 +33,7 @@ class _Mirror(Hold[LocalReplica]):
     def delays_role(self, replica: LocalReplica, image: PartitionImage) -> bool:
         _begin_at_promoted_start(replica, image)
         offset = due_cut(replica.settings.mirrored, replica.index, replica.log, image.leader_epoch)
-        return offset is not None and not replica.truncate_between_epochs(offset)
+        return offset is not None and replica.truncate_between_epochs(offset) is not None
 
     def configured(self, replica: LocalReplica) -> None:
         forget_deleted_transactions(replica)

@@ -24,6 +24,7 @@ from kafkawire.private.mirrors import MirrorProblem, MirrorState, PartitionProgr
 from kafkawire.records import BatchHeader, check_crc, placeholder_at, stamp
 from logstore.disk.storage import StorageFullError
 from logstore.invariants import violated
+from logstore.log import Busy, QueuedAppend
 from logstore.segments.loads import RemoteReadError
 from metadata.records import MirroredTopicRecord
 from replication.fetches.fetcher import BATCHES_PER_STEP
@@ -134,6 +135,8 @@ class PartitionCopy:
             self.failure = self.problem = None
         if self.failure is not None or now < self._retry_at or not self.is_current:
             return None
+        if self.replica.log.busy_for_appends() is not None:  # the log end may be about to move
+            return None
         if self._position is None:
             try:
                 self._position = self._first_position()
@@ -219,7 +222,9 @@ class PartitionCopy:
 
     # -- responses --------------------------------------------------------------------------------
 
-    def take(self, records: memoryview, start: int, end: int, now: float, now_ms: int) -> Iterator[None]:
+    def take(
+        self, records: memoryview, start: int, end: int, now: float, now_ms: int
+    ) -> Generator[Busy | None, None, None]:
         """Take the response to a fetch at `position`, in steps. `start` and `end` are the source's range."""
         if (position := self._position) is None or not self.is_current:
             return
@@ -237,7 +242,7 @@ class PartitionCopy:
                 and (size := (yield from self._append_run(records, end, now, now_ms)))
             ):
                 records = records[size:]
-                yield
+                yield None
             if self.is_compared and self.replica.log.end_offset <= end:
                 self.problem = None
         except KafkaError as error:
@@ -263,7 +268,7 @@ class PartitionCopy:
 
     def _append_run(
         self, records: memoryview, source_end: int, now: float, now_ms: int
-    ) -> Generator[None, None, int]:
+    ) -> Generator[Busy | None, None, int]:
         """Append the first batches, as far as they need no placeholder between them. Returns their bytes."""
         log = self.replica.log
         run = _leading_run(records, source_end, allows_gaps=log.config.compacts)
@@ -293,14 +298,11 @@ class PartitionCopy:
         batches = bytearray(records[: last_at + last.size])
         for at, header in run:
             stamp(batches, at, header.base_offset, self._role.epoch)
-        self._append(batches, now, may_wait=True)
-        if not (copied := [each for each in run if each[1].next_offset <= log.end_offset]):
-            return 0  # the log owes a roll
-        last_at, last = copied[-1]
+        yield from self._append(batches, now)
         self._last, self._source_epoch = last, last.partition_leader_epoch
         self._position = SourcePosition(log.end_offset, self._source_epoch, FETCH_BYTES)
         if may_lack_tombstones:
-            self._on_compacted(self.replica, _missing_records(copied, end_before))
+            self._on_compacted(self.replica, _missing_records(run, end_before))
         self._has_tombstones_until_ms = max(self._has_tombstones_until_ms, min(last.max_timestamp, now_ms))
         return last_at + last.size
 
@@ -342,7 +344,7 @@ class PartitionCopy:
         self.replica.log.request_start(offset)
         self.replica.notify_watchers()
 
-    def _fill(self, offset: int, now: float) -> Iterator[None]:
+    def _fill(self, offset: int, now: float) -> Iterator[Busy | None]:
         """Reach `offset` by empty batches, which followers copy like any others."""
         log = self.replica.log
         if offset - log.end_offset > LONGEST_GAP:
@@ -351,19 +353,33 @@ class PartitionCopy:
             count = min(missing, LONGEST_PLACEHOLDER)
             skipped = range(log.end_offset, min(log.end_offset + count, self._source_start))
             is_gap = bool(skipped) and not self._is_blank()
-            self._append(bytearray(placeholder_at(log.end_offset, self._role.epoch, count)), now)
+            yield from self._append(bytearray(placeholder_at(log.end_offset, self._role.epoch, count)), now)
             if is_gap:
                 self._on_skipped(self.replica, skipped)
             # The source's epoch may end within the gap, and the source would report a truncation.
             self._last, self._source_epoch = batch_before(self.replica, log.end_offset), -1
             self._position = SourcePosition(max(offset, self._source_start), self._source_epoch, FETCH_BYTES)
-            yield
+            yield None
 
-    def _append(self, batches: bytearray, now: float, *, may_wait: bool = False) -> None:
+    def _append(self, batches: bytearray, now: float) -> Iterator[Busy]:
+        """Append all of `batches`. The caller of `take` waits for each Busy, or until the role changes."""
+        self._check_current()
+        while isinstance(appended := self.replica.append_mirrored(batches, now), Busy):
+            yield appended
+            self._check_current()
+        if isinstance(appended, QueuedAppend):
+            try:
+                yield appended.busy
+            except GeneratorExit:  # the append goes on, and the position would lag behind the log
+                self.doubt()
+                raise
+            self._check_current()
+            appended.result()
+        self._uncommitted.append((self.replica.log.end_offset, len(batches)))
+
+    def _check_current(self) -> None:
         if not self.is_current or not self.is_compared:  # between two steps
             raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER, "the leader has changed")
-        self.replica.append_mirrored(batches, now, may_wait=may_wait)
-        self._uncommitted.append((self.replica.log.end_offset, len(batches)))
 
     def answered(self, position: SourcePosition, now: float, now_ms: int) -> None:
         """Note that the source has answered the fetch at `position`, even if it had nothing to say."""

@@ -17,15 +17,23 @@ from typing import TypeGuard
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, ControlType, build_control_batch, stamp
+from logstore.log import Busy, LogAppendInfo, QueuedAppend
 from logstore.producers.producers import RESET_PRODUCER_ID
 from replication.mirrors.comparison import batch_before
 from replication.mirrors.holds import forget_deleted_transactions
 from replication.partition import LocalReplica
 
 
-def append_stop_markers(replica: LocalReplica, stopped_ms: int, now: float, *, resets_producers: bool) -> int:
-    """Append the missing markers; return the end of the copied records. Raises KafkaError, StorageError."""
+def append_stop_markers(
+    replica: LocalReplica, stopped_ms: int, now: float, *, resets_producers: bool
+) -> int | QueuedAppend | Busy:
+    """Append the missing markers; return the end of the copied records. Raises KafkaError, StorageError.
+
+    After any other answer, call again later.
+    """
     log = replica.log
+    if (busy := log.busy_for_appends()) is not None:  # the last copied batches may be on their way
+        return busy
     if log.producers.incomplete:
         raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "the log is damaged, and may hide a transaction")
     forget_deleted_transactions(replica)
@@ -54,7 +62,9 @@ def append_stop_markers(replica: LocalReplica, stopped_ms: int, now: float, *, r
         )
         stamp(markers, position, offset, replica.leader_epoch)
     if markers:
-        replica.append_mirrored(markers, now, uses_reserve=True)
+        appended = replica.append_mirrored(markers, now, uses_reserve=True)
+        if not isinstance(appended, LogAppendInfo):
+            return appended
     return stop_offset
 
 

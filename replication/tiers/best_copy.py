@@ -9,6 +9,7 @@ from __future__ import annotations
 from math import inf
 from typing import Final, NamedTuple
 
+from logstore.busy import Busy
 from logstore.remote.remote_log import RemoteLog
 from metadata.image import PartitionImage
 from replication.follower import OfflineRole
@@ -73,15 +74,10 @@ def needs_store(replica: LocalReplica, image: PartitionImage, remote: RemoteLog 
     return image.recovering and replica.log.start_offset == replica.log.end_offset
 
 
-def take_remote_log(replica: LocalReplica, remote: RemoteLog, producers: bytes) -> bool:
-    """Set a candidate's diverged records aside, and replace its log; see `LocalReplica.restart_behind`.
-
-    False while the log owes syncs that come first.
-    """
-    if not replica.set_aside(max(replica.log.agreed_end(remote), remote.start_offset)):
-        return False
-    replica.restart_behind(remote, producers)
-    return True
+def take_remote_log(replica: LocalReplica, remote: RemoteLog, producers: bytes) -> Busy | None:
+    """Set a candidate's diverged records aside, and replace its log; see `LocalReplica.restart_behind`."""
+    busy = replica.set_aside(max(replica.log.agreed_end(remote), remote.start_offset))
+    return busy or replica.restart_behind(remote, producers)
 
 
 def take_remote_start(replica: LocalReplica, remote: RemoteLog) -> None:

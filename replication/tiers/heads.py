@@ -2,7 +2,7 @@
 
 1. The leader refuses the follower's fetch with OFFSET_MOVED_TO_TIERED_STORAGE.
 2. The follower asks the leader for the `Head`.
-3. The follower empties its log, begins behind the head, and fetches again after the owed syncs.
+3. The follower empties its log, begins behind the head, and fetches again when its log is ready.
 
 Kafka's follower reads epochs and producers from the store. Here they come from the leader's own log. So they
 are of the leader's lineage after any election, and a follower gets in sync while the store is away.
@@ -80,7 +80,7 @@ def _producers_near(log: Log, end: int) -> LogSteps[tuple[int, ProducerStates]]:
 def skip_head(follower: LocalReplica, role: FollowerRole, head: Head) -> bool:
     """Begin behind the head that the leader of `role` has sent; False if it is stale. Raises StorageError."""
     is_awaited = follower.outbox.moved.pop(follower, None) is role and follower.role is role
-    if not is_awaited or follower.log.end_offset >= head.end_offset or follower.log.owed.changes:
+    if not is_awaited or follower.log.end_offset >= head.end_offset or follower.log.busy() is not None:
         return False
     remote = RemoteLog(
         head.start_offset,

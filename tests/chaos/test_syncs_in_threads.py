@@ -20,6 +20,8 @@ from kafkawire.protocol.records.delete_records import DeleteRecordsRequest
 from kafkawire.records import build_batch
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
+from logstore.changes import ChangeKind
+from logstore.disk.storage import DirectoryNames
 from logstore.log import Log
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.leader import LeaderRole
@@ -170,7 +172,7 @@ def test_moves_cuts_and_repairs_sync_in_threads(layer: str, seed: int, scenario:
     assert in_a_child(syncs_while_serving, layer, seed, scenario) == []
 
 
-def elect_a_replica_that_owes_a_sync() -> None:
+def elect_a_replica_with_a_queued_sync() -> None:
     site = Site()
     site.append(3)
     site.all_logs("nothing is copied", lambda log: log.end_offset == 6)
@@ -179,13 +181,15 @@ def elect_a_replica_that_owes_a_sync() -> None:
     for each in followers:
         machine = site._machines[each]
         machine.disk.conditions.stall = 2.0
-        machine.process.loop.call_soon(site.replica_on(each).log.integrity.content.owe_names)
+        log = site.replica_on(each).log
+        sync = iter([DirectoryNames(machine.storage, log.directory)])
+        machine.process.loop.call_soon(log.changes.submit, sync, ChangeKind.BARRIER)
     site._run_for(0.01)
     site._machines[old].crash(power_lost=False)
     site._await("no failover", 1.5, lambda: site.leader in followers)
     site._run_for(0.2)
     elected = site.replica_on(site.leader)
-    assert elected.log.owed.bars_appends
+    assert elected.log.busy_for_appends() is not None
     assert not isinstance(elected.role, LeaderRole)
     for each in followers:
         site._machines[each].disk.conditions.stall = 0.0
@@ -195,8 +199,8 @@ def elect_a_replica_that_owes_a_sync() -> None:
     site.check_loops()
 
 
-def test_an_elected_replica_leads_after_its_owed_sync() -> None:
-    in_a_child(elect_a_replica_that_owes_a_sync)
+def test_an_elected_replica_leads_after_its_queued_sync() -> None:
+    in_a_child(elect_a_replica_with_a_queued_sync)
 
 
 def fail_over_beside_checkpoints() -> None:

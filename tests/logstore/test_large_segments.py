@@ -62,7 +62,7 @@ def storage() -> CountingStorage:
 @pytest.mark.parametrize("start", [0, 100])
 def test_the_youngest_committed_record_is_found_near_the_end(storage: CountingStorage, start: int) -> None:
     log = filled(storage)
-    log.advance_start(start)
+    log.request_start(start)
     storage.reads = 0
     last = COUNT - 2
     assert run(log.max_timestamp(COUNT - 1)) == TimestampOffset(NOW_MS + last, last, 1)

@@ -146,7 +146,7 @@ def test_a_failed_load_is_damage_only_near_the_bad_sector(monkeypatch: pytest.Mo
     cold = ColdLog(monkeypatch, 1.0)
     cold.bad_position = 50 * BATCH
     assert 40 <= cold.read_all(1)[1] <= 50
-    assert (cold.log.integrity.content.segments.files.has_failed_reads, cold.waits) == (True, 0)
+    assert (cold.log._content.segments.files.has_failed_reads, cold.waits) == (True, 0)
 
 
 def test_a_truncation_voids_the_loads_before_it(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -192,7 +192,7 @@ def test_a_backlog_leaves_the_cache_and_spares_what_was_cached(monkeypatch: pyte
 @pytest.mark.parametrize("forgetting", [0.0, 1.0])
 def test_searches_by_time_do_not_wait(monkeypatch: pytest.MonkeyPatch, forgetting: float) -> None:
     cold = ColdLog(monkeypatch, forgetting)
-    cold.log.advance_start(3)
+    cold.log.request_start(3)
     assert cold.take(cold.log.offset_for_time(NOW_MS + 57, up_to=BATCHES)).offset == 57
     assert cold.take(cold.log.max_timestamp(30)).offset == 29
     assert (cold.waits, cold.log.loads.finished) == (0, {})

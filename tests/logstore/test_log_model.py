@@ -160,9 +160,9 @@ class LogModel(RuleBasedStateMachine):
 
     @precondition(lambda self: self.end > self.start)
     @rule(share=st.floats(0, 1))
-    def advance_start(self, share: float) -> None:
+    def request_start(self, share: float) -> None:
         self.start += int((self.end - self.start) * share)
-        self.log.advance_start(self.start)
+        self.log.request_start(self.start)
 
     @rule(forward=st.integers(-30, 60))
     def reset(self, forward: int) -> None:

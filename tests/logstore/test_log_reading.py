@@ -182,7 +182,7 @@ def test_time_lookups(open_log: OpenLog) -> None:
     assert run(log.max_timestamp(12)) == (500, 9, 4)
     assert run(log.max_timestamp(8)) == (300, 3, 1)
     assert run(log.max_timestamp(2)) == (100, 1, 0)
-    log.advance_start(4)
+    log.request_start(4)
     assert run(log.offset_for_time(0, up_to=12)) == (150, 4, 2)
     assert run(log.max_timestamp(8)) == (300, 7, 3)
 
@@ -192,10 +192,10 @@ def test_the_max_timestamp_ignores_records_below_the_log_start(open_log: OpenLog
     log.append_as_leader(build_batch([(900, None, b"a"), (300, None, b"b")]), 0, NOW_MS)
     log.append_as_leader(build_batch([(500, None, b"c")]), 0, NOW_MS)
     log.append_as_leader(build_batch([(400, None, b"d")]), 0, NOW_MS)
-    log.advance_start(1)
+    log.request_start(1)
     assert run(log.max_timestamp(4)) == (500, 2, 0)
     assert run(log.max_timestamp(2)) == (300, 1, 0), "the start lies inside of the batch"
-    log.advance_start(3)
+    log.request_start(3)
     assert run(log.max_timestamp(4)) == (400, 3, 0)
-    log.advance_start(4)
+    log.request_start(4)
     assert run(log.max_timestamp(4)) == (900, 0, 0), "an emptied log answers as in Kafka"

@@ -74,7 +74,7 @@ def test_by_size(open_log: OpenLog) -> None:
 def test_by_the_start_that_was_asked_for(open_log: OpenLog) -> None:
     log = open_log(segment_bytes=202, retention_ms=-1, cleanup_policy="compact")
     fill(log, 10)
-    log.advance_start(5)
+    log.request_start(5)
     assert log.apply_retention(NOW_MS, 10) == 2
     assert (log.start_offset, log.segment_count) == (5, 3)
 
@@ -197,5 +197,5 @@ def test_unfinished_tasks_outlast_the_retention_time_but_not_the_size_limit(open
     fill(log, 10)
     assert (log.apply_retention(NOW_MS + 10**10, 10), log.start_offset) == (1, 2)
     assert (log.apply_retention(NOW_MS + 10**10, 10, finished_end=5), log.start_offset) == (1, 4)
-    log.advance_start(8)
+    log.request_start(8)
     assert log.apply_retention(NOW_MS + 10**10, 10) == 2

@@ -79,7 +79,7 @@ def test_the_last_stable_offset_is_not_before_the_start(open_log: OpenLog) -> No
     write(log, 7, 0)
     for number in range(1, 5):
         write(log, 7, number)
-    log.advance_start(3)
+    log.request_start(3)
     assert log.last_stable_offset(5) == 3
 
 

@@ -211,7 +211,7 @@ def test_below_the_start_takes_the_start_along(open_log: OpenLog) -> None:
     log = open_log()
     for _ in range(5):
         append(log, 1)
-    log.advance_start(4)
+    log.request_start(4)
     log.truncate_to(2)
     assert (log.start_offset, log.end_offset) == (2, 2)
 
@@ -220,10 +220,10 @@ def test_the_start_does_not_pass_the_end(open_log: OpenLog) -> None:
     log = open_log()
     append(log, 1)
     with pytest.raises(KafkaError) as refused:
-        log.advance_start(2)
+        log.request_start(2)
     assert refused.value.code is ErrorCode.OFFSET_OUT_OF_RANGE
-    log.advance_start(1)
-    log.advance_start(0)
+    log.request_start(1)
+    log.request_start(0)
     assert log.start_offset == 1
 
 

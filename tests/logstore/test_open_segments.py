@@ -185,9 +185,9 @@ def test_no_other_thread_opens_a_segment(open_log: OpenLog) -> None:
     """A cleaning may give the segment's name to another file at that moment."""
     log = open_log(config=CONFIG)
     fill(log, 6)
-    segments = log.integrity.content.segments.all
+    segments = log.view.segments
     asides = 0
-    for step in observe_in_steps(segments, log.integrity.content.epochs):
+    for step in observe_in_steps(segments, log._content.epochs):
         if step is not None:
             before = [segment.file.held for segment in segments]
             step()

@@ -238,7 +238,7 @@ def test_producers_survive_the_deletion_of_their_batches(memory: MemoryStorage, 
     send(log, 0, producer=9)
     for number in range(12):
         send(log, number)
-    log.advance_start(10)
+    log.request_start(10)
     assert log.apply_retention(NOW_MS, 13) > 1
     log = restart_cleanly(log, memory, open_log)
     assert log.start_offset > 1

@@ -90,7 +90,7 @@ def test_a_search_ends_at_a_stored_batch_that_cannot_be_decoded(
     put(log, 0, b"k", b"v")
     log.append_as_leader(undecodable(), 0, NOW_MS, origin=Origin.PREPARED)
     assert run(log.offset_for_time(NOW_MS + 5, up_to=log.end_offset)) == (NOW_MS + 10, 1, 0)
-    log.advance_start(2)
+    log.request_start(2)
     assert run(log.max_timestamp(log.end_offset)) == (NOW_MS + 10, 2, 0)
 
 

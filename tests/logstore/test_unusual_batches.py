@@ -115,5 +115,5 @@ def test_tombstones_may_be_kept_for_ever() -> None:
 def test_a_log_emptied_by_delete_records_keeps_its_max_timestamp() -> None:
     log = Replica().log
     log.append_as_leader(build_batch([(NOW_MS, None, b"")]), 0, NOW_MS)
-    log.advance_start(1)
+    log.request_start(1)
     assert run(log.max_timestamp(1)) == (NOW_MS, 0, 0)

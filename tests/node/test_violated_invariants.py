@@ -26,9 +26,10 @@ LocalReplica.durable_end = lambda self: 2 * self.log.end_offset
 """
 SWALLOWED_ON_A_THREAD = """
 from kraft.server.quorum.storage.stored import QuorumStore
+from logstore.truncation import truncate
 def apply(self, changes):
     try:
-        self._log._content.truncate(-1)
+        truncate(self._log._content, -1)
     except BaseException:
         pass
 QuorumStore.apply = apply

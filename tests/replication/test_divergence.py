@@ -155,7 +155,7 @@ def test_a_follower_behind_the_leaders_log_start_begins_anew(bench: Any) -> None
     bench.fetch(2, 1, times=2)
     bench.fence(3)
     bench.hear(1)
-    bench.partition(1).log.advance_start(2)
+    bench.partition(1).log.request_start(2)
     bench.unfence(3)
     bench.hear()
     bench.lose_connection(3, 1)
@@ -187,7 +187,7 @@ def test_the_log_start_follows_the_leaders(bench: Any) -> None:
         bench.produce(1, b"a")
     bench.fetch(2, 1, times=2)
     bench.fetch(3, 1, times=2)
-    bench.partition(1).log.advance_start(2)
+    bench.partition(1).log.request_start(2)
     bench.produce(1, b"b")
     bench.fetch(3, 1)
     assert bench.partition(3).log.start_offset == 2

@@ -43,7 +43,7 @@ def test_the_last_emptied_segment_below_the_limit_is_read(compacted: Bench) -> N
 
 def test_a_missing_segment_is_not_passed(compacted: Bench) -> None:
     log = compacted.partition(1).log
-    storage = log.integrity.content.segments.files.storage
+    storage = log._content.segments.files.storage
     storage.remove(path_of(log.directory, 18, LOG))
     found = Log.open(storage, log.directory, log.config, now_ms=0, recovery_point=20)
     assert (found.end_offset, found.skip_empty_segments(0, 20)) == (20, 17)

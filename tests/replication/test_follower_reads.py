@@ -79,7 +79,7 @@ def test_a_new_high_watermark_wakes_the_followers_consumers(filled: Any) -> None
 def test_only_the_leaders_log_start_makes_an_offset_out_of_range(filled: Any, refused: Refused) -> None:
     delete_records(filled.partition(1), 1)
     replicate(filled)
-    filled.partition(2).log.advance_start(2)  # each replica applies the retention by itself
+    filled.partition(2).log.request_start(2)  # each replica applies the retention by itself
     filled.produce(1)
     assert refused(read, filled, 2, 0) is ErrorCode.OFFSET_OUT_OF_RANGE
     assert refused(read, filled, 2, 1) is ELSEWHERE

@@ -27,7 +27,7 @@ def reported(*epochs: int, start: int = 0):
     for epoch in epochs:
         log.append_as_leader(bytearray(build_batch([(0, None, b"value")])), epoch, 0)
     log.assign_epoch(98)
-    log.advance_start(start)
+    log.request_start(start)
     leaderless = LeaderlessReplicas()
     replica = LocalReplica("t", KEY, log, 1, ReplicationSettings(), PendingWork(lambda: None))
     leaderless.note(KEY, replica, LEADERLESS, 0.0)

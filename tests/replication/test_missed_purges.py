@@ -257,7 +257,7 @@ def test_a_copy_that_begins_inside_a_batch_remembers_the_purge():
         put(bench, key, value)
     purge(bench, 1)
     leader = bench.partition(1).log
-    leader.advance_start(1)
+    leader.request_start(1)
     leader.config = replace(leader.config, segment_bytes=1 << 20)
     leader.compaction.cleaned_to = 0
     run(leader.compaction.clean(leader.end_offset, WALL_MS, memory=1 << 16))  # one segment, so one reply

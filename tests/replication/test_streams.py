@@ -294,9 +294,9 @@ def line_with_epochs_in_a_gap(*, has_level: bool) -> Line:
     for epoch in (0, 0, 0, 1, 1, 1, 2, 2, 2, 2):
         log.append_as_leader(build_batch([(1, b"k", b"v")]), epoch, 1)
     kept = b"".join(log.read(offset, 1, up_to=10).bytes() for offset in (0, 9))
-    log.integrity.content.segments.active.file.truncate(0)
-    log.integrity.content.segments.active.file.write_at(0, kept)
-    log.announce_sync()
+    log._content.segments.active.file.truncate(0)
+    log._content.segments.active.file.write_at(0, kept)
+    log.sync()
     for _ in range(2):  # raises the leader epoch past 2
         bench.fence(FOLLOWER)
         bench.restart(LEADER, clean=True)

@@ -675,7 +675,7 @@ class BrokerServer:
             part.metadata_received(image)
 
     def _replica_added(self, replica: LocalReplica) -> None:
-        self._replication.syncs.take_over(replica)
+        self._replication.syncs.changes.serve(replica)
         for part in self.parts:
             part.replica_added(replica)
 

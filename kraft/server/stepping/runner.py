@@ -14,6 +14,8 @@ from typing import Any, TypeVar, assert_never, overload
 from kafkawire.steps import Done, advance
 from kraft.server.stepping.disk_threads import in_disk_thread, read_in_background
 from kraft.server.stepping.loading import in_read_thread, loaded
+from kraft.server.stepping.log_waits import until_ready
+from logstore.busy import Busy
 from logstore.segments.loads import DiskLoad
 from logstore.steps import BlockingCall, BlockingRead, LogStep, LogSteps, RemoteLoad
 
@@ -46,6 +48,10 @@ class StepPolicy:
         """Wait for a request to the bucket."""
         await loaded(step)
 
+    async def wait_for_log(self, step: Busy) -> None:
+        """Wait for a queued change of the log. A pause afterwards would let the next change go first."""
+        await until_ready(step)
+
 
 @overload
 async def run_steps(steps: LogSteps[T], policy: StepPolicy) -> T: ...
@@ -69,6 +75,8 @@ async def run_steps(steps: Iterator[LogStep], policy: StepPolicy) -> Any:
                 await policy.read(step)
             case RemoteLoad():
                 await policy.load_remote(step)
+            case Busy():
+                await policy.wait_for_log(step)
             case _:
                 assert_never(step)
 

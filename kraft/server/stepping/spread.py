@@ -15,6 +15,7 @@ from kraft.process.clock import Clock
 from kraft.server.stepping.budgets import BACKGROUND_PAUSE, BACKGROUND_TURN
 from kraft.server.stepping.disk_threads import read_in_background
 from kraft.server.stepping.runner import StepPolicy, run_steps
+from logstore.busy import Busy
 from logstore.steps import BlockingCall, BlockingRead, LogStep, RemoteLoad
 
 RECHECK = 0.25
@@ -61,6 +62,10 @@ class _Background(StepPolicy):
 
     async def load_remote(self, step: RemoteLoad) -> None:
         await super().load_remote(step)
+        self._begin_turn()
+
+    async def wait_for_log(self, step: Busy) -> None:
+        await super().wait_for_log(step)
         self._begin_turn()
 
     async def _throttle(self, size: int) -> None:

@@ -11,6 +11,7 @@ import pytest
 from logstore.config import LogConfig
 from logstore.steps import run
 from tests.broker.disks.two_disks import FIRST, Machine
+from tests.served_logs import queued_jobs, serve
 
 
 def test_only_the_new_log_waits_for_the_old_logs_work(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -18,7 +19,7 @@ def test_only_the_new_log_waits_for_the_old_logs_work(monkeypatch: pytest.Monkey
     machine.create("t", FIRST)
     machine.write(3)
     log, storage = machine.replica().log, machine.storage
-    log.owed.lock, log.owed.observers = threading.Lock(), (lambda: None,)
+    serve(log)
     machine.write(1)
     hangs, goes_on = threading.Event(), threading.Event()
 
@@ -29,8 +30,9 @@ def test_only_the_new_log_waits_for_the_old_logs_work(monkeypatch: pytest.Monkey
             goes_on.wait(10)
 
     monkeypatch.setattr(storage, "rename", hanging_rename)
-    with ThreadPoolExecutor(2) as threads:
-        rolling = threads.submit(next(log.owed.syncs()).sync)
+    running = machine.directories.file_jobs.running(("t", 0), next(queued_jobs(log)))
+    with running as job, ThreadPoolExecutor(2) as threads:
+        rolling = threads.submit(job)
         assert hangs.wait(10)
         machine.directories.delete(log)
         machine.directories.placement.prefer("t", 0, FIRST)

@@ -179,7 +179,7 @@ async def three_segments(config: LogConfig) -> Watched:
     storage = Watched()
     broker = Broker(storage, 1)
     broker[0].log.config = config
-    broker.write().write().write()[0].log.advance_start(1)
+    broker.write().write().write()[0].log.request_start(1)
     await broker.stop()
     return storage
 

@@ -435,7 +435,7 @@ async def test_a_sync_that_awaits_a_slow_write_back_does_not_count_as_hanging() 
     both = asyncio.gather(syncs.write_back(ranges), syncs.sync([partition]))
     try:
         await asyncio.sleep(0)
-        await syncs.settled()
+        await syncs.until_synced()
         assert (len(syncs._stalls._in_flight), partition.log.recovery_point) == (1, 0)
     finally:
         goes_on.set()

@@ -20,7 +20,6 @@ from logstore.checkpoints import CLEANED_OFFSETS, read_offsets
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
-from logstore.recovery.repair import repairing
 from logstore.steps import BlockingCall, LogSteps, run
 from metadata.delta import MetadataDelta
 from metadata.image import ConfigsImage, MetadataImage
@@ -219,7 +218,7 @@ async def test_a_log_whose_cleaning_makes_no_progress_blocks_no_other() -> None:
     broker = Broker()
     repaired, other = broker.host("repaired"), broker.host("other", count=6)
     repaired.log.integrity.damaged[0] = 0
-    with repairing(repaired.log.integrity, 12, 4096):
+    with repaired.log.repairing(12, 4096):
         async with running(broker.cleaner.run()):
             await broker.cleaned()
     assert (repaired.log.compaction.cleaned_to, other.log.compaction.cleaned_to) == (0, 3)
@@ -403,7 +402,7 @@ async def test_an_uncleanable_log_is_cleaned_again_once_its_damage_is_deleted() 
         await broker.cleaned()
         while damaged.log.integrity.needs_scrub:
             run(damaged.log.integrity.scrub(4096))
-        damaged.log.advance_start(3)
+        damaged.log.request_start(3)
         damaged.log.apply_retention(NOW_MS, 12)
         await broker.cleaned()
     assert damaged.log.compaction.cleaned_to == 9

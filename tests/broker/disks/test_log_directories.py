@@ -227,7 +227,7 @@ def test_checkpoints_of_a_truncated_tail_do_not_apply_to_new_records() -> None:
     partition = LocalReplica("orders", (TOPIC_ID.bytes, 0), log, 1, ReplicationSettings(), outbox)
     append(log, 9)
     sync(log)
-    log.advance_start(8)
+    log.request_start(8)
     log.compaction.cleaned_to = 9
     checkpoint_all(place, partition)
     partition.restart_at(2)
@@ -338,7 +338,7 @@ def old_topic(place: LogDirectories) -> LocalReplica:
     append(partition.log, 5)
     sync(partition.log)
     partition.high_watermark = partition.log.compaction.cleaned_to = 5
-    partition.log.advance_start(5)
+    partition.log.request_start(5)
     checkpoint_all(place, partition)
     return partition
 

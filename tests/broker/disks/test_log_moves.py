@@ -46,7 +46,7 @@ def filled(seed: int = 1, **configs: str) -> Machine:
     machine = Machine(JournallingStorage(random.Random(seed)))
     machine.create("t", FIRST, **configs)
     machine.write(5)
-    machine.replica().log.advance_start(1)
+    machine.replica().log.request_start(1)
     machine.sync()
     machine.directories.checkpoints.write_recovery_points(machine.replicas)
     return machine
@@ -239,7 +239,7 @@ def change_somehow(log: Log, rng: random.Random, epoch: int) -> None:
         case 0:
             log.truncate_to(rng.randint(log.start_offset, log.end_offset))
         case 1:
-            log.advance_start(rng.randint(log.start_offset, log.end_offset))
+            log.request_start(rng.randint(log.start_offset, log.end_offset))
             log.apply_retention(1000, log.end_offset)
         case 2:
             for file in log.files_to_sync():

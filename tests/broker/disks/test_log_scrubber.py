@@ -232,7 +232,7 @@ async def test_a_log_without_sources_recovers_from_failed_reads(monkeypatch: pyt
                 has_recovered.set()
 
     here: Any = Recovering()
-    storage = here.partition.log.integrity.content.segments.files.storage
+    storage = here.partition.log._content.segments.files.storage
     storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 80)  # intact again
     storage.fail_reads(1000, path=".log")
     settings = ScrubberSettings(interval=math.inf, bytes_per_second=math.inf)

@@ -64,7 +64,7 @@ def moving(seed: int = 1) -> Machine:
     machine = Machine(LateRenames(random.Random(seed)))
     machine.create("t", FIRST)
     machine.write(5)
-    machine.replica().log.advance_start(1)
+    machine.replica().log.request_start(1)
     machine.sync()
     machine.directories.checkpoints.write_recovery_points(machine.replicas)
     machine.moves.request(machine.replica(), SECOND)
@@ -158,7 +158,7 @@ async def test_the_moved_log_counts_if_a_power_cut_brings_the_old_log_back() -> 
 
 async def test_a_log_that_did_more_than_grow_is_copied_again() -> None:
     machine = moving()
-    done = once_beside_the_stray_log(machine, lambda: machine.replica().log.advance_start(3))
+    done = once_beside_the_stray_log(machine, lambda: machine.replica().log.request_start(3))
     await machine.finish_moves()
     machine.storage.cut_power(SECOND)
     machine.start()

@@ -203,7 +203,7 @@ def test_a_new_log_goes_to_the_next_directory_8526(after: int) -> None:
 
 
 def test_a_returning_disk_has_the_log_of_an_earlier_topic_of_the_name(machine: Machine) -> None:
-    machine.replica().log.advance_start(4)
+    machine.replica().log.request_start(4)
     machine.directories.checkpoints.write_recovery_points(machine.replicas)
     machine.fail(SECOND)
     machine.cluster.ask(DeleteTopics(("t",)))

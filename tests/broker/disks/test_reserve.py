@@ -168,7 +168,7 @@ def test_a_log_is_synced_truncated_and_recovered_without_a_free_byte(storage: Me
     log = filled_log(storage)
     for step in (
         lambda: sync(log),
-        lambda: log.advance_start(2),
+        lambda: log.request_start(2),
         lambda: log.truncate_to(5),
         lambda: sync(log),
     ):
@@ -197,7 +197,7 @@ def test_urgent_retention_frees_the_active_segment_once_the_closed_segments_have
     storage: MemoryStorage,
 ) -> None:
     log = filled_log(storage, segment_bytes=2500)
-    log.advance_start(6)
+    log.request_start(6)
     take_last_byte(storage)
     for deleted in (2, 1):
         assert log.apply_retention(0, 6, urgently=True) == deleted
@@ -236,7 +236,7 @@ def test_retention_needs_no_room_for_a_rename() -> None:
     storage = NoRoomForNames(random.Random(1))
     log = filled_log(storage, segment_bytes=2500)
     being_sent = log.read(0, 10_000, up_to=6)
-    log.advance_start(4)
+    log.request_start(4)
     before = storage.used
     assert log.apply_retention(0, 6) == 2
     assert being_sent.verify()

@@ -66,7 +66,7 @@ async def repaired(damage: Sequence[Sequence[int]], byte: int, policy: str = "de
     expected = batches_of(first), first.integrity.aborted(0, first.end_offset)
     positions = [position for position, _ in headers(b"".join(expected[0]))]
     for replica, numbers in zip(replicas, damage, strict=True):
-        roll(replica.log.integrity.content)
+        roll(replica.log._content)
         replica.close_cleanly()
         for number in numbers:
             replica.storage.flip_bit(replica.segments()[0], 8 * (positions[number] + byte) + 7)

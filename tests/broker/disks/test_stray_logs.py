@@ -88,7 +88,7 @@ class Process:
 def test_logs_survive_any_number_of_starts_with_controllers_that_do_not_know_them(storage, root):
     process = Process(storage, root, orders=ORDERS)
     process.write("orders", 5)
-    process.logs["orders"].advance_start(2)
+    process.logs["orders"].request_start(2)
     process.end()
     for _ in range(3):
         Process(storage, root).end()
@@ -159,7 +159,7 @@ def test_checkpoints_of_a_topic_that_was_made_anew_are_forgotten_at_once(tmp_pat
         partition.log.append_as_leader(build_batch([(1_000, None, b"x")]), 0, 1_000)
         partition.log.files_to_sync()
         partition.log.synced_to(1)
-        partition.log.advance_start(1)
+        partition.log.request_start(1)
     place.close(partitions, 1)
     storage = Counted()
     opened(storage, OTHER)

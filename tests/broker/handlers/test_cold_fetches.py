@@ -40,7 +40,7 @@ async def test_only_the_reader_of_cold_records_waits_for_the_disk(
     aged: list[int] = []
 
     def age_the_first_partition(integrity: Integrity) -> None:
-        if integrity.content.directory.endswith("-0"):
+        if integrity._content.directory.endswith("-0"):
             integrity.end_freshness()
             aged.append(integrity.fresh_from)
 

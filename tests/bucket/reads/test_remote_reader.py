@@ -50,7 +50,7 @@ def test_a_tiered_log_answers_as_it_did_from_the_disk(seed: int) -> None:
     tiered.offload(1 + seed % 4, kept=1 + seed)
 
     def answers(each: TieredLog) -> list[object]:
-        each.log.advance_start(start)
+        each.log.request_start(start)
         reads = (each.read(offset, 1, read_committed=True) for offset in range(start, end))
         found = [each.finish(CommittedReader(each.replica).search_by_time(*search)) for search in searches]
         return [

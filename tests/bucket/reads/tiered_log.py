@@ -14,6 +14,7 @@ from logstore.remote.reads.read_cache import ReadCache
 from logstore.remote.reads.reader import RemoteReader
 from logstore.remote.remote_log import RemoteLog
 from logstore.remote.spans import Span, folded
+from logstore.retention import remove_segments
 from logstore.segments.aborted import AbortedTransactions
 from logstore.steps import RemoteLoad, run
 from tests.broker.shares.test_stored_batches import Queue
@@ -54,7 +55,7 @@ class TieredLog(Queue):
 
     def offload(self, per_segment=3, *, without=(), kept=1):
         """Upload all batches but those at the offsets `without`, and keep `kept` local segments."""
-        log, content, spans, offset = self.log, self.log.integrity.content, [], 0
+        log, content, spans, offset = self.log, self.log._content, [], 0
         while (base := offset) < log.end_offset:
             batches, aborted = [], AbortedTransactions()
             for _ in range(per_segment):
@@ -73,7 +74,7 @@ class TieredLog(Queue):
                 )
         epochs = tuple(log.epoch_starts(0, offset, 9))
         log.remote = RemoteLog(0, offset, folded(spans, partial(self.add, "page")), epochs)
-        content.remove_segments(max(1, log.segment_count - kept), offset, offloads=True)
+        remove_segments(content, max(1, log.segment_count - kept), offset, offloads=True)
         return self
 
     def serve(self):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from logstore.remote.offloading import close_due_segments, offload
 from logstore.remote.remote_log import RemoteLog
 from tests.logstore.recovery.test_absence import LISTED, sync
 from tests.rotten_logs import NOW_MS, filled
@@ -17,20 +16,20 @@ def uploaded(storage=None, **config):
     """A synced replica from START on, with three epochs and two transactions, which the bucket has."""
     (replica,) = filled(replace(TIERED, **config), storage=storage)
     log = replica.log
-    log.advance_start(START)
+    log.request_start(START)
     log.remote = RemoteLog(START, log.end_offset, epochs=epochs_of(log))
     sync(log)
     return replica
 
 
 def epochs_of(log):
-    return tuple(log.integrity.content.epochs.entries)
+    return tuple(log._content.epochs.entries)
 
 
 def offload_to(log, limit, *, urgently=False):
     """Offload while a catalog has the whole log."""
-    if due := close_due_segments(log, limit, NOW_MS + 1000, urgently=urgently):
+    if due := log.close_due_segments(limit, NOW_MS + 1000, urgently=urgently):
         sync(log)
         known, log.remote = log.remote, RemoteLog(log.start_offset, log.end_offset, epochs=epochs_of(log))
-        offload(log, due, limit, 100)
+        log.offload(due, limit, 100)
         log.remote = known

@@ -6,7 +6,6 @@ import pytest
 from msgspec.structs import replace
 
 from logstore.epochs import EpochStart
-from logstore.owed_syncs import sync_here
 from logstore.remote.extents import Extent, read_with
 from logstore.remote.head_retention import retained_start
 from logstore.remote.remote_log import RemoteLog
@@ -35,7 +34,7 @@ def expire(*, start=0, limit=20_000, finished_end=0, has_times=True, remote_byte
     ]
     epochs = tuple(EpochStart(epoch, 3 * epoch) for epoch in range(9))
     log = Replica(TIERED).log
-    sync_here(log.begin_at_remote_end(RemoteLog(start, HEAD_END, epochs=epochs), None))
+    (log.begin_at_remote_end(RemoteLog(start, HEAD_END, epochs=epochs), None))
     append(log, 0, 8)
     log.remote = RemoteLog(0, 20_000, folded(leaves, add), epochs)
     size = -1 if remote_bytes is None else log.size + remote_bytes

@@ -4,7 +4,6 @@ import pytest
 from msgspec.structs import replace
 
 from logstore.invariants import ViolatedInvariantError
-from logstore.remote.offloading import close_due_segments, offload
 from tests.bucket.tiers.logs import START, uploaded
 from tests.logstore.recovery.test_absence import sync
 from tests.rotten_logs import NOW_MS
@@ -22,9 +21,9 @@ from tests.rotten_logs import NOW_MS
 )
 def test_no_segment_leaves_unless_the_bucket_has_its_records(attribute, spoil, words):
     log = uploaded().log
-    due = close_due_segments(log, 26, NOW_MS + 1000, urgently=False)
+    due = log.close_due_segments(26, NOW_MS + 1000, urgently=False)
     sync(log)
     setattr(log, attribute, spoil(getattr(log, attribute)))
     with pytest.raises(ViolatedInvariantError, match=words):
-        offload(log, due, 26, 100)
+        log.offload(due, 26, 100)
     assert not log.has_remote_head

@@ -13,6 +13,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.fetch import FetchPartition, FetchRequest
 from kafkawire.private.backups import CREATE_BACKUP, CreateBackup
+from logstore.changes import ChangeKind
 from logstore.checkpoints import LEADER_EPOCHS
 from logstore.disk.storage import DirectoryNames
 from logstore.manifest import MANIFEST
@@ -76,7 +77,13 @@ def a_flushed_head_expires_after_a_threads_sync():
     scene.produce(range(4))
     scene.until_all(0, 4, 4)
     log, loop, starts = scene.replicas[0].log, scene.machines[scene.state.leader].process.loop, []
-    log.owed.observers += (lambda: loop.call_soon(lambda: starts.append(log.start_offset)),)
+    wake_runner = log.changes._wake_runner
+
+    def note_start_and_wake():
+        loop.call_soon(lambda: starts.append(log.start_offset))
+        wake_runner()
+
+    log.changes.serve(note_start_and_wake)
     scene.configure(retention_ms=1)
     scene.until_all(4, 4, 4)
     assert starts == [0]
@@ -127,14 +134,16 @@ def flushed_logs_offload_and_skip_their_heads_without_a_sync_on_the_loop():
 
 
 def hold_syncs(scene, replica):
-    """Let a log owe a sync that bars appends. Returns the list whose emptying ends that sync."""
+    """Queue a sync that blocks a log's appends. Returns the list whose emptying ends that sync."""
     held, names = [True], DirectoryNames(scene.machines[replica.local_id].storage, replica.log.directory)
     change = (names for _ in iter(lambda: bool(held), False))
-    scene.machines[replica.local_id].process.loop.call_soon(replica.log.owed.owe, change)
+    scene.machines[replica.local_id].process.loop.call_soon(
+        replica.log.changes.submit, change, ChangeKind.BARRIER
+    )
     return held
 
 
-def a_candidate_that_owes_a_sync_leads_with_the_catalogs_start():
+def a_candidate_with_a_queued_sync_leads_with_the_catalogs_start():
     scene = Scene(2, flush_messages=1, local_retention_ms=-2, **UNCLEAN)
     scene.produce(range(8))
     scene.world.until("nothing is uploaded", lambda: uploaded_end(scene.replicas[0]) == 8)
@@ -316,7 +325,7 @@ def an_empty_policy_offloads_and_expires_nothing():
         a_flushed_head_expires_after_a_threads_sync,
         replaced_brokers_copy_the_tail_while_the_store_is_away,
         flushed_logs_offload_and_skip_their_heads_without_a_sync_on_the_loop,
-        a_candidate_that_owes_a_sync_leads_with_the_catalogs_start,
+        a_candidate_with_a_queued_sync_leads_with_the_catalogs_start,
         a_clean_election_that_waits_for_a_sync_does_not_wait_for_the_store,
         lost_files_and_an_absent_store_do_not_move_the_start,
         an_unclean_leader_cuts_the_bucket_and_its_follower,

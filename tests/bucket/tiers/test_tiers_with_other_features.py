@@ -22,6 +22,7 @@ from replication.tiers.limits import uploaded_end
 from replication.topic_holds import configure_replica
 from tests.bucket.tiers.scenes import CONFIGS, TOPIC, Scene
 from tests.chaos.children import in_a_child
+from tests.served_logs import serve, when_ready
 
 pytestmark = pytest.mark.cluster
 
@@ -85,7 +86,8 @@ def cut_story():
     copy.until_uploaded(6)
     source.stop(1)
     replica = copy.replicas[0]
-    replica.log.truncate_to(5)
+    log = serve(replica.log)
+    when_ready(log, lambda: log.truncate_to(5))
     assert is_ahead(copy.remote, replica)
     mirrored = replace(replica.settings.mirrored, cuts={0: 5}, cut_epoch=replica.leader_epoch + 1)
     configure_replica(replica, replace(replica.settings, mirrored=mirrored))

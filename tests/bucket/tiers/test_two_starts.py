@@ -12,12 +12,9 @@ from msgspec.structs import replace
 from chaos.simulation.disk import CuttableStorage, PowerCutError
 from kafkawire.records import build_batch
 from logstore.checkpoints import LEADER_EPOCHS
-from logstore.disk.storage import StorageFullError
 from logstore.log import Log, Origin
 from logstore.manifest import MANIFEST
-from logstore.owed_syncs import sync_here
 from logstore.producers.snapshots import encode_snapshot
-from logstore.remote.offloading import close_due_segments, offload
 from logstore.remote.remote_log import RemoteLog
 from logstore.rolling import roll
 from replication.tiers.limits import covered_end
@@ -110,7 +107,7 @@ def test_a_power_cut_while_offloading_keeps_epochs_and_producers():
 
 def begin_behind_open_transaction(log):
     source = with_open_transaction().log
-    sync_here(
+    (
         log.begin_at_remote_end(
             RemoteLog(START, 28, epochs=epochs_of(source)), encode_snapshot(source.producers)
         )
@@ -130,8 +127,8 @@ def test_a_log_begins_at_the_remote_end_whole_or_not_at_all(prepare):
 def test_a_full_disk_only_delays_the_beginning():
     replica = Replica(TIERED)
     replica.storage.capacity = 0
-    with pytest.raises(StorageFullError):
-        begin_behind_open_transaction(replica.log)
+    begin_behind_open_transaction(replica.log)
+    assert (replica.log.end_offset, replica.log.failed) == (START, None)
     replica.storage.capacity = None
     begin_behind_open_transaction(replica.log)
     assert replica.log.recovery_point == 28
@@ -148,7 +145,7 @@ def test_a_truncation_into_the_head_empties_the_log_at_its_start():
 def test_local_segments_do_not_expire_before_the_head():
     offload_to(log := uploaded().log, 12)
     assert not log.apply_retention(LATER_MS, 26)
-    log.advance_start(log.local_start_offset)
+    log.request_start(log.local_start_offset)
     assert log.apply_retention(LATER_MS, 26)
     assert log.start_offset == 26
 
@@ -174,7 +171,7 @@ def test_a_move_takes_both_starts_along():
 
 def test_a_manifest_without_a_head_has_no_new_field():
     (replica,) = filled(LISTED)
-    replica.log.advance_start(12)
+    replica.log.request_start(12)
     assert replica.storage.read_text(f"{DIRECTORY}/{MANIFEST}").endswith('"purged_to":null}')
 
 
@@ -196,9 +193,9 @@ def test_segments_leave_by_size_by_damage_and_for_room():
 
 def test_a_truncation_during_the_sync_voids_the_choice():
     log = uploaded().log
-    due = close_due_segments(log, 26, LATER_MS, urgently=False)
+    due = log.close_due_segments(26, LATER_MS, urgently=False)
     log.truncate_to(20)
-    assert not offload(log, due, 20, 100)
+    assert not log.offload(due, 20, 100)
 
 
 def test_the_bucket_stands_in_only_for_what_it_has_from_the_log_start():
@@ -220,7 +217,7 @@ def with_idle_transaction():
     log = replica.log
     batch = build_batch([(NOW_MS, None, b"open")], producer_id=99, producer_epoch=0, transactional=True)
     log.append_as_leader(batch, 2, NOW_MS, origin=Origin.COORDINATOR)
-    roll(log.integrity.content)
+    roll(log._content)
     log.remote = replace(log.remote, end_offset=27, undecided_from=26)
     return replica
 
@@ -231,13 +228,13 @@ def test_a_transaction_that_began_in_the_bucket_survives_the_loss_of_all_snapsho
     log = replica.log
     offload_to(log, 18)
     if way == "lost before":
-        log.integrity.content.snapshots.remove(27)
+        log._content.snapshots.remove(27)
     if way == "skipped":
-        sync_here(log.begin_at_remote_end(log.remote, encode_snapshot(log.producers)))
+        (log.begin_at_remote_end(log.remote, encode_snapshot(log.producers)))
     offload_to(log, 27)
     log = restarted(replica, "cut", (".snapshot",))
     assert (log.local_start_offset, log.last_stable_offset(27)) == (27, 26)
-    assert log.integrity.content.snapshots.offsets(".head") == [27]
+    assert log._content.snapshots.offsets(".head") == [27]
 
 
 def test_damage_that_hides_an_open_transaction_stays_for_its_repair():

@@ -48,7 +48,7 @@ async def test_a_new_bucket_stops_a_running_cleaning():
     stopped, other = broker.host("stopped"), broker.host("other")
 
     def by_key(key):
-        if stopped.log.integrity.content.rewriting:
+        if stopped.log._content.rewriting:
             configure_replica(stopped, replace(stopped.settings, has_bucket=True))
         return broker.hosted.partitions.get(key)
 

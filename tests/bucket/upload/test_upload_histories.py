@@ -81,7 +81,7 @@ class History:
         log = self.pair[0].log
         offset = self.rng.randint(log.start_offset, log.end_offset)
         for replica in self.pair if not self.config.compacts else ():
-            replica.log.advance_start(offset)
+            replica.log.request_start(offset)
 
     def fail_over(self):
         for replica in self.pair:

@@ -10,6 +10,7 @@ from kraft.server.broker.bucket.upload.puts import MAX_IN_FLIGHT
 from kraft.server.broker.bucket.upload.uploader import Uploader
 from logstore.config import LogConfig
 from logstore.remote.remote_log import RemoteLog
+from logstore.retention import remove_segments
 from logstore.steps import run
 from metadata.configs.bucket_keys import COPY_RATE
 from replication.backups.catalog import CatalogTopic
@@ -127,7 +128,7 @@ def test_records_that_are_deleted_after_the_cut_reach_the_bucket(broker):
     for _ in range(3):
         fill(replica, 40)
         cuts, data = broker.cut(), local_batches(replica.log)
-        replica.log.advance_start(replica.high_watermark)
+        replica.log.request_start(replica.high_watermark)
         broker.store.on_put = lambda _: retain(replica)
         assert broker.round(cuts)
         assert broker.store.batches(replica.log.remote) == data
@@ -145,7 +146,7 @@ def test_only_deleted_records_leave_the_disk_while_the_store_is_away(broker):
     assert not broker.round()
     retain(replica, 2 * NOW_MS)
     assert replica.log.first_segment_offset == 8
-    replica.log.advance_start(20)
+    replica.log.request_start(20)
     retain(replica, 2 * NOW_MS)
     assert replica.log.first_segment_offset == 20
 
@@ -165,7 +166,7 @@ def test_a_damaged_batch_is_reported_and_stops_only_its_log(broker, batch, byte)
     assert replica.log.integrity.has_findings
     assert broker.access.problems["upload"].startswith("t-0: ")
     assert broker.has_copy(other)
-    replica.log.advance_start(8)
+    replica.log.request_start(8)
     fill(replica, 1)
     assert broker.round(), "DeleteRecords is a remedy"
 
@@ -231,7 +232,7 @@ def test_a_lost_index_page_does_not_stop_the_log_start(broker):
     fill(replica := broker.host(), 40)
     assert broker.round()
     del broker.store.objects[replica.log.remote.spans[0].content.object_name]
-    replica.log.advance_start(5)
+    replica.log.request_start(5)
     assert broker.round()
     assert replica.log.remote.start_offset == 5
 
@@ -260,7 +261,7 @@ def test_no_renewal_replaces_records_that_are_offloaded_meanwhile(broker):
 
     def offload(_):
         if not log.has_remote_head:
-            log.integrity.content.remove_segments(1, 100, offloads=True)
+            remove_segments(log._content, 1, 100, offloads=True)
 
     broker.store.on_put = offload
     assert broker.round()
@@ -273,8 +274,8 @@ def test_tiered_records_stay_and_lost_tiered_records_leave_a_gap(broker):
     for each in (stale, replica):
         fill(each, 16)
     assert broker.round()
-    stale.log.integrity.content.remove_segments(3, 16, offloads=True)
-    replica.log.integrity.content.remove_segments(1, 16, offloads=True)
+    remove_segments(stale.log._content, 3, 16, offloads=True)
+    remove_segments(replica.log._content, 1, 16, offloads=True)
     truncate(replica, 6)
     fill(replica, 3)
     assert broker.round()

@@ -488,7 +488,7 @@ def test_a_mark_that_does_not_fit_the_log_starts_over(open_log: OpenLog) -> None
     for mark in (13, 10**9):
         log.compaction.cleaned_to = mark
         assert log.compaction.cleanable(12, NOW_MS).first_offset == 0
-    log.advance_start(5)
+    log.request_start(5)
     log.compaction.cleaned_to = 4
     assert log.compaction.cleanable(12, NOW_MS).first_offset == 5
 
@@ -648,7 +648,7 @@ def test_a_cleaning_continues_with_what_retention_leaves(
             if step is not None:
                 step()
             if taken == after:
-                log.advance_start(3 * segments)
+                log.request_start(3 * segments)
                 deleted += log.apply_retention(NOW_MS, 18)
                 log.delete_expired_files(NOW_MS)
             taken += 1

@@ -44,7 +44,7 @@ either_policy = pytest.mark.parametrize("config", [LISTED, LISTED_COMPACTED], id
 
 
 def bases(log: Log) -> list[int]:
-    return [each.base_offset for each in log.integrity.content.segments.all]
+    return [each.base_offset for each in log.view.segments]
 
 
 def sync(log: Log) -> None:
@@ -120,7 +120,7 @@ def test_a_lost_start_is_a_hole_until_its_repair(
 ) -> None:
     harmed, healthy = filled(config, config)
     for each in (harmed, healthy):
-        each.log.advance_start(log_start)
+        each.log.request_start(log_start)
     start = stop(harmed, how)
     for path in harmed.segments()[:2]:
         harmed.storage.remove(path)
@@ -201,7 +201,7 @@ def test_a_hole_expires_only_with_a_later_segment(lost: int) -> None:
 
 def test_deleted_records_do_not_return_after_a_kill() -> None:
     (replica,) = filled(LISTED)
-    replica.log.advance_start(7)
+    replica.log.request_start(7)
     assert stop(replica, "killed")().start_offset == 7
 
 
@@ -209,7 +209,7 @@ def test_deleted_records_do_not_return_after_a_kill() -> None:
 def test_deleted_records_do_not_return_after_a_power_cut_of_a_log_that_syncs(seed: int) -> None:
     (replica,) = filled(replace(LISTED, flush_messages=1), storage=CuttableStorage(random.Random(seed)))
     sync(replica.log)
-    replica.log.advance_start(7)
+    replica.log.request_start(7)
     replica.storage.crash()
     assert replica.open().start_offset == 7
 
@@ -221,7 +221,7 @@ def test_deleted_records_do_not_return_after_a_power_cut_of_a_log_that_syncs(see
 def test_no_later_manifest_lets_deleted_records_return(seed: int, change: Callable[[Log], None]) -> None:
     (replica,) = filled(replace(LISTED, flush_messages=1), storage=CuttableStorage(random.Random(seed)))
     sync(replica.log)
-    replica.log.advance_start(7)
+    replica.log.request_start(7)
     change(replica.log)
     replica.storage.crash()
     assert replica.open().start_offset == 7
@@ -267,9 +267,9 @@ CHANGES: dict[str, Callable[[Log], object]] = {
     "roll": grow,
     "retention": lambda log: log.apply_retention(LATER_MS, 15),
     "retention of all": lambda log: log.apply_retention(LATER_MS, log.end_offset),
-    "deletion": lambda log: (log.advance_start(12), log.apply_retention(NOW_MS, log.end_offset)),
+    "deletion": lambda log: (log.request_start(12), log.apply_retention(NOW_MS, log.end_offset)),
     "truncation": lambda log: (log.truncate_to(7), grow(log)),
-    "truncation below the start": lambda log: (log.advance_start(12), log.truncate_to(7)),
+    "truncation below the start": lambda log: (log.request_start(12), log.truncate_to(7)),
     "copy anew": lambda log: (log.apply_retention(LATER_MS, 15), log.reset_to(0), grow(log)),
     "copy from later": lambda log: (log.reset_to(100), grow(log)),
     "cleaning": clean,
@@ -388,7 +388,7 @@ def test_retention_from_before_the_level_is_no_loss_after_a_power_cut(seed: int)
     sync(replica.log)
     replica.log.apply_retention(LATER_MS, 15)
     replica.config = replica.log.config = LISTED
-    replica.log.advance_start(replica.log.start_offset + 1)
+    replica.log.request_start(replica.log.start_offset + 1)
     replica.storage.crash()
     log = replica.open(recovery_point=replica.log.recovery_point)
     assert (log.integrity.damaged, bases(log)) == ({}, bases(replica.log))

@@ -52,7 +52,7 @@ def harm(replica: Replica, how: str, number: int) -> None:
 
 
 def base_of(replica: Replica, number: int) -> int:
-    return replica.log.integrity.content.segments.all[number].base_offset
+    return replica.log.view.segments[number].base_offset
 
 
 @pytest.mark.parametrize("number", [0, 1, -1])
@@ -60,7 +60,7 @@ def base_of(replica: Replica, number: int) -> int:
 def test_a_reader_gets_an_error_until_the_repair(do_all: DoAll, how: str, number: int) -> None:
     harmed, healthy = running()
     if (how, number) == ("remove", -1):
-        harmed.log.integrity.content.segments.active.file.held = None  # as when descriptors are scarce
+        harmed.log._content.segments.active.file.held = None  # as when descriptors are scarce
     harm(harmed, how, number)
     for _ in range(2):
         harmed.log.integrity.age()
@@ -82,7 +82,7 @@ def clean(log: Log) -> None:
 
 
 def move(log: Log) -> None:
-    log.integrity.content.segments.files.storage.make_directory("/other/t-0")
+    log._content.segments.files.storage.make_directory("/other/t-0")
     run(log.copy_to("/other/t-0").steps())
 
 
@@ -153,14 +153,14 @@ def test_a_missing_or_short_file_is_noticed_without_a_reader(how: str) -> None:
     harmed, _ = running()
     harm(harmed, how, 1)
     integrity = harmed.log.integrity
-    assert not any(integrity.check_file(segment) for segment in integrity.content.segments.all)
+    assert not any(integrity.check_file(segment) for segment in integrity._content.segments.all)
     assert list(integrity.damaged) == [base_of(harmed, 1)]
 
 
 def test_a_missing_file_does_not_stop_retention() -> None:
     harmed, _ = running()
     harm(harmed, "remove", 0)
-    harmed.log.advance_start(base_of(harmed, 2))
+    harmed.log.request_start(base_of(harmed, 2))
     assert harmed.log.apply_retention(NOW_MS, harmed.log.end_offset) == 2
 
 
@@ -169,7 +169,7 @@ def test_a_removed_file_that_is_open_is_written_again(monkeypatch: pytest.Monkey
     harmed, healthy = running()
     integrity = harmed.log.integrity
     harm(harmed, "remove", -1)
-    assert integrity.check_file(integrity.content.segments.active)
+    assert integrity.check_file(integrity._content.segments.active)
     for step in integrity.scrub(1000):
         if step is not None:
             step()
@@ -192,6 +192,6 @@ def test_a_log_is_readable_from_the_offset_that_it_names(do_all: DoAll, byte: in
     readable = log.integrity.readable_from()
     assert readable == second + 1 if byte == 70 else second < readable <= base_of(harmed, 2)
     for replica in (harmed, healthy):
-        replica.log.advance_start(readable)
+        replica.log.request_start(readable)
     assert batches_of(log) == batches_of(healthy.log)
     assert log.integrity.readable_from() is None

@@ -15,7 +15,7 @@ from kafkawire.records import build_batch, headers, stamp
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
-from logstore.recovery.repair import RepairAborted, repairing
+from logstore.recovery.repair import RepairAborted
 from tests.counted_calls import calls_of
 from tests.rotten_logs import (
     COMPACTED,
@@ -113,7 +113,7 @@ def test_a_source_that_is_damaged_as_well_repairs_nothing(do_all: DoAll) -> None
     verify_all(rotten.log, do_all)
     with pytest.raises(KafkaError, match="damaged"):
         repair(rotten.log, other.log, do_all)
-    with repairing(rotten.log.integrity, rotten.log.end_offset, 1000) as work:
+    with rotten.log.repairing(rotten.log.end_offset, 1000) as work:
         do_all(work.copy())
         damaged = other.storage.open(other.segments()[0])
         with pytest.raises(KafkaError, match="no valid batch"):
@@ -128,12 +128,12 @@ def test_a_log_that_is_cut_meanwhile_is_not_repaired(do_all: DoAll, cut: str) ->
     rot(rotten, rotten.segments()[0], 70)
     log = rotten.log
     verify_all(log, do_all)
-    with repairing(log.integrity, log.end_offset, 1000) as work:
+    with log.repairing(log.end_offset, 1000) as work:
         do_all(work.copy())
         if cut == "truncate":
             log.truncate_to(COUNT // 2)
         else:
-            log.advance_start(COUNT // 2)
+            log.request_start(COUNT // 2)
             log.apply_retention(NOW_MS, log.end_offset)
         got = healthy.log.read(work.next_offset, 300, up_to=work.up_to)
         with pytest.raises(RepairAborted):
@@ -259,7 +259,7 @@ def test_a_scrub_continues_while_retention_deletes_segments_before_it(do_all: Do
         if step is not None:
             step()
     doubts = len(log.integrity.unverified)
-    log.advance_start(log.read(0, 10_000, up_to=log.end_offset).next_offset)
+    log.request_start(log.read(0, 10_000, up_to=log.end_offset).next_offset)
     assert log.apply_retention(NOW_MS, log.end_offset) == 1
     do_all(steps)
     assert len(log.integrity.unverified) == doubts - 1
@@ -357,7 +357,7 @@ def test_between_a_segment_that_was_repaired_and_the_next_is_no_gap(do_all: DoAl
     rotten, healthy = filled(SMALL, SMALL)
     rot(rotten, rotten.segments()[0], 70)
     verify_all(rotten.log, do_all)
-    with repairing(rotten.log.integrity, rotten.log.end_offset, 1000) as work:
+    with rotten.log.repairing(rotten.log.end_offset, 1000) as work:
         do_all(work.copy())
         do_all(work.add(b"", work.up_to))
         do_all(work.finish())
@@ -400,7 +400,7 @@ def test_a_replica_that_began_at_its_leaders_start_offset_repairs_one_segment(
     for _ in range(4):
         log.append_as_leader(build_batch([(NOW_MS, None, b"")]), 1, NOW_MS)
     log.integrity.unreadable(102)
-    with repairing(log.integrity, log.end_offset, 1000) as work:
+    with log.repairing(log.end_offset, 1000) as work:
         assert (work.next_offset, work.up_to) == (102, 103)
 
 
@@ -426,7 +426,7 @@ def test_a_reader_that_goes_on_gets_the_most_batches_within_its_limits(seed: int
     for batch in batches:
         log.append_as_leader(batch, 0, 1)
     log.integrity.end_freshness()
-    ends, offset = {each.next_offset for each in log.integrity.content.segments.all}, 0
+    ends, offset = {each.next_offset for each in log.view.segments}, 0
     while offset < len(batches):
         max_bytes, up_to = rng.randrange(6000), min(offset + rng.randint(1, 30), len(batches))
         end, size = offset + 1, len(batches[offset])

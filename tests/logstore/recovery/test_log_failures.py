@@ -63,7 +63,7 @@ def test_an_append_that_cannot_be_undone_fails_the_log(memory: MemoryStorage, op
         lambda: log.reset_to(5),
         lambda: log.assign_epoch(9),
         lambda: log.apply_retention(NOW_MS, 1),
-        lambda: log.advance_start(1),
+        lambda: log.request_start(1),
     ):
         with pytest.raises(StorageError):
             change()

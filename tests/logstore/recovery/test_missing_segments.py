@@ -52,7 +52,7 @@ def test_missing_batches_are_refused_and_repaired(
 def test_recovery_keeps_what_follows_a_hole_at_the_recovery_point(do_all: DoAll, how: str) -> None:
     harmed, healthy = filled(SMALL, SMALL)
     end = healthy.log.end_offset
-    harm(harmed, how, clean=False, synced_to=harmed.log.integrity.content.segments.all[2].base_offset)
+    harm(harmed, how, clean=False, synced_to=harmed.log.view.segments[2].base_offset)
     log = harmed.log
     assert (log.end_offset, log.recovered) == (end, None)
     verify_all(log, do_all)
@@ -63,12 +63,12 @@ def test_recovery_keeps_what_follows_a_hole_at_the_recovery_point(do_all: DoAll,
 
 def test_damage_goes_with_the_deleted_records(do_all: DoAll) -> None:
     (replica,) = filled(SMALL)
-    third = replica.log.integrity.content.segments.all[2].base_offset
+    third = replica.log.view.segments[2].base_offset
     harm(replica, "remove")
     log = replica.log
     verify_all(log, do_all)
     assert log.integrity.has_findings
-    log.advance_start(third)
+    log.request_start(third)
     log.apply_retention(NOW_MS, log.end_offset)
     assert not log.integrity.has_findings
     assert batches_of(log)
@@ -76,9 +76,9 @@ def test_damage_goes_with_the_deleted_records(do_all: DoAll) -> None:
 
 def test_a_hole_below_the_log_start_is_no_damage(do_all: DoAll) -> None:
     (replica,) = filled(SMALL)
-    third = replica.log.integrity.content.segments.all[2].base_offset
+    third = replica.log.view.segments[2].base_offset
     harm(replica, "remove")
-    replica.log.advance_start(third)
+    replica.log.request_start(third)
     verify_all(replica.log, do_all)
     assert not replica.log.integrity.damaged
     assert batches_of(replica.log)

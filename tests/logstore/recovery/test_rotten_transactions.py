@@ -67,7 +67,7 @@ def test_transactions_are_as_before_after_a_repair(do_all: DoAll, history: str, 
 
 def test_a_snapshot_from_before_the_first_segment_opens_no_transaction() -> None:
     replica = written("t|Cp", segment_bytes=200)
-    replica.log.advance_start(2)
+    replica.log.request_start(2)
     assert replica.log.apply_retention(NOW_MS, 3) == 1
     replica.close_cleanly()
     replica.storage.flip_bit(f"{DIRECTORY}/{2:020d}.snapshot", MAGIC_BIT)
@@ -193,7 +193,7 @@ def test_recovery_from_a_compacted_segment_opens_no_transaction(do_all: DoAll, h
 
 def test_a_repair_from_a_replica_without_the_marker_opens_no_transaction(do_all: DoAll) -> None:
     healthy, replica = compacted(do_all, "tCppp", 150).log, compacted(do_all, "tCppp")
-    replica.log.advance_start(1)
+    replica.log.request_start(1)
     assert replica.log.apply_retention(NOW_MS, 1) == 1
     replica.close_cleanly()
     replica.storage.flip_bit(replica.segments()[2], MAGIC_BIT)
@@ -272,7 +272,7 @@ def test_a_doubtful_abort_is_not_copied_to_another_replica() -> None:
 @pytest.mark.parametrize(("history", "stable"), [("tCpp", 4), ("tCtp", 2), ("tptp", 2)])
 def test_retention_of_the_corrupt_segment_completes_producer_state(history: str, stable: int) -> None:
     replica = recovered(history, 1)
-    replica.log.advance_start(2)
+    replica.log.request_start(2)
     assert replica.log.apply_retention(NOW_MS, 4) == 2
     for recovery_point in (4, 2, 4):
         assert replica.log.last_stable_offset(4) == stable
@@ -283,7 +283,7 @@ def test_retention_of_the_corrupt_segment_completes_producer_state(history: str,
 def test_a_mark_is_removed_after_the_last_snapshot_that_needs_it() -> None:
     replica = recovered("tCp", 1)
     for start in (2, 3):
-        replica.log.advance_start(start)
+        replica.log.request_start(start)
         replica.log.apply_retention(NOW_MS, start)
         append(replica, "p|")
     assert not [name for name in replica.storage.list(DIRECTORY) if name.endswith(".incomplete")]
@@ -346,7 +346,7 @@ def test_snapshots_of_a_repair_survive_a_power_cut(
         replica.storage.flip_bit(replica.segments()[1], MAGIC_BIT)
         replica.log = replica.open(recovery_point=history.index("C") + 1)
         restart(replica)
-        replica.log.advance_start(log_start)
+        replica.log.request_start(log_start)
         verify_all(replica.log, do_all)
         repair(replica.log, healthy, do_all)
         replica.storage.crash()

@@ -24,7 +24,7 @@ def log_of(values: list[bytes], interval: int = 4096) -> tuple[Replica, Segment,
     replica = Replica(LogConfig(index_interval_bytes=interval))
     for value in values:
         replica.log.append_as_leader(build_batch([(NOW_MS, None, value)]), 0, NOW_MS)
-    content = replica.log.integrity.content
+    content = replica.log._content
     roll(content)
     return replica, content.segments.all[0], batches_of(replica.log)
 

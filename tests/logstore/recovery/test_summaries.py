@@ -234,7 +234,7 @@ def test_an_index_that_was_rebuilt_in_between_does_not_outlive_its_records(open_
     log = open_log(config=CONFIG)
     append(log)
     log = restored(memory, close(log), committed=True)
-    log.integrity.content.segments.active.rebuild_indexes()
+    log._content.segments.active.rebuild_indexes()
     log = restored(memory, close(log), committed=True)
     append(log)
     assert close(log) is not None
@@ -265,7 +265,7 @@ def test_a_log_works_without_a_descriptor_of_its_own(place, monkeypatch: pytest.
     log = restored(storage, close(log), directory)
     assert answers(log) == before
     append(log)
-    active = log.integrity.content.segments.active.file
+    active = log._content.segments.active.file
     if isinstance(storage, LocalStorage):
         assert active.held is None
         assert active.path in Path("/proc/self/maps").read_text(), "the kernel may forget a failed write"

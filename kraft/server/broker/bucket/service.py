@@ -59,7 +59,7 @@ class BucketService:
             Mender(access, calls),
             self._log_starts,
             FollowerStarts(base),
-            Candidates(access, calls, syncs),
+            Candidates(access, calls),
             LogBuilds(access),
             BuildReports(base),
         )

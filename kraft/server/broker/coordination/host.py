@@ -362,12 +362,12 @@ class ShardHost(Generic[S]):
 
     def notify(self, partition: LocalReplica) -> None:
         """See `Watcher`."""
-        if not partition.log.owed.bars_appends and partition.leader_epoch == self.epoch:
+        if partition.log.busy_for_appends() is None and partition.leader_epoch == self.epoch:
             partition.watchers.pop(self, None)
             asyncio.get_running_loop().call_soon(self._append_unwritten)
 
     def _append(self, batch: bytes, now_ms: int) -> bool:
-        """False if the log bars appends."""
+        """False if the log is busy."""
         appended = self.partition.append(batch, -1, self._clock.monotonic(), now_ms, Origin.COORDINATOR)
         return isinstance(appended, LogAppendInfo)
 

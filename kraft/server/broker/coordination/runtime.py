@@ -237,7 +237,7 @@ class CoordinatorRuntime(Generic[S]):
     def complete(self, index: int, marker: TransactionMarker) -> asyncio.Future[None] | None:
         """Write the marker that ends a transaction in this partition.
 
-        None if the log bars appends, or earlier batches still wait for the log: call again later.
+        None if the log is busy, or earlier batches still wait for the log: call again later.
         Raises like `submit`, and also TRANSACTION_COORDINATOR_FENCED or INVALID_PRODUCER_EPOCH.
         """
         host = self._host(index)

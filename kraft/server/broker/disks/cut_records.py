@@ -18,10 +18,10 @@ from kraft.server.broker.disks.log_names import deleted_name, parent_of, stem_of
 from kraft.server.broker.disks.reserve import DiskReserve
 from kraft.server.broker.disks.stray_census import CUT, ORDERED, StrayCensus
 from kraft.server.broker.disks.stray_logs import STRAY
+from logstore.changes import Change, ChangeKind
 from logstore.disk.files import LOG, path_of
 from logstore.disk.storage import DirectoryNames, Storage, StorageFullError, Syncable
 from logstore.log import Log
-from logstore.owed_syncs import SyncedChange
 from logstore.segments.segment_files import FileSync
 from replication.mirrors.rules import due_cut
 from replication.partition import LocalReplica
@@ -44,10 +44,10 @@ class CutRecords:
         self._events = Events("log")
 
     def keep(self, replica: LocalReplica, offset: int) -> None:
-        """Let a log owe a copy of its records from `offset` on, as far as they fit. Raises StorageError."""
-        replica.log.owed.owe(self._keep(replica, offset))
+        """Queue a copy of a log's records from `offset` on, as far as they fit. Raises StorageError."""
+        replica.log.changes.submit(self._keep(replica, offset), ChangeKind.BARRIER)
 
-    def _keep(self, replica: LocalReplica, offset: int) -> SyncedChange:
+    def _keep(self, replica: LocalReplica, offset: int) -> Change:
         offset = max(offset, replica.log.local_start_offset)
         log, kept_to, directory = replica.log, offset, ""
         cuts = [each.size for each in self._census.within(parent_of(log.directory)) if each.is_cut]

@@ -23,8 +23,10 @@ from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
 from kraft.server.stepping.disk_threads import in_disk_thread
 from kraft.server.stepping.loading import when_at_hand
+from kraft.server.stepping.log_waits import until_ready
 from kraft.server.stepping.pace import in_turns
 from kraft.server.stepping.spread import spread
+from logstore.busy import Busy
 from logstore.disk.storage import StorageError
 from logstore.segments.deletion import ExpiredFile
 from logstore.segments.loads import Load
@@ -42,9 +44,6 @@ FREEING_SHARE = 0.05
 """The share of time that those rounds may take."""
 SEGMENTS_AT_ONCE = 8
 """Segments that retention deletes in one step. Each takes 0.6 ms, or more on a busy disk."""
-
-OWED_BEFORE_REMOVAL = 3
-"""The changes for which a removal may have to wait: an earlier change, a roll, and the removal's record."""
 
 
 class DurabilitySettings(msgspec.Struct, frozen=True):
@@ -120,7 +119,6 @@ class Durability(Part):
         """Run until cancelled, or until a disk fails that the broker cannot do without."""
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self.syncs.run())
                 group.create_task(self._sync_on_demand(awaited=True))
                 group.create_task(self._sync_on_demand(awaited=False))
                 group.create_task(self._often(self._settings.high_watermarks, self._checkpoint_watermarks))
@@ -224,7 +222,7 @@ class Durability(Part):
             return min(end, partition.log.start_offset)
         return min(end, spared.offsets.get(partition.key, end))
 
-    def _delete_some(self, partition: LocalReplica, spared: SparedRecords, now_ms: int) -> int:
+    def _delete_some(self, partition: LocalReplica, spared: SparedRecords, now_ms: int) -> int | Busy:
         """Delete the segments of one step, and return their number."""
         log, tasks = partition.log, spared.tasks
         start = log.requested_start
@@ -240,7 +238,9 @@ class Durability(Part):
             tasks.note_deletion(partition, range(start, log.requested_start))
         return count
 
-    def _delete_at_hand(self, partition: LocalReplica, spared: SparedRecords, now_ms: int) -> int | Load:
+    def _delete_at_hand(
+        self, partition: LocalReplica, spared: SparedRecords, now_ms: int
+    ) -> int | Busy | Load:
         """Retention confirms a segment's age from a batch, which is seldom cached."""
         delete = partial(self._delete_some, partition, spared, now_ms)
         return partition.log.loads.attempt("retention", delete) if self._exists(partition) else 0
@@ -253,7 +253,7 @@ class Durability(Part):
                 continue
             partition.log.producers.forget_replicated(partition.high_watermark)
             delete = partial(self._delete_at_hand, partition, spared, now_ms)
-            deleted = await remove_segments(partition, delete, self.syncs)
+            deleted = await remove_segments(partition, delete)
             if deleted and partition.settings.has_bucket:
                 partition.notify_watchers()  # a follower cannot expire what the next catalog lacks
             if deleted:
@@ -269,7 +269,7 @@ class Durability(Part):
         await self._retain_tiered(spared)
 
     async def _remove_logs(self, gone: list[Deleted]) -> None:
-        await self.syncs.settled()  # an earlier sync may still use the files
+        await self.syncs.until_synced()  # an earlier sync may still use the files
         await in_disk_thread(partial(self._directories.deleted.remove, gone))
 
     async def _remove_expired_files(self) -> None:
@@ -281,26 +281,23 @@ class Durability(Part):
             if number % LOGS_PER_STEP == 0:
                 await asyncio.sleep(0)
         if expired:
-            await self.syncs.settled()
+            await self.syncs.until_synced()
             await in_disk_thread(partial(_remove_all, expired))
         if gone := self._directories.deleted.take(self._clock.monotonic()):
             await self._remove_logs(gone)
 
 
-async def remove_segments(
-    replica: LocalReplica, remove_some: Callable[[], int | Load], syncs: LogSyncs
-) -> int:
+async def remove_segments(replica: LocalReplica, remove_some: Callable[[], int | Busy | Load]) -> int:
     """Call `remove_some` until it removes no segment, and return the sum. Raises StorageError.
 
     Segments that are written meanwhile wait for the next round, or other logs might wait for ever.
     """
     removed, present = 0, replica.log.segment_count
     while removed < present:
-        count = await when_at_hand(remove_some)
-        for _ in range(OWED_BEFORE_REMOVAL):
-            if not count and replica.log.owed.changes:
-                await syncs.sync_owed(replica)
-                count = await when_at_hand(remove_some)
+        count: int | Busy = await when_at_hand(remove_some)
+        if isinstance(count, Busy):
+            await until_ready(count)
+            continue
         if not count:
             break
         removed += count

@@ -33,6 +33,7 @@ class Housekeeping(Part):
         """Sync and close every log, and mark the stop as clean."""
         base = self._base
         if allows(base.metadata.image, Level.QUEUES):
+            await self._durability.syncs.changes.until_idle()
             base.directories.prepare_summaries(base.replicas)
         await self._durability.sync_for_stop()
         base.directories.close(base.replicas, base.controller.broker_epoch)

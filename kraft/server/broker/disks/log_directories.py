@@ -18,7 +18,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache, partial
-from typing import Any, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 from uuid import UUID
 
 from kafkawire.aliases import TopicIdPartition
@@ -33,6 +33,7 @@ from kraft.server.broker.disks.deleted_logs import DeletedLogs
 from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.dirty_ranges import REPORTED_BYTES, DirtyRanges
 from kraft.server.broker.disks.disk_waits import DiskWaits
+from kraft.server.broker.disks.file_jobs import FileJobs
 from kraft.server.broker.disks.found_logs import MOVED_IN, FoundLog, ambiguous, choose_log
 from kraft.server.broker.disks.future_logs import FUTURE, FutureLogs
 from kraft.server.broker.disks.log_names import DELETED, deleted_name, parent_of, stem_of
@@ -65,7 +66,6 @@ from logstore.config import LogConfig
 from logstore.disk.dirty_pages import DirtyPages
 from logstore.disk.storage import CrossDeviceError, File, Storage, StorageError, StorageFullError
 from logstore.log import Log
-from logstore.owed_syncs import FileWork
 from logstore.recovery.recovery import Recovered
 from logstore.recovery.summary import LogSummary
 from logstore.segments.loads import LoadObserver
@@ -121,8 +121,7 @@ class LogDirectories:
         self._names = NameGuard(storage, paths)
         self._recreated: set[str] = set()
         self._live: dict[tuple[str, int], _LiveLog] = {}
-        self._abandoned: dict[tuple[str, int], FileWork[Any]] = {}
-        """The work that threads were doing for deleted logs."""
+        self.file_jobs = FileJobs()
         self._untouched = True
         self._marked = set(paths)
         """The directories that may have a clean shutdown marker."""
@@ -235,8 +234,7 @@ class LogDirectories:
         self, topic_id: UUID, key: tuple[str, int], config: LogConfig, is_counted_on: bool
     ) -> LogSteps[tuple[Log, int]]:
         name, index = "{}-{}".format(*key), key[1]
-        if (work := self._abandoned.pop(key, None)) is not None:
-            yield from in_thread(work.sync)  # waits for the end of the work
+        yield from self.file_jobs.waiting_steps(key)
         yield from self._outdate_leftovers(key)
         if name not in self._found:
             self._names.check(name, self.states.online, self._opening)
@@ -471,10 +469,7 @@ class LogDirectories:
         """See `LogHost`."""
         parent, _, name = log.directory.rpartition("/")
         topic, _, index = name.rpartition("-")
-        log.owed.abandon()  # another log may get the directory's name
-        if (work := log.owed.abandoned) is not None:
-            self._abandoned = {key: each for key, each in self._abandoned.items() if each.is_running}
-            self._abandoned[topic, int(index)] = work
+        log.changes.abandon()  # another log may get the directory's name
         live = self._live.pop((topic, int(index)), None)
         if live is None and log.failed is not None:
             return  # the log has gone offline

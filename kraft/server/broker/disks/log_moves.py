@@ -218,7 +218,7 @@ class LogMoves:
                 replica.holds.release(hold)
                 replica.sync_if_required()
                 replica.resume_commits(self._clock.monotonic())
-                self._replicas.resume_after_syncs(replica)
+                self._replicas.resume_after_change(replica)
 
     def _forget(self, move: _Move) -> None:
         del self._moves[move.replica.key]

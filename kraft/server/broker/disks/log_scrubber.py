@@ -32,7 +32,7 @@ from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import LogSlice
-from logstore.recovery.repair import Repair, RepairAborted, RepairTooLarge, prepare_repair, repairing
+from logstore.recovery.repair import Repair, RepairAborted, RepairTooLarge
 from logstore.segments.loads import Load
 from logstore.segments.segment import SegmentView
 from logstore.steps import LogStep
@@ -293,9 +293,9 @@ class LogScrubber(Part):
         Raises RepairAborted, StorageError.
         """
         for first in sources:
-            await self._spread(partition, prepare_repair(partition.log.integrity))
+            await self._spread(partition, partition.log.prepare_repair())
             self._check_exists(partition)
-            with repairing(partition.log.integrity, partition.high_watermark, _CHUNK) as work:
+            with partition.log.repairing(partition.high_watermark, _CHUNK) as work:
                 await self._take_steps(partition, work, work.copy())
                 asked: dict[int, Peer | None] = {first: sources[first]}
                 if work.may_change_source:

@@ -4,27 +4,26 @@ Logs whose acknowledgements wait for a sync have their own lane, and never queue
 lane runs one sync at a time; requests that arrive meanwhile share the next sync. After a failed sync the page
 cache cannot be trusted, so the log directory goes offline until a restart (Rebello et al., ATC'20).
 
-The changes that logs owe (`logstore.owed_syncs`) have a few lanes in each log directory.
-
-The kernel reports a failed write once. A write-back or an owed sync may take that report from a sync of the
-same log, so a sync counts only after those have succeeded.
+The kernel reports a failed write once. A write-back, or the sync within a queued change, may take that report
+from a sync of the same log. So a sync counts only after those have succeeded.
 """
 
 from __future__ import annotations
 
 import asyncio
-import threading
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
 from kraft.process.clock import Clock
+from kraft.server.broker.disks.change_runner import ChangeRunner
 from kraft.server.broker.disks.dirty_ranges import DirtyRange
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_names import parent_of
 from kraft.server.broker.disks.stalls import DiskWork, StallDetector
 from kraft.server.stepping.disk_threads import in_disk_thread
-from kraft.server.stepping.pace import in_turns
+from kraft.server.stepping.log_waits import until_ready
+from logstore.busy import Busy
 from logstore.disk.dirty_pages import DirtyPages
 from logstore.disk.storage import StorageError, Syncable
 from logstore.segments.segment_files import FileSync
@@ -38,19 +37,8 @@ LOGS_PER_SYNC = 32
 """Logs per sync. Preparing a log takes up to 0.2 ms of the event loop."""
 LOGS_FOR_VOLUME_SYNC = 64
 """From this many unsynced logs in a directory on, a stopping broker syncs the whole volume at once."""
-OWED_LANES = 4
-"""Lanes of a log directory, so that one log's wait for a busy disk delays few rolls of other logs."""
 WRITE_BACK_STEP = 2 << 20
 """Bytes after which a write-back shows its progress, so that a slow disk does not seem to hang."""
-
-
-class _OwedLane:
-    """Some logs of a log directory that owe changes. One log has its turn at a time."""
-
-    def __init__(self) -> None:
-        self.owing: dict[LocalReplica, None] = {}
-        self.has_owing = asyncio.Event()
-        self.turn = asyncio.Lock()
 
 
 class LogSyncs:
@@ -74,54 +62,12 @@ class LogSyncs:
         self._lanes = {True: asyncio.Lock(), False: asyncio.Lock()}
         self._in_flight: dict[asyncio.Future[None], frozenset[LocalReplica]] = {}
         self._failure_takers: dict[asyncio.Future[Any], set[str]] = {}
-        """The running and the failed write-backs and owed syncs, with the directories of their logs."""
-        self._owed_lanes = {
-            (path, number): _OwedLane() for path in directories.states.paths for number in range(OWED_LANES)
-        }
+        """The running and the failed write-backs and syncs of changes, with the directories of their logs."""
+        self.changes = ChangeRunner(replicas, directories, stalls, self._sync_for_change, on_failure)
+        """Runs the logs' queued changes."""
 
-    def take_over(self, partition: LocalReplica) -> None:
-        """Let a log leave its syncs to `run`."""
-        partition.log.owed.lock = threading.Lock()
-        partition.log.owed.observers += (partial(self._note_owing, partition),)
-
-    def _note_owing(self, partition: LocalReplica) -> None:
-        lane = self._lane_of(partition)
-        lane.owing[partition] = None
-        lane.has_owing.set()
-
-    def _lane_of(self, partition: LocalReplica) -> _OwedLane:
-        topic_id, index = partition.key
-        return self._owed_lanes[parent_of(partition.log.directory), (topic_id[-1] + index) % OWED_LANES]
-
-    async def run(self) -> None:
-        """Do the syncs that logs owe, until cancelled. Raises StorageError."""
-        async with asyncio.TaskGroup() as group:
-            for lane in self._owed_lanes.values():
-                group.create_task(self._serve(lane))
-
-    async def _serve(self, lane: _OwedLane) -> None:
-        while True:
-            await lane.has_owing.wait()
-            lane.has_owing.clear()
-            owing, lane.owing = lane.owing, {}
-            async for partition in in_turns(owing, self._clock):
-                await self.sync_owed(partition)
-                with self._directories.states.tolerating():
-                    self._replicas.resume_after_syncs(partition)
-
-    async def sync_owed(self, partition: LocalReplica) -> None:
-        """Do the syncs that a log owes now, or take the log offline. Raises StorageError."""
-        log = partition.log
-        if not log.owed.changes:
-            return
-        async with self._lane_of(partition).turn:
-            with self._directories.states.tolerating():
-                try:
-                    for file in log.owed.syncs():
-                        await self._beside_syncs(partial(_sync_all, [file]), {log.directory})
-                except StorageError as error:
-                    log.fail(str(error))
-                    raise
+    async def _sync_for_change(self, file: Syncable, log_directory: str) -> None:
+        await self._beside_syncs(partial(_sync_all, [file]), {log_directory})
 
     async def sync(self, partitions: Iterable[LocalReplica]) -> None:
         """Sync these logs at least up to their current ends, or take them offline. Raises StorageError."""
@@ -135,9 +81,8 @@ class LogSyncs:
                     await self._sync_by_directory(logs[first : first + LOGS_PER_SYNC])
 
     async def sync_for_stop(self) -> None:
-        """Sync every log that has changed. No other sync may be running. Raises StorageError."""
-        for each in self._replicas:
-            await self.sync_owed(each)
+        """Sync every changed log, and leave none busy. No other sync may run. Raises StorageError."""
+        await self.changes.until_idle()
         states = self._directories.states
         unsynced = [each for each in self._replicas if each.log.needs_sync]
         for path in states.online:
@@ -145,8 +90,8 @@ class LogSyncs:
             if len(here) < LOGS_FOR_VOLUME_SYNC:
                 await self.sync(here)
             elif path in states.online:
-                with states.tolerating():
-                    await self._sync(here, volume=path)
+                await self._sync_by_directory(here, volume=path)
+        await self.changes.until_idle()
 
     async def write_back(self, ranges: Sequence[DirtyRange]) -> Sequence[DirtyPages] | None:
         """Write ranges to their disk, and return the dirty pages that are left. None after a failure."""
@@ -182,41 +127,50 @@ class LogSyncs:
                 work.progressed()
         return self._directories.dirty_pages()
 
-    async def settled(self) -> None:
+    async def until_synced(self) -> None:
         """Wait for the running syncs."""
         if self._in_flight:
             await asyncio.wait(tuple(self._in_flight))
 
-    async def _sync_by_directory(self, partitions: Sequence[LocalReplica]) -> None:
-        """Sync the logs of one directory at a time, so that a failure leaves the other logs alone."""
+    async def _sync_by_directory(self, partitions: Sequence[LocalReplica], volume: str | None = None) -> None:
+        """Sync the logs of one directory at a time, so that a failure leaves the other logs alone.
+
+        A busy log comes again after its wait, and does not delay the others.
+        """
         states = self._directories.states
-        for each in partitions:
-            with states.tolerating():
-                if self._exists(each) and each.log.announce_sync():
-                    await self.sync_owed(each)
         while partitions:
             # A log may have changed its lane while it was being synced.
-            while busy := [each for each, logs in self._in_flight.items() if not logs.isdisjoint(partitions)]:
-                await asyncio.wait(busy)
-            if owing := next((each for each in partitions if each.log.owed.bars_appends), None):
-                await self.sync_owed(owing)
-                continue
-            if len(states.paths) == 1:
-                await self._sync(partitions)
-                return
+            while running := [
+                sync for sync, logs in self._in_flight.items() if not logs.isdisjoint(partitions)
+            ]:
+                await asyncio.wait(running)
             path = parent_of(partitions[0].log.directory)
             here = [each for each in partitions if parent_of(each.log.directory) == path]
-            partitions = [each for each in partitions if each not in here]
+            elsewhere = [each for each in partitions if parent_of(each.log.directory) != path]
+            waits: dict[LocalReplica, Busy] = {}
             if path in states.online:
                 with states.tolerating():
-                    await self._sync(here)
+                    await self._sync(here, waits, volume)
+            for busy in waits.values():
+                await until_ready(busy)
+            partitions = [*waits, *elsewhere]
 
-    async def _sync(self, partitions: Sequence[LocalReplica], volume: str | None = None) -> None:
-        ends = {each: each.log.end_offset for each in partitions if self._exists(each)}
+    async def _sync(
+        self, partitions: Sequence[LocalReplica], waits: dict[LocalReplica, Busy], volume: str | None
+    ) -> None:
+        """Sync logs of one directory together. The busy logs are left out, and added to `waits`."""
+        ends: dict[LocalReplica, int] = {}
+        log_files: list[Syncable] = []
+        for partition in filter(self._exists, partitions):
+            answer = partition.log.files_to_sync()
+            if isinstance(answer, Busy):
+                waits[partition] = answer
+            else:
+                ends[partition] = partition.log.end_offset
+                log_files += answer
         if not ends:
             return
-        files = self._directories.placement.take_unsynced_directories(each.log for each in ends)
-        files += [file for each in ends for file in each.log.files_to_sync()]
+        files = self._directories.placement.take_unsynced_directories(each.log for each in ends) + log_files
         work = self._stalls.begin(parent_of(next(iter(ends)).log.directory))
         sync_all = _sync_all if volume is None else partial(self._sync_volume, volume)
         syncing = in_disk_thread(partial(sync_all, files, work), counts_progress=True)

@@ -18,6 +18,7 @@ from kafkawire.aliases import PartitionName
 from kraft.process.events import Events
 from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.log_names import parent_of
+from logstore.changes import Change, ChangeKind, ChangeQueue, FileWork, Job, run_job
 from logstore.checkpoints import (
     CLEANED_OFFSETS,
     HIGH_WATERMARKS,
@@ -29,9 +30,8 @@ from logstore.checkpoints import (
     read_offsets,
 )
 from logstore.disk.files import write_whole
-from logstore.disk.storage import DirectoryNames, Storage, StorageError, StorageFullError, Syncable
+from logstore.disk.storage import DirectoryNames, Storage, StorageError, StorageFullError
 from logstore.log import Log
-from logstore.owed_syncs import ChangeQueue, SyncedChange, sync_in_steps
 from logstore.steps import LogSteps, in_thread, run
 from replication.partition import LocalReplica
 
@@ -39,6 +39,41 @@ CHECKPOINTS: Final = (RECOVERY_POINTS, HIGH_WATERMARKS, LOG_STARTS, CLEANED_OFFS
 
 OffsetEntry = tuple[PartitionName, int | None]
 """A partition and its offset. None leaves the partition out of the file."""
+
+
+class _SharedQueue(ChangeQueue):
+    """The changes of one directory's checkpoints. Everybody who needs a change to end runs the whole queue.
+
+    Those are the queues of truncated logs, the opening of logs, and the periodic checkpoints. So two threads
+    may get the same job. A repeated sync does no harm. File work runs under a lock, and only once.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._lock = threading.Lock()
+
+    def correct(self, change: Change) -> None:
+        """Queue a change, without running it."""
+        self.add(change, ChangeKind.BACKGROUND)
+
+    def jobs(self) -> Change:
+        """Run the changes that are queued now. Raises StorageError."""
+        newest = self.busy()
+        while newest is not None and not newest.is_over:
+            for job in self.jobs_of_next():
+                if isinstance(job, FileWork):
+                    yield FileWork(partial(self._run_locked, job), self)
+                else:
+                    yield job
+
+    def _run_locked(self, job: Job) -> None:
+        with self._lock:
+            run_job(job)
+
+
+def _in_steps(change: Change) -> LogSteps[None]:
+    for job in change:
+        yield from in_thread(partial(run_job, job))
 
 
 class OffsetCheckpoints:
@@ -57,7 +92,7 @@ class OffsetCheckpoints:
         """Contents of the files. During a replacement, the higher of the old and the new offsets."""
         self._replacing: set[tuple[str, str]] = set()
         """Files whose replacement has begun and not ended."""
-        self._corrections = {path: ChangeQueue(threading.Lock()) for path in states.paths}
+        self._corrections = {path: _SharedQueue() for path in states.paths}
         """The unfinished changes of each directory's files. Only these changes rename a file into place."""
         self._log_changes = 0
         """Counts the log changes that invalidate offsets already collected."""
@@ -111,7 +146,7 @@ class OffsetCheckpoints:
             Events("log").info("log.copied_anew", topic=partition.topic, partition=partition.index)
         log = partition.log
         for change in self._lowerings(parent_of(log.directory), (partition.topic, partition.index), log):
-            log.owed.owe(change)
+            log.changes.submit(change, ChangeKind.BARRIER)
 
     def _checkpoint(
         self, name: str, partitions: Iterable[LocalReplica], offset_of: Callable[[LocalReplica], int | None]
@@ -135,7 +170,8 @@ class OffsetCheckpoints:
     def _entry(self, path: str, name: str, partition: LocalReplica, offset: int | None) -> OffsetEntry:
         """A log keeps its entry while a crash may undo its truncation, and in the target of its move."""
         key, log = (partition.topic, partition.index), partition.log
-        is_kept = log.owed.bars_appends or (log.is_moving and parent_of(log.directory) != path)
+        may_be_undone = log.changes.busy(ChangeKind.BARRIER) is not None
+        is_kept = may_be_undone or (log.is_moving and parent_of(log.directory) != path)
         return key, self._written[path, name].get(key) if is_kept else offset
 
     def replace(self, path: str, name: str, entries: Iterable[OffsetEntry]) -> LogSteps[None]:
@@ -170,12 +206,10 @@ class OffsetCheckpoints:
             yield from in_thread(partial(write_whole, self._storage, staged, data, durable=True))
         except FileNotFoundError as error:
             raise StorageError(path, "the log directory is gone") from error
-        self._corrections[path].add(self._put_in_place(path, name, staged, offsets))
+        self._corrections[path].correct(self._put_in_place(path, name, staged, offsets))
         yield from self._correct(path)
 
-    def _put_in_place(
-        self, path: str, name: str, staged: str, offsets: dict[PartitionName, int]
-    ) -> SyncedChange:
+    def _put_in_place(self, path: str, name: str, staged: str, offsets: dict[PartitionName, int]) -> Change:
         if (path, name) not in self._replacing:
             return
         with contextlib.suppress(StorageFullError):  # the next call tries again
@@ -188,9 +222,9 @@ class OffsetCheckpoints:
     def lowering_steps(self, path: str, key: PartitionName, log: Log) -> LogSteps[None]:
         """Lower every offset of a partition that is above the log's own."""
         for change in self._lowerings(path, key, log):
-            yield from sync_in_steps(change)
+            yield from _in_steps(change)
 
-    def _lowerings(self, path: str, key: PartitionName, log: Log) -> list[SyncedChange]:
+    def _lowerings(self, path: str, key: PartitionName, log: Log) -> list[Change]:
         self._log_changes += 1
         return [
             self._set(path, name, key, offset)
@@ -204,7 +238,7 @@ class OffsetCheckpoints:
         yield from self._correct(path)
         for name, offset in (*_offsets_of(log), (HIGH_WATERMARKS, 0)):
             if offset or key in self._written[path, name]:
-                yield from sync_in_steps(self._set(path, name, key, offset))
+                yield from _in_steps(self._set(path, name, key, offset))
 
     def forget(self, key: PartitionName, exists: Callable[[PartitionName], bool]) -> None:
         """If any file lists `key`, drop all deleted partitions, so one write covers a whole topic.
@@ -214,7 +248,7 @@ class OffsetCheckpoints:
         self._log_changes += 1
         if any(key in offsets for (path, _), offsets in self._written.items() if path in self._states.online):
             for path in self._states.online:
-                self._corrections[path].add(self._drop_deleted(path, exists))
+                self._corrections[path].correct(self._drop_deleted(path, exists))
 
     def correction_steps(self) -> LogSteps[None]:
         """Finish the work of `forget`."""
@@ -222,28 +256,28 @@ class OffsetCheckpoints:
             yield from self._correct(path)
 
     def _correct(self, path: str) -> LogSteps[None]:
-        while self._corrections[path].changes and path not in self._states.offline:
-            for file in self._corrections[path].syncs():
-                yield from in_thread(file.sync)
+        while self._corrections[path].busy() is not None and path not in self._states.offline:
+            for job in self._corrections[path].jobs():
+                yield from in_thread(partial(run_job, job))
                 if path in self._states.offline:  # leave the files of a failed directory alone
                     return
 
-    def _drop_deleted(self, path: str, exists: Callable[[PartitionName], bool]) -> SyncedChange:
+    def _drop_deleted(self, path: str, exists: Callable[[PartitionName], bool]) -> Change:
         for name in CHECKPOINTS:
             offsets = self._written[path, name]
             kept = {each: offset for each, offset in offsets.items() if exists(each)}
             if len(kept) < len(offsets):
                 yield from self._write(path, name, kept)
 
-    def _set(self, path: str, name: str, key: PartitionName, offset: int) -> SyncedChange:
-        def in_its_turn() -> SyncedChange:
+    def _set(self, path: str, name: str, key: PartitionName, offset: int) -> Change:
+        def in_its_turn() -> Change:
             yield from self._write(path, name, {**self._written[path, name], key: offset})
 
         self._log_changes += 1
-        self._corrections[path].add(in_its_turn())
-        yield from self._corrections[path].syncs()
+        self._corrections[path].correct(in_its_turn())
+        yield from self._corrections[path].jobs()
 
-    def _write(self, path: str, name: str, offsets: dict[PartitionName, int]) -> SyncedChange:
+    def _write(self, path: str, name: str, offsets: dict[PartitionName, int]) -> Change:
         self._replacing.discard((path, name))
         if path not in self._states.offline and not (yield from self._write_if_room(path, name, offsets)):
             yield DirectoryNames(self._storage, path)
@@ -254,7 +288,7 @@ class OffsetCheckpoints:
 
     def _write_if_room(
         self, path: str, name: str, offsets: dict[PartitionName, int]
-    ) -> Generator[Syncable, None, bool]:
+    ) -> Generator[Job, None, bool]:
         try:
             yield from self._corrections[path].replace_file(self._storage, path, name, offsets_text(offsets))
         except StorageFullError:  # a missing file vouches for nothing

@@ -15,6 +15,7 @@ from kraft.server.broker.mirrors.context import MirrorContext
 from kraft.server.broker.mirrors.copies import Copies
 from kraft.server.stepping.backoff import Backoff
 from logstore.disk.storage import StorageError, StorageFullError
+from logstore.log import QueuedAppend
 from metadata.controller.commands.mirror_commands import PartitionReport, ReportMirrorPartitions
 from metadata.first_ids import counts_producers_from_zero
 from metadata.levels import Level, allows
@@ -36,6 +37,8 @@ class Reports:
         self._mirror = mirror
         self._copies = copies
         self._stopping: list[LocalReplica] = []
+        self._queued: dict[LocalReplica, QueuedAppend] = {}
+        """The markers that have waited for a roll. The next round reports their error, if any."""
         self._changed = asyncio.Event()
 
     def update(self) -> None:
@@ -103,11 +106,17 @@ class Reports:
         """Append the missing markers. Returns a report for each partition whose markers are committed."""
         base, reports, problems = self._context.base, [], []
         resets_producers = counts_producers_from_zero(self._context.image) and not self._has_level_12
+        earlier, self._queued = self._queued, {}
         for replica in self._stopping:
             state = replica.settings.mirrored
             if state is None or state.stopped_ms is None or not isinstance(replica.role, LeaderRole):
                 continue
             try:
+                if (queued := earlier.get(replica)) is not None:
+                    if not queued.busy.is_over:
+                        self._queued[replica] = queued
+                        continue
+                    queued.result()
                 stop_offset = append_stop_markers(
                     replica, state.stopped_ms, base.clock.monotonic(), resets_producers=resets_producers
                 )
@@ -117,7 +126,9 @@ class Reports:
             except StorageError as error:
                 base.on_failure(error)
             else:
-                if is_stop_replicated(replica):
+                if isinstance(stop_offset, QueuedAppend):
+                    self._queued[replica] = stop_offset
+                elif isinstance(stop_offset, int) and is_stop_replicated(replica):
                     log_start = replica.log.start_offset if self._has_level_12 else 0
                     reports.append(_report(replica, stop_offset, log_start=log_start))
             yield

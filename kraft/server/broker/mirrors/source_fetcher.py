@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
@@ -14,7 +15,6 @@ from kafkawire.frequent.fetch_client import FetchResponse
 from kafkawire.private.mirrors import ProblemKind
 from kraft.client.connections import WITH_TOPIC_IDS, Connection, StallTimer
 from kraft.server.broker.base import BrokerBase
-from kraft.server.broker.disks.barred_appends import until_unbarred
 from kraft.server.broker.mirrors.source import (
     EARLIEST,
     LARGEST_FETCH,
@@ -27,6 +27,7 @@ from kraft.server.broker.mirrors.source import (
     source_errors,
 )
 from kraft.server.stepping.budgets import PASS_BUDGET
+from kraft.server.stepping.log_waits import until_ready
 from logstore.disk.storage import StorageError
 from replication.fetches.throttles import THROTTLE_PAUSE, ByteBudget
 from replication.mirrors.partition_copy import PartitionCopy, SourcePosition
@@ -146,8 +147,6 @@ class SourceFetcher:
         size = sum(len(records_of(result)) for result in response.results)
         if (disk_wait := self._base.directories.waits.charge(self, size)) is not None:
             await disk_wait
-        for copy in [copy for copy, _ in wanted if copy.replica.log.owed.changes]:
-            await until_unbarred(copy.replica)
 
     def _send(
         self, connection: Connection, wanted: list[_Asked], wait: float, max_bytes: int
@@ -204,11 +203,17 @@ class SourceFetcher:
                 if records:
                     self.epochs[copy] = self.epochs.pop(copy)
                     self._copied.add(len(records), now)
-                for _ in copy.take(
+                steps = copy.take(
                     records, result.log_start_offset, result.high_watermark, now, clock.wall_ms()
-                ):
-                    if clock.monotonic() > turn_ends:
-                        await asyncio.sleep(0)
+                )
+                with contextlib.closing(steps):
+                    for busy in steps:
+                        if busy is not None:
+                            await until_ready(busy, copy.replica)
+                        elif clock.monotonic() > turn_ends:
+                            await asyncio.sleep(0)
+                        else:
+                            continue
                         turn_ends = clock.monotonic() + PASS_BUDGET
                         if copy not in self.epochs or not copy.is_compared:
                             break

@@ -190,6 +190,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._gate, self._dispatch = None, _ignore
 
     def get_buffer(self, sizehint: int) -> memoryview:
+        if self._frames.is_lent:
+            self.keep_frame()
         return self._frames.get_buffer(sizehint)
 
     def buffer_updated(self, nbytes: int) -> None:
@@ -243,6 +245,19 @@ class ClientConnection(asyncio.BufferedProtocol):
     def keep_frame(self) -> None:
         """Keep the request's bytes valid after the handler has returned."""
         self._frames.keep()
+
+    def lend_frame(self) -> None:
+        """As `keep_frame`, but the bytes are valid only until the request's slot ends its hold.
+
+        The connection then needs a new buffer only if bytes arrive meanwhile, which a pause prevents unless
+        TLS has decrypted them already. A new buffer for each large batch would cost as much as its write.
+        """
+        self._frames.is_lent = True
+
+    def keep_lent_frame(self) -> None:
+        """Turn `lend_frame` into `keep_frame`, because a thread may read the bytes after the response."""
+        if self._frames.is_lent:
+            self.keep_frame()
 
     def pause(self, reason: Pause) -> None:
         """Neither read nor start requests until `resume`. Responses are still written."""
@@ -405,7 +420,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     def _prepare_to_read(self) -> None:
         """Account for the buffer's memory, and pause or resume the socket if that is due."""
         flow, frames = self._flow, self._frames
-        if frames.needs_accounting:
+        if frames.needs_accounting and not self._frames.is_lent:  # a lent buffer stays as it is
             frames.take_memory(is_held=self._next_must_wait())
         may_have_to_pause = frames.full or frames.lacks_memory or flow.turn is not _IDLE
         if may_have_to_pause or not flow.is_reading:

@@ -30,6 +30,8 @@ class RequestBuffer(FrameReader):
         """The buffer's initial size and its currently accounted size, in bytes."""
         self._kept = 0
         """Bytes of a request in progress that lie outside the current buffer."""
+        self.is_lent = False
+        """Whether a request in progress still lies in the current buffer (see `lend_frame`)."""
         self.lacks_memory = False
         """Whether reading has to stop."""
 
@@ -92,6 +94,7 @@ class RequestBuffer(FrameReader):
             memory.set(self, self.taken - self._first_capacity)
 
     def keep(self) -> None:
+        self.is_lent = False
         self._kept = self.capacity
         super().keep()
 
@@ -102,6 +105,7 @@ class RequestBuffer(FrameReader):
 
     def end_keeping(self) -> None:
         """Release the kept request after its response."""
+        self.is_lent = False
         self._kept = 0
 
     def end_of_stream(self) -> None:
@@ -125,7 +129,7 @@ class RequestBuffer(FrameReader):
         """See `Receiver`."""
         return (
             ArrivingRequest(0, 0)
-            if self.lacks_memory or self._kept
+            if self.lacks_memory or self._kept or self.is_lent
             else ArrivingRequest(self.arriving, self._received)
         )
 

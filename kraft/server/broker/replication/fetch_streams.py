@@ -15,13 +15,14 @@ import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
-from kraft.server.broker.disks.barred_appends import briefly_until_unbarred
 from kraft.server.broker.disks.disk_waits import DiskWaits
+from kraft.server.stepping.log_waits import until_ready
 from kraft.server.stepping.pace import apply_in_turns
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerTimeout, ProtocolError
 from kraft.server.transport.server.channel import ServedChannel
 from kraft.server.transport.server.link import Link
+from logstore.busy import Busy
 from logstore.disk.storage import StorageError
 from replication.fetches.fetch_messages import (
     MAX_REPLIES,
@@ -39,6 +40,8 @@ STREAM = "replica.stream"
 
 _SHORTEST_TIMER = 0.001
 """Seconds. uvloop rounds timers to milliseconds, and would run a shorter timer in every pass."""
+BRIEF_WAIT = 0.05
+"""Seconds for which one partition's roll or large append may hold up the other partitions of a stream."""
 
 
 class FetchSettings(msgspec.Struct, frozen=True):
@@ -189,7 +192,7 @@ class StreamReceiver:
                 elif self._replies:
                     reply, steps = self._replies.popleft()
                     await self._wait_for_disks(reply)
-                    await apply_in_turns(steps, self._clock, briefly_until_unbarred)
+                    await apply_in_turns(steps, self._clock, _wait_briefly)
                     self._fetch(self._clock.monotonic())
                     if self._replies:
                         await asyncio.sleep(0)
@@ -262,3 +265,9 @@ class StreamReceiver:
     def _send(self, request: StreamFetch, now: float) -> None:
         self._channel.send(encode_fetch(request))
         self._unanswered_since = min(self._unanswered_since, now)
+
+
+async def _wait_briefly(busy: Busy) -> None:
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(BRIEF_WAIT):
+            await until_ready(busy)

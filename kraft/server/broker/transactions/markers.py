@@ -17,8 +17,8 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType, build_control_batch
 from kraft.process.clock import Clock
 from kraft.server.broker.cluster.broker_links import BrokerLinks
-from kraft.server.broker.disks.barred_appends import until_unbarred
 from kraft.server.broker.transactions.transactional_offsets import TransactionalOffsets
+from kraft.server.stepping.log_waits import until_ready
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.link import Link
@@ -92,17 +92,17 @@ class MarkerWriter:
         # Append all markers before waiting, so that followers fetch them together.
         pending: list[list[asyncio.Future[ErrorCode]]] = [[] for _ in markers]
         written = 0
-        async with asyncio.TaskGroup() as barred:
+        async with asyncio.TaskGroup() as waiting:
             for marker, codes in zip(markers, pending, strict=True):
                 for topic, index in marker.partitions:
-                    codes.append(self._begin(marker, topic, index, barred))
+                    codes.append(self._begin(marker, topic, index, waiting))
                     written += 1
                     if written % MARKERS_AT_ONCE == 0:
                         await asyncio.sleep(0)
         return [[await code for code in codes] for codes in pending]
 
     def _begin(
-        self, marker: Marker, topic: str, index: int, barred: asyncio.TaskGroup
+        self, marker: Marker, topic: str, index: int, waiting: asyncio.TaskGroup
     ) -> asyncio.Future[ErrorCode]:
         key = marker.producer.producer_id, topic, index
         if key in self._waiting:  # an overtaken copy could end the producer's next transaction
@@ -110,7 +110,7 @@ class MarkerWriter:
             refused.set_result(ErrorCode.REQUEST_TIMED_OUT)
             return refused
         if (code := self._write(marker, topic, index)) is None:
-            code = barred.create_task(self._write_later(marker, topic, index))
+            code = waiting.create_task(self._write_later(marker, topic, index))
             self._waiting.add(key)
             code.add_done_callback(lambda _: self._waiting.remove(key))
         return code
@@ -119,8 +119,11 @@ class MarkerWriter:
         try:
             async with asyncio.timeout(COMMIT_TIMEOUT):
                 while (code := self._write(marker, topic, index)) is None:
-                    await until_unbarred(self._find(topic, index))
-                    await asyncio.sleep(0)  # the group coordinator's batches go first
+                    partition = self._find(topic, index)
+                    if (busy := partition.log.busy_for_appends()) is not None:
+                        await until_ready(busy, partition)
+                    if topic == CONSUMER_OFFSETS:
+                        await asyncio.sleep(0)  # the group coordinator's batches go first
                 return await code
         except TimeoutError:
             return ErrorCode.REQUEST_TIMED_OUT

@@ -22,7 +22,7 @@ class TransactionalOffsets(Protocol):
     def complete(self, index: int, marker: TransactionMarker) -> asyncio.Future[None] | None:
         """Write a marker to partition `index`, which commits or drops the producer's pending offsets.
 
-        None if the log bars appends: call again later.
+        None if the log is busy: call again later.
         The future completes after the commit. Raises KafkaError NOT_COORDINATOR,
         COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, TRANSACTION_COORDINATOR_FENCED,
         INVALID_PRODUCER_EPOCH.

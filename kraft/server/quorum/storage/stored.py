@@ -169,15 +169,13 @@ class QuorumStore:
         self._append(entries)
 
     def _discard(self, index: int) -> None:
-        self._log.advance_start(index)
+        self._log.request_start(index)
         self._log.apply_retention(0, index)
         self._log.delete_expired_files(0)
 
     def _sync(self) -> None:
         end = self._log.end_offset
-        for file in self._log.files_to_sync():
-            file.sync()
-        self._log.synced_to(end)
+        self._log.sync()
         if self.keeps_mark:
             self._mark.open()
         self._mark.advance(end - 1, self._log.latest_epoch)

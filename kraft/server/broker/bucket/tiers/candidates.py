@@ -11,9 +11,9 @@ from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.bucket.rounds.takeover import adopt_newer_catalog
-from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.broker.part import Part
 from kraft.server.stepping.backoff import Backoff
+from kraft.server.stepping.log_waits import until_ready
 from kraft.server.stepping.pace import in_turns
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.producers.snapshots import CorruptSnapshotError
@@ -35,8 +35,7 @@ _SUBJECT: Final = "election"
 class Candidates(Part):
     """Lets each candidate lead: after the comparison, or at the end of its patience."""
 
-    def __init__(self, access: BucketAccess, calls: Calls, syncs: LogSyncs) -> None:
-        self._syncs = syncs
+    def __init__(self, access: BucketAccess, calls: Calls) -> None:
         self._access = access
         self._base = access.base
         self._calls = calls
@@ -88,7 +87,7 @@ class Candidates(Part):
         return None
 
     async def _compare(self, replica: LocalReplica) -> None:
-        await self._finish_owed(replica)
+        await _until_idle(replica)
         if (remote := self._remote_log(replica)) is None or self._candidacy(replica) is None:
             return
         if (epoch := best_copy.last_epoch(remote)) >= replica.leader_epoch:
@@ -109,19 +108,14 @@ class Candidates(Part):
             return self._candidacy(replica) is candidacy and self._remote_log(replica) == remote
 
         while not is_taken and is_current():
-            is_taken = best_copy.take_remote_log(replica, remote, producers)
-            await self._finish_owed(replica)
+            is_taken = best_copy.take_remote_log(replica, remote, producers) is None
+            await _until_idle(replica)
         if is_taken and replica.log.end_offset >= remote.end_offset:
             name = {"topic": replica.topic, "partition": replica.index}
             self._events.warning("log.taken_from_bucket", **name, local_end=end, end=remote.end_offset)
         elif is_current():
             raise StorageFullError(replica.log.directory, "No space left on device")
         return is_taken and is_current()
-
-    async def _finish_owed(self, replica: LocalReplica) -> None:
-        while replica.log.owed.changes:
-            await self._syncs.sync_owed(replica)
-            self._base.replicas.resume_after_syncs(replica)  # a mirror's cut may follow
 
     async def _producers(self, replica: LocalReplica, remote: RemoteLog) -> bytes:
         try:
@@ -158,3 +152,8 @@ class Candidates(Part):
         if not waits or not replica.log.config.remote_storage_enable:
             self._events.warning("log.not_compared", topic=replica.topic, partition=replica.index)
             base.replicas.let_lead(replica)
+
+
+async def _until_idle(replica: LocalReplica) -> None:
+    while (busy := replica.log.busy()) is not None:
+        await until_ready(busy)

@@ -9,8 +9,10 @@ from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.disks.durability import SEGMENTS_AT_ONCE, remove_segments
 from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.stepping.loading import when_at_hand
+from kraft.server.stepping.log_waits import until_ready
 from kraft.server.stepping.pace import in_turns
-from logstore.remote.offloading import DueSegments, close_due_segments, offload
+from logstore.busy import Busy
+from logstore.remote.offloading import DueSegments
 from logstore.segments.loads import Load
 from replication.partition import LocalReplica
 from replication.tiers.limits import offloadable_end
@@ -21,14 +23,15 @@ async def offload_segments(access: BucketAccess, syncs: LogSyncs) -> None:
     base = access.base
     due: dict[LocalReplica, DueSegments] = {}
     async for replica in in_turns((each for each in base.replicas if each.log.config.offloads), base.clock):
-        found: DueSegments | None = await when_at_hand(partial(_choose, access, replica))
+        found: DueSegments | Busy | None = await when_at_hand(partial(_choose, access, replica))
+        while isinstance(found, Busy):
+            await until_ready(found)
+            found = await when_at_hand(partial(_choose, access, replica))
         if found is not None:
             due[replica] = found
     await syncs.sync(due)
     for replica, segments in due.items():
-        if removed := await remove_segments(
-            replica, partial(_offload_some, access, replica, segments), syncs
-        ):
+        if removed := await remove_segments(replica, partial(_offload_some, access, replica, segments)):
             Events("log").info(
                 "log.offloaded",
                 topic=replica.topic,
@@ -38,8 +41,8 @@ async def offload_segments(access: BucketAccess, syncs: LogSyncs) -> None:
             )
 
 
-def _offload_some(access: BucketAccess, replica: LocalReplica, due: DueSegments) -> int:
-    return offload(replica.log, due, _limit(access, replica), SEGMENTS_AT_ONCE)
+def _offload_some(access: BucketAccess, replica: LocalReplica, due: DueSegments) -> int | Busy:
+    return replica.log.offload(due, _limit(access, replica), SEGMENTS_AT_ONCE)
 
 
 def _limit(access: BucketAccess, replica: LocalReplica) -> int:
@@ -49,12 +52,12 @@ def _limit(access: BucketAccess, replica: LocalReplica) -> int:
     return offloadable_end(replica)
 
 
-def _choose(access: BucketAccess, replica: LocalReplica) -> DueSegments | Load | None:
+def _choose(access: BucketAccess, replica: LocalReplica) -> DueSegments | Busy | Load | None:
     log, directories = replica.log, access.base.directories
     if not (limit := _limit(access, replica)):
         return None
     is_tight = directories.reserve.volume_of(log.directory).is_tight
     if not is_tight:  # as in Kafka, an open transaction stays on the disk
         limit = min(limit, log.last_stable_offset(replica.high_watermark))
-    choose = partial(close_due_segments, log, limit, directories.expiry.now_ms(), urgently=is_tight)
+    choose = partial(log.close_due_segments, limit, directories.expiry.now_ms(), urgently=is_tight)
     return log.loads.attempt("local retention", choose)

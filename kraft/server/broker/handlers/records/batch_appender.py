@@ -13,7 +13,6 @@ from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult, k
 from kafkawire.records import BATCH_OVERHEAD
 from kafkawire.versions.transactions import abortable_produce
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.disks.barred_appends import until_unbarred
 from kraft.server.broker.disks.log_names import parent_of
 from kraft.server.broker.handlers.records import sampling
 from kraft.server.broker.handlers.records.leader_hints import leader_hint
@@ -21,11 +20,12 @@ from kraft.server.broker.handlers.records.produce_rights import check_batch
 from kraft.server.broker.handlers.records.refused_batches import RefusedBatches
 from kraft.server.broker.network.dispatch import Request
 from kraft.server.broker.network.flow_control import Pause
-from kraft.server.broker.network.session import ClientSession
 from kraft.server.broker.record_work import RecordWork
+from kraft.server.stepping.log_waits import until_ready
+from logstore.config import LogConfig
 from logstore.disk.storage import StorageError, StorageFullError
-from logstore.log import LogAppendInfo, Origin
-from logstore.preparation import BarredAppend, LongPreparation
+from logstore.log import Busy, LogAppendInfo, Origin, QueuedAppend
+from logstore.preparation import LongPreparation
 from logstore.record_checks import MAX_RECORD_ERRORS, InvalidRecordsError
 from metadata.configs.validation_keys import SchemaRule
 from replication.leader import ReplicaRole
@@ -56,6 +56,20 @@ Uncommitted = list[tuple[LocalReplica, int, ReplicaRole]]
 """Batches that await replication: the partition, the batch's end offset, and the role that appended it."""
 
 
+class BatchInWriting:
+    """A large batch that a thread writes for the leader `role`. `codec` is the batch's compression."""
+
+    def __init__(self, replica: LocalReplica, queued: QueuedAppend, codec: int) -> None:
+        self.replica = replica
+        self.role = replica.role
+        self.queued = queued
+        self.codec = codec
+
+
+Unfinished = BatchInWriting | LongPreparation | Busy
+"""The reasons why a batch has no result yet."""
+
+
 class BatchAppender:
     """Appends the produced batches of one broker."""
 
@@ -79,12 +93,12 @@ class BatchAppender:
         uncommitted: Uncommitted,
         origin: Origin = Origin.CLIENT,
         validated: tuple[SchemaRule, ...] = (),
-    ) -> ProduceResult | LongPreparation:
+    ) -> ProduceResult | Unfinished:
         """Admit a batch, append it, and return the partition's result.
 
         With acks=all, a batch that other replicas still lack is added to `uncommitted`: the caller holds the
-        response back until all of these are committed. A LongPreparation means that nothing is appended yet:
-        call `append_prepared`. `now` is monotonic seconds. The batch is known to keep the rules `validated`.
+        response back until all of these are committed. Pass any answer but a result on to `finish`.
+        `now` is monotonic seconds. The batch is known to keep the rules `validated`.
         """
         records, session = part.records or b"", request.connection.session
         flags = records[FLAGS_AT] if len(records) >= BATCH_OVERHEAD else 0
@@ -108,14 +122,9 @@ class BatchAppender:
             return self._refuse(request, produce, part, error)
         except StorageError as error:
             return self._unwritten(request, produce, part, error)
-        if isinstance(appended, LongPreparation):
-            return appended
-
-        if produce.acks == _ACKS_ALL and replica.high_watermark <= appended.last_offset:
-            uncommitted.append((replica, appended.last_offset + 1, replica.role))
-        if self._disk_waits.behind:
-            self._wait_for_disk(request, replica, len(records))
-        return self._accept(session, part, codec, appended)
+        if isinstance(appended, LogAppendInfo):
+            return self._accept(request, produce, part, codec, replica, appended, uncommitted)
+        return BatchInWriting(replica, appended, codec) if isinstance(appended, QueuedAppend) else appended
 
     def _wait_for_disk(self, request: Request, replica: LocalReplica, size: int) -> None:
         """Hold back the next requests of a heavy producer. The current request gets its response."""
@@ -153,63 +162,103 @@ class BatchAppender:
         return self._validation
 
     def _accept(
-        self, session: ClientSession, part: ProducePartition, codec: int, appended: LogAppendInfo
+        self,
+        request: Request,
+        produce: ProduceRequest,
+        part: ProducePartition,
+        codec: int,
+        replica: LocalReplica,
+        appended: LogAppendInfo,
+        uncommitted: Uncommitted,
     ) -> ProduceResult:
-        """Count an appended batch for the metrics and for sampling, and build its result."""
+        """Note an appended batch for the response, the metrics and sampling, and build its result."""
         topic, index, records = part
+        if produce.acks == _ACKS_ALL and replica.high_watermark <= appended.last_offset:
+            uncommitted.append((replica, appended.last_offset + 1, replica.role))
+        if self._disk_waits.behind:
+            self._wait_for_disk(request, replica, len(records or b""))
         traffic = self._traffic[topic]
         traffic.produces += 1
         if not appended.duplicate:
             added = appended.last_offset - appended.first_offset + 1
             traffic.records_in += added
             traffic.bytes_in += len(records or b"")
-            sampling.note_accepted(session, codec, added)
+            sampling.note_accepted(request.connection.session, codec, added)
         append_time_ms, log_start = appended.log_append_time_ms, appended.log_start_offset
         result = (topic, index, _NO_ERROR, appended.first_offset, append_time_ms, log_start, None, None, ())
         return tuple.__new__(ProduceResult, result)  # without an error message, a leader or record errors
 
-    async def append_prepared(
+    async def finish(
         self,
         request: Request,
         produce: ProduceRequest,
         part: ProducePartition,
-        batch: LongPreparation,
+        unfinished: Unfinished,
         uncommitted: Uncommitted,
     ) -> ProduceResult:
-        """Validate and prepare a batch in steps, or wait for its log, and append the batch.
+        """Validate and prepare a batch in steps, or wait for its log, until the batch has a result.
 
         A new configuration starts the preparation again.
         """
         clock = self._context.clock
-        is_trusted = sampling.is_trusted(request.connection.session)
         validated: tuple[SchemaRule, ...] = ()
-        records: Buffer | None = None
-        while is_wanted(request, produce):
+        prepared: Buffer | None = None
+        prepared_for: LogConfig | None = None
+        while not isinstance(unfinished, BatchInWriting):
+            if not is_wanted(request, produce):
+                code = ErrorCode.NETWORK_EXCEPTION
+                return self.failed(part.topic, part.partition, code, "the client disconnected")
             try:
                 replica = self._replicas.find(part.topic, part.partition)
-                if isinstance(batch, BarredAppend):
+                if isinstance(unfinished, Busy):
                     replica.leads()
-                    await until_unbarred(replica)
+                    await until_ready(unfinished, replica)
                 elif (rules := replica.settings.schema_rules) != validated:
-                    await self._schemas().finish(replica.topic, rules, batch)
+                    await self._schemas().finish(replica.topic, rules, unfinished)
                     validated = rules
                 else:
-                    records = await self._records.prepare(batch, is_trusted=is_trusted)
+                    is_trusted = sampling.is_trusted(request.connection.session)
+                    prepared = await self._records.prepare(unfinished, is_trusted=is_trusted)
+                    prepared_for = unfinished.config
             except KafkaError as error:
                 return self._refuse(request, produce, part, error)
             partition = self._replicas.get(part.topic, part.partition)
             now = clock.monotonic()
-            if records is not None and partition is not None and partition.log.config == batch.config:
-                prepared = part._replace(records=memoryview(records))
-                result = self.append(request, produce, prepared, now, uncommitted, Origin.PREPARED, validated)
+            if prepared is not None and partition is not None and partition.log.config == prepared_for:
+                ready = part._replace(records=memoryview(prepared))
+                answer = self.append(request, produce, ready, now, uncommitted, Origin.PREPARED, validated)
             else:
-                result = self.append(request, produce, part, now, uncommitted, Origin.CLIENT, validated)
-            if isinstance(result, ProduceResult):
+                ready = part
+                answer = self.append(request, produce, part, now, uncommitted, Origin.CLIENT, validated)
+            if isinstance(answer, ProduceResult):
                 self._context.stalls.measured(now, clock.monotonic())
-                return result
-            is_prepared = isinstance(result, BarredAppend) and result.config == batch.config
-            batch, records = result, records if is_prepared else None
-        return self.failed(part.topic, part.partition, ErrorCode.NETWORK_EXCEPTION, "the client disconnected")
+                return answer
+            if isinstance(answer, BatchInWriting):
+                part = ready  # the metrics count the stored bytes
+            unfinished = answer
+        return await self._await_write(request, produce, part, unfinished, uncommitted)
+
+    async def _await_write(
+        self,
+        request: Request,
+        produce: ProduceRequest,
+        part: ProducePartition,
+        batch: BatchInWriting,
+        uncommitted: Uncommitted,
+    ) -> ProduceResult:
+        replica = batch.replica
+        if replica.role is batch.role:
+            await until_ready(batch.queued.busy, replica)
+        if replica.role is not batch.role:  # as for any uncommitted batch, the records may or may not stay
+            request.connection.keep_lent_frame()
+            return self._refuse(request, produce, part, KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER))
+        try:
+            appended = batch.queued.result()
+        except KafkaError as error:
+            return self._refuse(request, produce, part, error)
+        except StorageError as error:
+            return self._unwritten(request, produce, part, error)
+        return self._accept(request, produce, part, batch.codec, replica, appended, uncommitted)
 
     def unverified(self, request: Request, part: ProducePartition, code: ErrorCode) -> ProduceResult:
         """Refuse a batch whose transaction the coordinator did not confirm."""

@@ -8,9 +8,10 @@ coordinator also adds the partition to the transaction (KIP-890).
 
 Every request enters `ProduceHandler.handle`, which appends one plain batch itself: the fast path. It passes
 any other request to the general path, `_begin`, which usually responds before it returns. A task finishes the
-general path if the request needs the coordinator, has many partitions, or has a large batch that must be
-decoded. The connection's next request waits for that task, so a producer's batches stay in order. On both
-paths `BatchAppender.append` checks the client's right to write, leadership and sequence.
+general path if the request needs the coordinator, has many partitions, or has a large batch, which is decoded
+in steps or written by a thread. The connection's next request waits for that task, so a producer's batches
+stay in order. On both paths `BatchAppender.append` checks the client's right to write, leadership and
+sequence.
 """
 
 from __future__ import annotations
@@ -39,7 +40,12 @@ from kafkawire.steps import Steps
 from kafkawire.versions.transactions import produce_adds_partitions
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.awaited_produce import AwaitedProduce
-from kraft.server.broker.handlers.records.batch_appender import BatchAppender, Uncommitted, is_wanted
+from kraft.server.broker.handlers.records.batch_appender import (
+    BatchAppender,
+    Uncommitted,
+    Unfinished,
+    is_wanted,
+)
 from kraft.server.broker.handlers.records.leader_hints import LeaderHint, endpoints_of_hints, hints_in_steps
 from kraft.server.broker.handlers.records.produce_rights import lacks_transaction
 from kraft.server.broker.network.connection import ClientConnection
@@ -51,7 +57,6 @@ from kraft.server.broker.transactions.verification import PartitionCheck, Transa
 from kraft.server.stepping.budgets import PASS_BUDGET, PRODUCED_PARTITIONS_PER_STEP
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.stepping.steps import clear_in_steps, in_chunks
-from logstore.preparation import LongPreparation
 from replication.leader import ReplicaRole
 from replication.partition import LocalReplica
 
@@ -71,8 +76,8 @@ class _Progress(msgspec.Struct):
     results: list[ProduceResult] = []
     """The results so far, in request order. Their number is the position of the next partition."""
     uncommitted: Uncommitted = []
-    unprepared: LongPreparation | None = None
-    """The work that the next partition's batch needs before its append."""
+    unfinished: Unfinished | None = None
+    """The reason why the next partition's batch has no result yet."""
     lacks_transaction: bool = False
     """Whether the client may not use the transactional id, which fails every batch of the request."""
 
@@ -120,8 +125,8 @@ class ProduceHandler:
             self._context.stalls.measured(began, now)
         if isinstance(result, ProduceResult):
             return self._respond(request, produce, [result], uncommitted, now)
-        # Nothing is appended yet: a task must first decode the large batch, or wait for a roll.
-        self._in_task(request, partial(self._finish, _Progress(request, produce, unprepared=result)))
+        # A task must wait for the write of a large batch or for a roll, or must decode the batch.
+        self._in_task(request, partial(self._finish, _Progress(request, produce, unfinished=result)))
         return None
 
     def _respond(
@@ -202,7 +207,7 @@ class ProduceHandler:
         )
 
     def _append_turn(self, progress: _Progress) -> float:
-        """Append until the request ends, the turn ends, or a batch needs preparation. Returns the time."""
+        """Append until the request ends, the turn ends, or a batch must wait. Returns the time."""
         request, produce, results = progress.request, progress.produce, progress.results
         append, monotonic, uncommitted = self._appender.append, self._clock.monotonic, progress.uncommitted
         may_refuse = progress.refused or progress.lacks_transaction or produce.acks not in _VALID_ACKS
@@ -212,8 +217,8 @@ class ProduceHandler:
             refusal = self._refusal(progress, part) if may_refuse else None
             result = refusal or append(request, produce, part, now, uncommitted)
             now = monotonic()
-            if isinstance(result, LongPreparation):
-                progress.unprepared = result
+            if not isinstance(result, ProduceResult):
+                progress.unfinished = result
                 break
             results.append(result)
             if now - began > PASS_BUDGET:
@@ -241,7 +246,7 @@ class ProduceHandler:
         """Continue in a task. The connection keeps the request's bytes, and pauses meanwhile."""
         connection = request.connection
         slot = connection.defer(hold=True)
-        connection.keep_frame()
+        connection.lend_frame()
         connection.pause(Pause.LONG_REQUEST)
 
         async def run() -> None:
@@ -296,16 +301,16 @@ class ProduceHandler:
         """Take turns until each partition has a result. All tasks together take one turn in each pass."""
         request, produce, results = progress.request, progress.produce, progress.results
         while len(results) < len(produce.partitions) and is_wanted(request, produce):
-            batch = progress.unprepared
+            batch = progress.unfinished
             if batch is not None:
-                part, progress.unprepared = produce.partitions[len(results)], None
+                part, progress.unfinished = produce.partitions[len(results)], None
                 results.append(
-                    await self._appender.append_prepared(request, produce, part, batch, progress.uncommitted)
+                    await self._appender.finish(request, produce, part, batch, progress.uncommitted)
                 )
                 continue
             async with self._one_at_a_time:
                 self._append_turn(progress)
-                if progress.unprepared is None:
+                if progress.unfinished is None:
                     await asyncio.sleep(0)
 
     async def _respond_in_steps(self, progress: _Progress, slot: ResponseSlot) -> None:

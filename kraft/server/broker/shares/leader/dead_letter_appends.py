@@ -13,15 +13,16 @@ from typing import Any, Final
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import stamp_create_time
-from kraft.server.broker.disks.barred_appends import until_unbarred
 from kraft.server.broker.record_work import RecordWork
 from kraft.server.broker.shares.context import ShareContext
 from kraft.server.broker.transactions.markers import AwaitedCommit
+from kraft.server.stepping.log_waits import until_ready
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
+from logstore.config import LogConfig
 from logstore.disk.storage import StorageError, StorageFullError
-from logstore.log import LogAppendInfo, Origin
-from logstore.preparation import BarredAppend, LongPreparation
+from logstore.log import Busy, LogAppendInfo, Origin, QueuedAppend
+from logstore.preparation import LongPreparation
 from metadata.image import INTERNAL_TOPICS, TopicImage
 from replication.full_replicas import why_no_room
 from replication.leader import LeaderRole
@@ -65,18 +66,20 @@ async def _write(context: ShareContext, topic_id: bytes, index: int, sent: bytes
         raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION)
     batch = bytearray(sent)
     stamp_create_time(batch, context.clock.wall_ms())
-    appended = _append(context, replica, memoryview(batch), Origin.CLIENT)
+    appended = await _append(context, replica, memoryview(batch), Origin.CLIENT)
     prepared: Buffer | None = None
-    while isinstance(appended, LongPreparation):
-        if isinstance(appended, BarredAppend):
-            await until_unbarred(replica)
+    prepared_for: LogConfig | None = None
+    while not isinstance(appended, LogAppendInfo):
+        if isinstance(appended, Busy):
+            await until_ready(appended, replica)
         else:
             prepared = await RecordWork(context.turns).prepare(appended, is_trusted=False)
+            prepared_for = appended.config
         replica = context.replicas.find(topic_id, index)
-        if prepared is not None and replica.log.config == appended.config:
-            appended = _append(context, replica, memoryview(prepared), Origin.PREPARED)
+        if prepared is not None and replica.log.config == prepared_for:
+            appended = await _append(context, replica, memoryview(prepared), Origin.PREPARED)
         else:
-            prepared, appended = None, _append(context, replica, memoryview(batch), Origin.CLIENT)
+            appended = await _append(context, replica, memoryview(batch), Origin.CLIENT)
     traffic = context.traffic[topic_id]
     traffic.records_in += appended.last_offset - appended.first_offset + 1
     traffic.bytes_in += len(batch)
@@ -85,15 +88,20 @@ async def _write(context: ShareContext, topic_id: bytes, index: int, sent: bytes
         raise KafkaError(code)
 
 
-def _append(
+async def _append(
     context: ShareContext, replica: LocalReplica, batch: memoryview, origin: Origin
-) -> LogAppendInfo | LongPreparation:
+) -> LogAppendInfo | LongPreparation | Busy:
     leader = replica.check_append(_ACKS_ALL)
     if shortage := why_no_room(leader, replica.settings.min_insync_replicas):
         _check_reserve(context, replica, len(batch), shortage)
     now, now_ms = context.clock.monotonic(), context.clock.wall_ms()
     try:
         appended = replica.append(batch, _ACKS_ALL, now, now_ms, origin, uses_reserve=bool(shortage))
+        if isinstance(appended, QueuedAppend):
+            await until_ready(appended.busy, replica)
+            if replica.role is not leader:
+                raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+            appended = appended.result()
     except StorageFullError as error:
         raise KafkaError(NO_ROOM if shortage else ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error
     except StorageError as error:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-import threading
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -11,13 +11,11 @@ from kafkawire.batches.control_records import ControlType, build_control_batch
 from kafkawire.records import build_batch
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
-from logstore.log import Log, Origin
-from logstore.owed_syncs import sync_here
-from logstore.preparation import BarredAppend
-from logstore.recovery.repair import prepare_repair, repairing
-from logstore.remote.offloading import DueSegments, offload
+from logstore.log import Busy, Log, Origin
+from logstore.remote.offloading import DueSegments
 from logstore.remote.remote_log import RemoteLog
 from logstore.steps import run
+from tests.served_logs import finish_changes, queued_jobs, serve, sync, take_step, when_ready
 
 CONFIG = LogConfig(segment_bytes=400, keeps_manifest=True, retention_ms=-1)
 PLAIN = build_batch([(1, None, bytes(60))])
@@ -38,19 +36,17 @@ def abort(producer: int) -> bytes:
 
 def opened(storage: MemoryStorage, name: str = "t-0", config: LogConfig = CONFIG, synced: int = 0) -> Log:
     log = Log.open(storage, name, config, now_ms=0, recovery_point=synced)
-    log.owed.lock, log.owed.observers = threading.Lock(), (lambda: None,)
+    serve(log)
     return log
 
 
 def written(log: Log, *batches: bytes) -> Log:
     """Append and sync."""
     for batch in batches:
-        while isinstance(log.append_as_leader(batch, 0, 1, origin=Origin.COORDINATOR), BarredAppend):
-            log.integrity.content.settle()
-    log.integrity.content.settle()
-    for file in log.files_to_sync():
-        file.sync()
-    log.synced_to(log.end_offset)
+        while isinstance(log.append_as_leader(batch, 0, 1, origin=Origin.COORDINATOR), Busy):
+            finish_changes(log)
+    sync(log)
+    finish_changes(log)
     return log
 
 
@@ -60,8 +56,8 @@ def find_damage(log: Log) -> None:
         run(log.integrity.scrub(4096))
 
 
-def owe_roll(log: Log) -> None:
-    assert isinstance(log.append_as_leader(PLAIN, 0, 1), BarredAppend)
+def queue_roll(log: Log) -> None:
+    assert isinstance(log.append_as_leader(PLAIN, 0, 1), Busy)
 
 
 def copy_from(source: Log, repair) -> None:
@@ -82,15 +78,18 @@ def without_new_segments(steps, storage: MemoryStorage):
         yield step
 
 
-def test_a_repair_does_not_repeat_an_owed_roll() -> None:
+def test_a_repair_does_not_repeat_a_queued_roll() -> None:
     storage = MemoryStorage(random.Random(0))
     log, source = (written(opened(storage, name), PLAIN, PLAIN, PLAIN) for name in ("t-0", "source"))
     storage.flip_bit(f"t-0/{0:020}.log", IN_SECOND_BATCH)
     find_damage(log)
-    owe_roll(log)
-    with repairing(log.integrity, 3, 1000) as repair:
+    queue_roll(log)
+    for step in log.prepare_repair():
+        take_step(log, step)
+    with log.repairing(3, 1000) as repair:
         copy_from(source, repair)
-        run(repair.finish())
+        for step in repair.finish():
+            take_step(log, step)
     assert (log.segment_count, log.integrity.damaged) == (2, {})
 
 
@@ -99,12 +98,13 @@ def test_a_repair_of_the_active_segment_rolls_in_steps_for_a_thread() -> None:
     log = written(opened(storage), PLAIN, PLAIN, PLAIN)
     storage.flip_bit(f"t-0/{0:020}.log", IN_SECOND_BATCH)
     find_damage(log)
-    steps, names = prepare_repair(log.integrity), storage.list("t-0")
+    steps, names = log.prepare_repair(), storage.list("t-0")
     first = next(steps)
     assert storage.list("t-0") == names
-    first()
-    run(steps)
-    assert (log.segment_count, list(prepare_repair(log.integrity))) == (2, [])
+    take_step(log, first)
+    for step in steps:
+        take_step(log, step)
+    assert (log.segment_count, list(log.prepare_repair())) == (2, [])
 
 
 def test_a_roll_at_any_step_of_a_repair_keeps_the_rebuilt_transactions() -> None:
@@ -117,14 +117,13 @@ def test_a_roll_at_any_step_of_a_repair_keeps_the_rebuilt_transactions() -> None
         log, steps = opened(storage, synced=3), 0
         find_damage(log)
         assert log.producers.incomplete
-        with repairing(log.integrity, 6, 1000) as repair:
+        with log.repairing(6, 1000) as repair:
             copy_from(source, repair)
             for steps, step in enumerate(without_new_segments(repair.finish(), storage)):
                 if steps == rolls_at:
-                    owe_roll(log)
-                    next(log.owed.syncs())  # a thread has the roll's files to write
-                if step is not None:
-                    step()
+                    queue_roll(log)
+                    next(queued_jobs(log))  # a thread has the roll's files to write
+                take_step(log, step)
         found = opened(storage, synced=written(log, PLAIN).end_offset)
         assert found.aborted_transactions(0, 6) == [(7, 1), (8, 3)], rolls_at
         if rolls_at > steps:
@@ -139,8 +138,7 @@ def test_an_offload_that_is_called_again_keeps_the_only_state_of_the_producers()
         log = written(opened(storage, config=config), transactional(7), PLAIN, PLAIN, PLAIN)
         storage.remove(f"t-0/{3:020}.snapshot")
         log.remote = RemoteLog(0, log.end_offset, epochs=tuple(log.view.epochs))
-        while not offload(log, DueSegments(3, 0), 3, 8):
-            sync_here(log.owed.syncs())
-        sync_here(log.owed.syncs())
+        assert when_ready(log, partial(log.offload, DueSegments(3, 0), 3, 8)) == 1
+        finish_changes(log)
         storage.crash()
         assert opened(storage, config=config, synced=4).first_undecided() == 0

@@ -14,10 +14,10 @@ from kraft.server.broker.coordination import host
 from kraft.server.broker.coordination.runtime import LogRecord, ShardDecision, TransactionOwner
 from kraft.server.broker.transactions import markers
 from logstore.config import LogConfig
-from logstore.owed_syncs import sync_here
 from metadata.image import CONSUMER_OFFSETS
 from tests.background import running
 from tests.broker.coordination.test_coordinator_runtime import Scene, count, error_of, run_callbacks, value
+from tests.served_logs import finish_changes, serve
 
 OWNER = TransactionOwner(9, 0)
 
@@ -27,7 +27,7 @@ async def full(make_replica, clock) -> Scene:
     """A shard with the count 2, whose next batch needs a roll. The test is the log's thread."""
     scene = Scene(make_replica("counters", config=LogConfig(segment_bytes=200)), clock)
     scene.lead()
-    scene.replica.partition.log.owed.observers = (lambda: None,)
+    serve(scene.replica.partition.log)
     for _ in range(2):
         await scene.runtime.submit(0, count(b"a"))
     return scene
@@ -36,8 +36,8 @@ async def full(make_replica, clock) -> Scene:
 async def finish_rolls(scene: Scene) -> None:
     partition = scene.replica.partition
     await run_callbacks()
-    while partition.log.owed.changes:
-        sync_here(partition.log.owed.syncs())
+    while partition.log.busy() is not None:
+        finish_changes(partition.log)
         partition.notify_watchers()
         await run_callbacks()
 
@@ -130,7 +130,7 @@ async def test_a_marker_that_is_sent_again_does_not_overtake_its_waiting_copy(fu
     writer, log = writer_of(full, clock), full.replica.partition.log
     first = write_marker(writer, "orders")
     await run_callbacks()
-    sync_here(log.owed.syncs())
-    assert (await write_marker(writer, "orders"), log.end_offset) == ([[ErrorCode.REQUEST_TIMED_OUT]], 2)
-    full.replica.partition.notify_watchers()
+    finish_changes(log)
+    again = Marker(OWNER, ControlType.COMMIT, 0, (("orders", 0),))
+    assert (await writer.write([again]), log.end_offset) == ([[ErrorCode.REQUEST_TIMED_OUT]], 2)
     assert await first == await write_marker(writer, "orders") == [[ErrorCode.NONE]]

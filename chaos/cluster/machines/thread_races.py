@@ -1,0 +1,36 @@
+"""Lets the disk threads of a history race with the event loops.
+
+Simulated batches are small, so without this module no thread would ever write one. And a job would be one
+indivisible event, inside which no race could show.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from chaos.cluster.plan import Plan
+from chaos.simulation.disk import SimulatedDisk
+from chaos.simulation.paused_jobs import JobPauses
+from chaos.simulation.planting import replaced
+from kraft.server.broker.disks import change_runner
+
+RACING_SHARE: Final = 0.3
+"""The share of the histories with such races. `--without thread-races` leaves them out."""
+LARGE_APPEND_BYTES: Final = (1, 100, 200)
+
+
+@contextmanager
+def thread_races(plan: Plan) -> Iterator[None]:
+    """In some histories, let threads write most batches, and let jobs pause between their file operations."""
+    rng = plan.chance("thread races")
+    if rng.random() >= RACING_SHARE or not plan.has("thread-races"):
+        yield
+        return
+    pauses, large = JobPauses(rng), rng.choice(LARGE_APPEND_BYTES)
+    try:
+        with replaced([(SimulatedDisk, "pauses", pauses), (change_runner, "LARGE_APPEND_BYTES", large)]):
+            yield
+    finally:
+        pauses.end_all()

@@ -1,0 +1,111 @@
+"""The results of appends, and the write of large batches in a thread.
+
+A thread writes behind the log end, where no reader looks. The log's owner counts the batches only after the
+write has succeeded. Until then the log end, the indexes, the producers' state and the leader epochs are as
+before, and all other appends are answered with `Busy`. So each check that preceded the write, such as that of
+a producer's sequence number, still holds when the batches are counted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator
+
+import msgspec
+
+from kafkawire.aliases import Buffer
+from kafkawire.errors import KafkaError
+from logstore.busy import Busy
+from logstore.changes import Change, ChangeKind, Job
+from logstore.content import LogContent
+from logstore.disk.storage import StorageError, StorageFullError
+from logstore.invariants import violated
+from logstore.segments.segment import Segment
+
+
+class LogAppendInfo(msgspec.Struct, frozen=True, gc=False):
+    """The offsets of an append. An empty append has `last_offset` below `first_offset`."""
+
+    first_offset: int
+    last_offset: int
+    log_append_time_ms: int
+    """The LogAppendTime; -1 if the records keep their CreateTime."""
+    log_start_offset: int
+    duplicate: bool
+    """Whether the log already had the batch at these offsets, so nothing was written."""
+
+
+class QueuedAppend:
+    """An append that the log has accepted, and that takes place in the queue. Do not repeat the append.
+
+    Wait for `busy`, and then ask for the `result`. The records' buffer must not change until `busy` is over.
+    """
+
+    def __init__(self, content: LogContent, appending: Generator[Job, None, LogAppendInfo], kind: ChangeKind):
+        self._content = content
+        self._outcome: LogAppendInfo | KafkaError | StorageError | None = None
+        self._end_before = content.end_offset
+        self.on_appended: Callable[[], None] | None = None
+        """Called as soon as the append has ended, if it has added records: before any other append."""
+        self.busy = content.changes.submit(self._keeping_outcome(appending), kind, self._ended) or _over()
+
+    def _keeping_outcome(self, appending: Generator[Job, None, LogAppendInfo]) -> Change:
+        try:
+            self._outcome = yield from appending
+        except (KafkaError, StorageFullError) as refusal:
+            self._outcome = refusal
+        except StorageError as failure:
+            self._outcome = failure
+            if self._content.changes.is_served:
+                raise  # the caller may have stopped waiting, so the runner must report the failed disk
+
+    def _ended(self) -> None:
+        if self.on_appended is not None and self._content.end_offset > self._end_before:
+            self.on_appended()
+
+    def result(self) -> LogAppendInfo:
+        """The result, or the error, that the append would have had without the queue. Ask only once."""
+        if not self.busy.is_over:
+            violated("a queued append is awaited before its result", log=self._content.directory)
+        outcome, self._outcome = self._outcome, None  # a kept error would keep the records' buffer
+        if outcome is None:
+            raise StorageError(self._content.directory, self._content.failure or "the log was deleted")
+        if isinstance(outcome, LogAppendInfo):
+            return outcome
+        raise outcome
+
+
+def _over() -> Busy:
+    busy = Busy()
+    busy.end()
+    return busy
+
+
+def queue_append(
+    content: LogContent, appending: Generator[Job, None, LogAppendInfo], kind: ChangeKind
+) -> LogAppendInfo | QueuedAppend:
+    """Queue an append. In a log that no shell serves, the append has ended when this function returns."""
+    content.save_snapshot_if_due()
+    queued = QueuedAppend(content, appending, kind)
+    return queued.result() if queued.busy.is_over else queued
+
+
+def writing_in_thread(
+    content: LogContent, data: Buffer, batches: int, verify: Callable[[], None]
+) -> Generator[Job, None, Segment]:
+    """As `LogContent.write`, in a thread that first calls `verify`. Raises KafkaError, StorageError."""
+    segment = content.segments.active
+    write_at, position = segment.file.appender(), segment.size
+
+    def verify_and_write() -> None:
+        verify()
+        write_at(position, data)
+
+    try:
+        yield from content.changes.in_thread(verify_and_write)
+    except StorageError as error:
+        content.undo_write(error)
+        raise
+    if segment is not content.segments.active or segment.size != position:
+        violated("nothing moves the log end during a write", log=content.directory, position=position)
+    content.note_write(len(data), batches)
+    return segment

@@ -1,0 +1,194 @@
+"""Shortens a log at its end: truncates it, empties it, or lets it begin at another offset.
+
+Each operation has two parts. The first part runs at once on a log without queued changes. It changes the
+log's state, and renames the files of dropped segments. The second part is a queued BARRIER change, which
+makes the result durable before any new batch is written. Without that barrier, a power loss could leave new
+batches in front of old ones, or bring back a dropped segment behind a shorter log.
+
+All functions raise StorageError, which fails the log.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+
+from logstore.busy import Busy
+from logstore.changes import Change, ChangeKind
+from logstore.checkpoints import LEADER_EPOCHS, encode_entries
+from logstore.content import LogContent
+from logstore.disk.storage import DirectoryNames, StorageError, StorageFullError
+from logstore.epochs import NO_EPOCH, EpochCache
+from logstore.invariants import violated
+from logstore.manifest import Listing
+from logstore.producers.producers import ProducerStates
+from logstore.producers.replay import restore_producers
+from logstore.remote.remote_log import RemoteLog
+from logstore.segments.segment_files import FileSync
+
+
+def truncate(content: LogContent, offset: int) -> Busy | None:
+    """Remove the batch that contains `offset`, all later batches, and the state derived from them.
+
+    `offset` must not precede the first segment. The manifest must stop listing a segment before that segment
+    goes, or the next start would take the missing segment for damage. That write is queued, and answers Busy.
+    """
+    first = content.segments.first_offset
+    if offset < first:
+        violated("a truncation ends within the segments", log=content.directory, offset=offset, first=first)
+    content.changes.require_none(ChangeKind.BACKGROUND, "truncate")
+    if offset >= content.end_offset:
+        if content.epochs.truncate_end(content.end_offset):
+            content.changes.submit(content.saving_epochs(), ChangeKind.BARRIER)
+        return None
+    kept = content.segments.all[: content.segments.holding(offset) + 1]
+    listing = Listing.of(content.local_start, kept, content.purges.end, content.log_start)
+    if content.manifest.differs_from(listing):
+        recording = content.recording(listing, durable=content.syncs_each_append)
+        if (busy := content.changes.submit(recording, ChangeKind.BARRIER)) is not None:
+            return busy
+    with content.all_or_failed():
+        _drop_batches(content, offset)
+    return None
+
+
+def _drop_batches(content: LogContent, offset: int) -> None:
+    content.note_truncation(offset)
+    drops_segments = offset < content.segments.active.base_offset
+    content.segments.truncate(offset)
+    end = content.end_offset = content.segments.active.next_offset
+    content.durability.lower(end)
+    content.cleaned_to = min(content.cleaned_to, end)
+    content.local_start = min(content.local_start, end)
+    content.log_start = min(content.log_start, end)
+    content.update_manifest()
+    content.snapshots.remove_after(end)
+    if content.producers.depends_on(end):
+        segments, expiry = content.segments.all, content.producer_expiry
+        content.producers = restore_producers(content.snapshots, segments, end, expiry)
+    # The removal of snapshots can wait for the next sync. After a power loss, recovery detects stale files.
+    content.durability.names_changed = True
+    drops_epochs = content.epochs.truncate_end(end)
+    content.changes.submit(_truncating_files(content, drops_segments, drops_epochs), ChangeKind.BARRIER)
+
+
+def _truncating_files(content: LogContent, has_dropped_segments: bool, has_dropped_epochs: bool) -> Change:
+    if has_dropped_segments:  # if a power loss restored those segments, the log would have a hole
+        yield DirectoryNames(content.storage, content.directory)
+    content.segments.active.truncate_file()
+    yield content.segments.active.file.for_write_back()  # so that no power loss mixes old and new bytes
+    if has_dropped_epochs:  # not earlier: batches that a power loss restores would contradict the checkpoint
+        yield from content.saving_epochs()
+
+
+def reset(content: LogContent, offset: int) -> None:
+    """Drop everything, and start empty at `offset`."""
+    content.changes.require_none(ChangeKind.BACKGROUND, "reset")
+    _drop_all(content, offset, keeps_purges=False)
+    content.changes.submit(_syncing_empty_log(content), ChangeKind.BARRIER)
+
+
+def _drop_all(content: LogContent, offset: int, *, keeps_purges: bool) -> None:
+    with content.all_or_failed():
+        content.note_truncation(offset)
+        content.manifest.remove(content.directory)
+        _replace_segments(content, offset)
+        content.log_start = content.local_start = content.end_offset = content.cleaned_to = offset
+        if content.purges.end and not keeps_purges:
+            content.purges.store(0)
+        content.epochs.truncate_end(0)
+
+
+def _replace_segments(content: LogContent, offset: int) -> None:
+    """Replace all segments by an empty one at `offset`, and forget the producers."""
+    # The mark of the first segment must never lie before that segment, so it rises first and falls last.
+    first = content.segments.first_offset
+    content.mark_first(first, max(first, offset))
+    content.segments.reset(offset, content.config, content.now_ms)
+    content.mark_first(max(first, offset), offset)
+    content.snapshots.remove_after(-1)
+    content.producers = ProducerStates()
+    content.durability.names_changed = True
+
+
+def _syncing_empty_log(content: LogContent) -> Change:
+    yield from content.recording_present_parts()
+    yield from content.saving_epochs()
+    yield FileSync(content.storage, f"{content.directory}/{LEADER_EPOCHS}")
+    yield DirectoryNames(content.storage, content.directory)
+
+
+def preparing_start_inside_batch(content: LogContent, base_offset: int) -> Change:
+    """The part of a BARRIER change that must precede `begin_inside_batch`."""
+    try:
+        has_remains = content.epochs.latest != NO_EPOCH or content.segments.size > 0
+        if has_remains:  # a power loss could bring the remains back. The purges belong to the coming batches
+            _drop_all(content, content.local_start, keeps_purges=True)
+            yield from _syncing_empty_log(content)
+        # Only the manifest will know the log start. Without it, a crash would revive the deleted records.
+        listing = Listing(content.local_start, (), base_offset, content.purges.end)
+        yield from content.recording(listing, durable=content.syncs_each_append)
+    except StorageError as error:
+        content.fail(str(error))
+        raise
+
+
+def begin_inside_batch(content: LogContent, base_offset: int) -> None:
+    """Let the segment of an empty log start below the log start.
+
+    DeleteRecords may put a leader's log start inside a batch, and a follower must copy that batch whole. For
+    example, the log starts at 7, and the first batch has the offsets 5 to 9. The segment then begins at 5.
+    """
+    with content.all_or_failed():
+        content.note_truncation(base_offset)
+        _replace_segments(content, base_offset)
+        content.end_offset = content.cleaned_to = base_offset
+
+
+def taking_remote_head(
+    content: LogContent, remote: RemoteLog, producers: ProducerStates, on_taken: Callable[[], None]
+) -> Change:
+    """Let a log that is empty at the start of `remote` go on from the end of `remote`.
+
+    The new segment comes last, since it makes the other files count. A full disk leaves the log empty, and
+    `on_taken` is then not called.
+    """
+    storage, directory, end = content.storage, content.directory, remote.end_offset
+    epochs = EpochCache(remote.epochs)
+    epochs.truncate_start(remote.start_offset)
+    epochs.truncate_end(end)
+    try:
+        yield FileSync(storage, content.snapshots.save(end, producers))
+        yield from content.changes.replace_file(
+            storage, directory, LEADER_EPOCHS, encode_entries(epochs.entries)
+        )
+    except StorageFullError:
+        content.snapshots.remove(end)
+        return
+    with content.all_or_failed():
+        _begin_behind(content, remote, producers, epochs)
+    yield from content.recording(content.requested_listing(), durable=True)
+    yield DirectoryNames(storage, directory)
+    content.durability.recovery_point = end
+    on_taken()
+
+
+def _begin_behind(
+    content: LogContent, remote: RemoteLog, producers: ProducerStates, epochs: EpochCache
+) -> None:
+    start, end = remote.start_offset, remote.end_offset
+    content.truncations += 1
+    content.producers = producers
+    content.epochs = epochs
+    if start < end:
+        content.manifest.remove(content.directory)
+        content.mark_first(start, end)
+        content.segments.reset(end, content.config, content.now_ms)
+        content.local_start = content.end_offset = end
+        content.durability.names_changed = True
+    content.cleaned_to = min(remote.compacted_to, end)
+    if remote.compacted_to:
+        content.purges.store(min(remote.purged_to, end))
+    if start < end and len(producers):
+        with contextlib.suppress(StorageFullError):
+            content.durability.unsynced.append(content.snapshots.save_head(end, producers))

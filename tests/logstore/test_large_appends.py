@@ -1,0 +1,172 @@
+"""A thread verifies and writes large batches. The log counts them afterwards, and is busy meanwhile."""
+
+from __future__ import annotations
+
+import pytest
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import ControlType, build_batch, build_control_batch, stamp
+from logstore.changes import run_job
+from logstore.disk.storage import StorageError, StorageFullError
+from logstore.invariants import ViolatedInvariantError
+from logstore.log import Busy, Log, LogAppendInfo, Origin, QueuedAppend
+from tests.served_logs import finish_changes, queued_jobs, serve, when_ready
+
+LARGE = 500
+SEGMENT = f"/data/t-0/{0:020}.log"
+
+
+def batch(size: int = LARGE, sequence: int | None = None) -> bytearray:
+    producer = {} if sequence is None else {"producer_id": 7, "producer_epoch": 0, "base_sequence": sequence}
+    return bytearray(build_batch([(1, None, bytes(size))], **producer))
+
+
+def copied(offset: int, epoch: int = 0, size: int = LARGE) -> bytearray:
+    records = batch(size)
+    stamp(records, 0, offset, epoch)
+    return records
+
+
+def corrupt(records: bytearray) -> bytearray:
+    records[-2] ^= 1
+    return records
+
+
+def append_large(log: Log, role: str, change=lambda records: records) -> QueuedAppend:
+    if role == "leader":
+        queued = log.append_as_leader(change(batch()), 0, 1)
+    else:
+        queued = log.append_as_follower(change(copied(log.end_offset)))
+    assert isinstance(queued, QueuedAppend)
+    return queued
+
+
+@pytest.fixture
+def log(open_log) -> Log:
+    return serve(open_log(segment_bytes=2000), LARGE)
+
+
+both_roles = pytest.mark.parametrize("role", ["leader", "follower"])
+
+
+def test_a_small_batch_is_written_at_once(log: Log) -> None:
+    assert isinstance(log.append_as_leader(batch(10), 0, 1), LogAppendInfo)
+    assert isinstance(log.append_as_follower(copied(1, size=10)), LogAppendInfo)
+    assert (log.end_offset, log.busy()) == (2, None)
+
+
+@both_roles
+def test_a_large_batch_counts_only_after_its_write(log: Log, memory, role: str) -> None:
+    queued, ends_seen = append_large(log, role), []
+    queued.on_appended = lambda: ends_seen.append(log.end_offset)
+    assert memory.open(SEGMENT).size() == 0
+    jobs = queued_jobs(log)
+    run_job(next(jobs))
+    assert memory.open(SEGMENT).size() > LARGE
+    assert (log.end_offset, log.read(0, 9999, up_to=9).size, ends_seen) == (0, 0, [])
+    assert list(jobs) == []
+    assert (queued.result().last_offset, ends_seen) == (0, [1])
+    assert log.read(0, 9999, up_to=1).verify()
+
+
+@both_roles
+def test_no_append_overtakes_a_large_one(log: Log, role: str) -> None:
+    queued = append_large(log, role)
+    marker = build_control_batch(
+        ControlType.ABORT, timestamp=1, producer_id=7, producer_epoch=0, coordinator_epoch=0
+    )
+    assert log.append_as_leader(batch(10), 0, 1) is queued.busy
+    assert log.append_as_leader(marker, 0, 1, origin=Origin.COORDINATOR) is queued.busy
+    assert log.append_as_follower(copied(0, size=10)) is queued.busy
+    assert log.truncate_to(0) is log.reset_to(5) is queued.busy
+
+
+@pytest.mark.parametrize(
+    "operation",
+    [
+        lambda log: log.assign_epoch(3),
+        Log.close,
+        Log.sync,
+        Log.prepare_summary,
+        lambda log: log.relocate("a", "b"),
+    ],
+)
+def test_a_forgotten_wait_is_a_violated_invariant(log: Log, operation) -> None:
+    queued = append_large(log, "leader")
+    with pytest.raises(ViolatedInvariantError):
+        queued.result()
+    with pytest.raises(ViolatedInvariantError):
+        operation(log)
+
+
+def test_a_retry_during_the_write_is_a_duplicate(log: Log) -> None:
+    first = log.append_as_leader(batch(sequence=0), 0, 1)
+    assert isinstance(log.append_as_leader(batch(sequence=0), 0, 1), Busy)
+    retry = when_ready(log, lambda: log.append_as_leader(batch(sequence=0), 0, 1))
+    assert (first.result().first_offset, retry.first_offset, retry.duplicate) == (0, 0, True)
+    assert log.end_offset == 1
+
+
+@pytest.mark.parametrize("sequence", [0, 5], ids=["duplicate", "out of order"])
+def test_a_corrupt_batch_is_refused_for_its_checksum_before_its_sequence(log: Log, sequence: int) -> None:
+    log.append_as_leader(batch(10, sequence=0), 0, 1)
+    with pytest.raises(KafkaError) as refusal:
+        log.append_as_leader(corrupt(batch(sequence=sequence)), 0, 1)
+    assert refusal.value.code is ErrorCode.CORRUPT_MESSAGE
+
+
+@both_roles
+def test_the_thread_writes_no_corrupt_batch(log: Log, memory, role: str) -> None:
+    queued = append_large(log, role, corrupt)
+    queued.on_appended = pytest.fail
+    finish_changes(log)
+    with pytest.raises(KafkaError) as refusal:
+        queued.result()
+    assert refusal.value.code is ErrorCode.CORRUPT_MESSAGE
+    assert (log.end_offset, memory.open(SEGMENT).size(), log.failed) == (0, 0, None)
+
+
+@both_roles
+def test_a_full_disk_refuses_the_batch_and_leaves_no_bytes(log: Log, memory, role: str) -> None:
+    memory.capacity = memory.used + LARGE // 2
+    queued = append_large(log, role)
+    finish_changes(log)
+    with pytest.raises(StorageFullError):
+        queued.result()
+    assert (log.end_offset, memory.open(SEGMENT).size(), log.failed) == (0, 0, None)
+
+
+@both_roles
+def test_a_failed_write_reaches_the_runner_even_if_nobody_waits(log: Log, memory, role: str) -> None:
+    memory.fail_writes(1)
+    queued = append_large(log, role)
+    with pytest.raises(StorageError):
+        finish_changes(log)
+    assert queued.busy.is_over
+    assert log.end_offset == 0
+
+
+def test_a_sync_does_not_wait_for_the_write_and_does_not_cover_it(log: Log) -> None:
+    log.append_as_leader(batch(10), 0, 1)
+    when_ready(log, log.files_to_sync)
+    log.synced_to(1)
+    append_large(log, "leader")
+    assert isinstance(log.files_to_sync(), list)
+    finish_changes(log)
+    log.synced_to(1)
+    assert (log.recovery_point, log.end_offset) == (1, 2)
+
+
+def test_copied_batches_that_need_rolls_are_one_append(log: Log) -> None:
+    queued = log.append_as_follower(b"".join(copied(offset, epoch=offset // 4) for offset in range(8)))
+    finish_changes(log)
+    appended = queued.result()
+    assert (appended.first_offset, appended.last_offset, log.segment_count) == (0, 7, 3)
+    assert [log.epoch_at(offset) for offset in (3, 4)] == [0, 1]
+
+
+def test_a_moving_log_writes_large_batches_at_once(log: Log) -> None:
+    log.is_moving = True
+    assert isinstance(log.append_as_leader(batch(), 0, 1), LogAppendInfo)
+    log.is_moving = False
+    append_large(log, "leader")
