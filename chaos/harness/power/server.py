@@ -194,7 +194,26 @@ class FileServer:
         )
 
 
-def serve_kernel(descriptor: int, server: FileServer, read_delay: float = 0.0) -> None:
+class HangingWrites:
+    """Lets a large write hang for `seconds`, unless the last hang has only just ended."""
+
+    LARGE = 64 * 1024
+
+    def __init__(self, seconds: float) -> None:
+        self.seconds = seconds
+        self._next_at = 0.0
+
+    def hangs(self, size: int, now: float) -> bool:
+        """Whether the write request of `size` bytes hangs."""
+        if not self.seconds or size < self.LARGE or now < self._next_at:
+            return False
+        self._next_at = now + 1.25 * self.seconds
+        return True
+
+
+def serve_kernel(
+    descriptor: int, server: FileServer, read_delay: float = 0.0, writes: HangingWrites | None = None
+) -> None:
     """Serve pending requests. Exits the process when the file system is unmounted."""
     for _ in range(AT_ONCE):
         try:
@@ -209,8 +228,11 @@ def serve_kernel(descriptor: int, server: FileServer, read_delay: float = 0.0) -
             raise
         request = parse_request(memoryview(data))
         reply = server.serve(request)
+        loop = asyncio.get_running_loop()
         if read_delay and request.opcode == Opcode.READ:
-            asyncio.get_running_loop().call_later(read_delay, _reply, descriptor, reply)
+            loop.call_later(read_delay, _reply, descriptor, reply)
+        elif writes is not None and request.opcode == Opcode.WRITE and writes.hangs(len(data), loop.time()):
+            loop.call_later(writes.seconds, _reply, descriptor, reply)
         else:
             _reply(descriptor, reply)
 
@@ -221,12 +243,13 @@ def _reply(descriptor: int, reply: bytes | None) -> None:
             os.write(descriptor, reply)
 
 
-async def serve(directory: Path, ready_fd: int, read_delay: float) -> None:
+async def serve(directory: Path, ready_fd: int, read_delay: float, write_hang: float = 0.0) -> None:
     """Mount the volume, and serve requests until the process ends."""
     volume = Volume(CAPACITY)
     server = FileServer(volume, is_cached=read_delay > 0)
     descriptor = mount_fuse(directory)
-    asyncio.get_running_loop().add_reader(descriptor, serve_kernel, descriptor, server, read_delay)
+    writes = HangingWrites(write_hang)
+    asyncio.get_running_loop().add_reader(descriptor, serve_kernel, descriptor, server, read_delay, writes)
 
     async def control(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while line := await reader.readline():
@@ -254,10 +277,15 @@ def main() -> int:
     parser.add_argument(
         "--read-delay", type=float, default=0.0, help="seconds that each read takes; writes are then cached"
     )
+    parser.add_argument(
+        "--write-hang", type=float, default=0.0, help="seconds for which some large writes hang"
+    )
     arguments = parser.parse_args()
     die_with_parent(arguments.parent_pid)
     try:
-        asyncio.run(serve(arguments.directory, arguments.ready_fd, arguments.read_delay))
+        asyncio.run(
+            serve(arguments.directory, arguments.ready_fd, arguments.read_delay, arguments.write_hang)
+        )
     except OSError as error:
         print(f"disk: {error.strerror or error}", file=sys.stderr)
         return 1
