@@ -9,7 +9,7 @@ from logstore.segments.segments import Segments
 
 
 class LogSyncState:
-    """The sync state of a log. All records below `recovery_point` survive a power cut."""
+    """The sync state of a log. All records below `recovery_point` survive a power loss."""
 
     __slots__ = (
         "_bounds",

@@ -729,7 +729,7 @@ class Log:
 
     @property
     def recovery_point(self) -> int:
-        """The offset below which all records survive a power cut."""
+        """The offset below which all records survive a power loss."""
         return self._content.durability.recovery_point
 
     @property

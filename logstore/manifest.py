@@ -4,11 +4,11 @@ The file `log-manifest` has the CRC-32C of its second line in hexadecimal, and t
 
 - A removal at either end is recorded before it happens. A new segment is recorded after its creation.
 - A swap needs no record: the batches of each closed segment reach the next segment, before and after.
-- The file is replaced by a rename, and synced with the log. A power cut is assumed to keep a prefix of a
+- The file is replaced by a rename, and synced with the log. A power loss is assumed to keep a prefix of a
   directory's changes, so the manifest is then true or unreadable. An unreadable manifest counts as missing.
 - A log of one segment that starts at offset 0 has no manifest.
-- An empty file `<offset>.first` names the first segment, unless that is at 0. A name survives a power cut and
-  a full disk, so the mark tells a removal from a loss when the manifest is gone.
+- An empty file `<offset>.first` names the first segment, unless that is at 0. A name survives a power loss
+  and a full disk, so the mark tells a removal from a loss when the manifest is gone.
 
 A release before 0.6.0 would leave the file stale. So a log begins its manifest only with
 `LogConfig.keeps_manifest`.

@@ -126,7 +126,7 @@ class LogCopy:
     def catch_up(self) -> None:
         """Do a round at once, and leave its syncs to the log's next sync. Raises as `steps` does.
 
-        `history` must be as before the last round. A power cut then takes only what this round adds.
+        `history` must be as before the last round. A power loss then takes only what this round adds.
         """
         durability = self._content.durability
         durability.lower(self._synced_end)

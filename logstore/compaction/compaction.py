@@ -121,7 +121,7 @@ class Compaction:
         content.check_usable()
         if content.rewriting:
             raise CleaningAborted
-        # An unsynced record must not replace an older record: a power cut could lose both.
+        # An unsynced record must not replace an older record: a power loss could lose both.
         cleanable = self.cleanable(min(stable_offset, content.durability.recovery_point), now_ms)
         if not cleanable.dirty:
             return

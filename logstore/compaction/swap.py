@@ -5,7 +5,7 @@
 3. The old segments are removed. The indexes get their final names, then the log file.
 
 Recovery completes the swap if it finds a `.log.swap` and no `.cleaned`; otherwise it removes both. A power
-cut is assumed to keep a prefix of the renames, as journalling file systems do. Source:
+loss is assumed to keep a prefix of the renames, as journalling file systems do. Source:
 `LocalLog.replaceSegments` and Kafka's `LogLoader`.
 """
 

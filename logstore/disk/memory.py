@@ -286,7 +286,7 @@ class MemoryStorage:
             self._used += growth
 
     def truncate(self, path: str, inode: _Inode, size: int) -> None:
-        """Cut or extend the file."""
+        """Truncate or extend the file."""
         if self._failing_writes and self._failing_path in path:
             self._failing_writes -= 1
             raise StorageError(path, "Input/output error")

@@ -23,7 +23,7 @@ from logstore.system.mappings import FileMapping, map_range
 
 _PAGE: Final = mmap.PAGESIZE
 _ADVISED_AT_ONCE: Final = 1 << 20
-"""Linux cuts longer advice down to the largest request of the device."""
+"""Linux shortens longer advice to the largest request of the device."""
 _MAPPED_AT_ONCE: Final = 128 << 20
 MAX_MAPPINGS: Final = 64
 PIECE: Final = 512 << 10

@@ -64,7 +64,7 @@ class Syncable(Protocol):
     """A file, or a directory's entries, whose changes a shell makes durable in a thread."""
 
     def sync(self) -> None:
-        """Return when every earlier change survives a power cut.
+        """Return when every earlier change survives a power loss.
 
         A failure is final: a retry proves nothing (Rebello et al., ATC'20).
         """
@@ -133,7 +133,7 @@ class Storage(Protocol):
     def write_text_atomically(self, path: str, text: str, *, durable: bool = True) -> None:
         """Write a temporary file, sync, rename, sync the directory: readers see the old or the new text.
 
-        Without `durable` nothing is synced, so a power cut may corrupt the file. A killed process still
+        Without `durable` nothing is synced, so a power loss may corrupt the file. A killed process still
         leaves the old or the new text.
         """
 

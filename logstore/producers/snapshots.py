@@ -184,7 +184,7 @@ class SnapshotFiles:
     def rewrite(self, offset: int, states: ProducerStates) -> LogSteps[None]:
         """Save and sync a snapshot before a swap; raises StorageError, FileNotFoundError.
 
-        A power cut could otherwise restore the old snapshot, with transactions that no replay would end.
+        A power loss could otherwise restore the old snapshot, with transactions that no replay would end.
         """
         self.rewrites += 1
         path = self.save(offset, states)
@@ -215,7 +215,7 @@ class SnapshotFiles:
         return None, ProducerStates()
 
     def _mark(self, offset: int, gap: ReplayGap) -> None:
-        """A power cut before the sync leaves a mark without a range, and never the old range."""
+        """A power loss before the sync leaves a mark without a range, and never the old range."""
         path = path_of(self._directory, offset, INCOMPLETE_SNAPSHOTS)
         self._sync_soon(self._storage, [self._replace(path, _GAP.pack(*gap))])
 

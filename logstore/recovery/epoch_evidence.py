@@ -64,7 +64,7 @@ class EpochEvidence:
                 self._epochs.assign(epoch, start)
             self._before = own
 
-    def settled(self) -> EpochCache:
+    def best_epochs(self) -> EpochCache:
         """The known epochs, or the batches' epochs if the batches contradict the known epochs."""
         return self.epochs() if self.refutes_known else self._known
 

@@ -258,7 +258,7 @@ class Integrity:
         return LogSlice(found.file, found.position, size, end, True)
 
     def confirm(self, found: LogSlice, offset: int) -> LogSlice:
-        """Verify the result of a read at `offset`, and cut it before the first corrupt batch.
+        """Verify the result of a read at `offset`, and end it before the first corrupt batch.
 
         Raises KafkaError(CORRUPT_MESSAGE) if the first batch is corrupt; StorageError.
         """

@@ -125,7 +125,7 @@ class LogLoader:
         removed_to = log_start if start_is_exact and not may_be_tiered else self._removed_to(known)
         self._expected = Expected(self._listing, log_start, removed_to)
         lost_start_to = self._open_segments()
-        if not clean:  # no power cut takes a whole file, so the segments after a missing start stay
+        if not clean:  # no power loss takes a whole file, so the segments after a missing start stay
             recovery_point = max(recovery_point, lost_start_to)
         self._known_epochs = EpochCache(known or ())
         self._recovery_point = recovery_point
@@ -273,7 +273,7 @@ class LogLoader:
         return epochs, self._recover(first, epochs, recovery_point)
 
     def _settle_epochs(self) -> None:
-        self._known_epochs = observe_all(self._segments, self._known_epochs).settled()
+        self._known_epochs = observe_all(self._segments, self._known_epochs).best_epochs()
         self._epochs_settled = True
 
     def _ends_in_another_epoch(self, end: int) -> bool:

@@ -26,7 +26,7 @@ class MissingObjectError(BucketError):
 
 
 class DamagedObjectError(BucketError):
-    """An object is cut, or differs from its checksum."""
+    """An object is too short, or differs from its checksum."""
 
 
 class Extent(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -53,7 +53,7 @@ class DiskLoad(BlockingRead[Any]):
         running.reads |= self.reads
         return is_new
 
-    def announce(self) -> list[Callable[[], None]]:
+    def notify_observers(self) -> list[Callable[[], None]]:
         """Tell the log's observers that this load begins. Returns the calls for its end."""
         return [observer(self) for observer in self._loads.observers]
 

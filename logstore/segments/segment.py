@@ -175,7 +175,7 @@ class Segment:
         self.next_offset = next_offset
 
     def truncate_file(self) -> None:
-        """Cut the file after the last batch, as after a failed write or `truncate`; raises StorageError."""
+        """Truncate the file after the last batch, after a failed write or `truncate`; raises StorageError."""
         self.file.truncate(self.size)
 
     def save(self, *, durable: bool = False) -> list[str]:

@@ -264,7 +264,7 @@ class SegmentFile:
             return self._failed_read(error)
 
     def expect(self, position: int, size: int) -> None:
-        """Announce a read of batches, so that one load serves the whole read. See `ColdRanges.expect`."""
+        """Name the whole range of a read, so that one load serves the whole read. See `ColdRanges.expect`."""
         files = self._files
         if files.loads.read is not None and size > 0:
             held = self.held or self.open_at_hand()

@@ -177,7 +177,7 @@ class Segments:
     def truncate(self, offset: int) -> None:
         """Remove the batch that contains `offset` and all later batches; raises StorageError, KafkaError.
 
-        The first segment starts at or before `offset`. The caller cuts the active segment's file.
+        The first segment starts at or before `offset`. The caller truncates the active segment's file.
         """
         while self._bases[-1] > offset:
             self._delete(self.all[-1])

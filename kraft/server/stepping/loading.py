@@ -42,7 +42,7 @@ def log_directory_of(load: DiskLoad) -> str:
 def in_read_thread(load: DiskLoad) -> asyncio.Future[None]:
     """Run a load that is a step of `Loads.in_steps`."""
     work = asyncio.get_running_loop().run_in_executor(_threads(log_directory_of(load)), load)
-    work.add_done_callback(partial(_call_all, load.announce()))
+    work.add_done_callback(partial(_call_all, load.notify_observers()))
     return work
 
 

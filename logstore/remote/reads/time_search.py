@@ -81,7 +81,7 @@ class TieredSearch:
     def _largest(
         self, reader: RemoteReader, spans: Sequence[Span], offsets: range, best: int
     ) -> LogSteps[int]:
-        """A span's timestamp is only an upper bound, since its record may be cut or deleted."""
+        """A span's timestamp is only an upper bound, since its record may be truncated or deleted."""
         for span in sorted(spans, key=lambda each: -each.max_timestamp):
             within = range(max(offsets.start, span.base_offset), min(offsets.stop, span.next_offset))
             if not within or span.max_timestamp <= best:

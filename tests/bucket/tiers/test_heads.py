@@ -9,6 +9,7 @@ from logstore.remote.remote_log import RemoteLog
 from logstore.steps import run
 from replication.tiers import heads
 from replication.tiers.heads import adopt_start, find_head, skip_head
+from replication.topic_holds import place_topic_holds
 from tests.bucket.tiers.logs import TIERED, epochs_of, offload_to
 from tests.replication.conftest import Bench
 from tests.rotten_logs import append
@@ -24,6 +25,7 @@ def bench():
     bench.hear()
     leader = bench.partition(1)
     leader.log.config = bench.partition(2).log.config = TIERED
+    place_topic_holds(leader, leader.settings)
     for number in range(19):
         append(leader.log, number, leader.leader_epoch)
     bench.produce(1)

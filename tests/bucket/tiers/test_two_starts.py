@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from chaos.simulation.disk import CuttableStorage, PowerCutError
 from kafkawire.records import build_batch
 from logstore.checkpoints import LEADER_EPOCHS
+from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, Origin
 from logstore.manifest import MANIFEST
 from logstore.producers.snapshots import encode_snapshot
@@ -242,3 +243,13 @@ def test_damage_that_hides_an_open_transaction_stays_for_its_repair():
     log.producers.note_gap(26, 27)
     offload_to(log, covered_end(log, 27, is_mirrored=False), urgently=True)
     assert log.last_stable_offset(27) == 26
+
+
+def test_a_timestamp_from_the_future_keeps_no_segment_on_the_disk_and_deletes_none():
+    config = replace(TIERED, segment_bytes=100, retention_ms=1000, message_timestamp_after_max_ms=10**13)
+    log = Log.open(MemoryStorage(random.Random(0)), "t-0", config, now_ms=NOW_MS)
+    for timestamp in (NOW_MS + 10**10, NOW_MS, NOW_MS):
+        log.append_as_leader(build_batch([(timestamp, None, b"x")]), 0, NOW_MS)
+    assert log.apply_retention(NOW_MS + 2000, 3) == 0
+    offload_to(log, 3)
+    assert (log.start_offset, log.local_start_offset) == (0, 3)

@@ -716,7 +716,7 @@ def test_a_full_disk_leaves_the_log_as_it_was(
     assert offsets(log) == [6, 7, 8, 9, 10, 11]
 
 
-# Power cuts, everywhere.
+# Power losses, everywhere.
 
 
 def prepared(seed: int) -> tuple[CuttableStorage, Log]:

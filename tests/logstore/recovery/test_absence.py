@@ -383,7 +383,7 @@ def test_a_search_by_time_does_not_pass_over_a_hole() -> None:
 
 @pytest.mark.parametrize("seed", range(4))
 def test_retention_from_before_the_level_is_no_loss_after_a_power_cut(seed: int) -> None:
-    """The power cut may take the first manifest and the epochs, and the checkpoint lags."""
+    """The power loss may take the first manifest and the epochs, and the checkpoint lags."""
     (replica,) = filled(SMALL, storage=CuttableStorage(random.Random(seed)))
     sync(replica.log)
     replica.log.apply_retention(LATER_MS, 15)

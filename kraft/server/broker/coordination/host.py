@@ -114,7 +114,7 @@ class ShardHost(Generic[S]):
     `on_failed` is called once after a failed append. The shard is then ahead of its log, and must be dropped.
     `on_events` gets the events of each decision that is not refused.
 
-    While the log bars appends, as during a roll, the shard goes on deciding, and its batches wait in order.
+    While the log is busy, as during a roll, the shard goes on deciding, and its batches wait in order.
     """
 
     def __init__(
