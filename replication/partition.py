@@ -690,7 +690,7 @@ class LocalReplica:
     ) -> QueuedAppend | Busy | None:
         """Append the leader's batches unchanged, and follow its high watermark and log start.
 
-        After a QueuedAppend has ended, call again without records, so that the two offsets follow too.
+        After a QueuedAppend, the two offsets follow when that append has ended.
         Raises KafkaError CORRUPT_MESSAGE for corrupt batches, and StorageError.
         """
         if isinstance(self.role, LeaderRole):
@@ -706,7 +706,9 @@ class LocalReplica:
             )
             if not isinstance(appended, LogAppendInfo):
                 if isinstance(appended, QueuedAppend):
-                    appended.on_appended = self._note_growth
+                    appended.on_appended = partial(
+                        self._note_queued_copy, self.role, leader_high_watermark, leader_start
+                    )
                 return appended
             self._note_growth()
         committed = min(leader_high_watermark, self.log.end_offset)
@@ -722,6 +724,12 @@ class LocalReplica:
         if self.watchers:
             self.notify_watchers()
         return None
+
+    def _note_queued_copy(self, role: ReplicaRole, leader_high_watermark: int, leader_start: int) -> None:
+        """The fetcher may have stopped waiting, and the leader does not send the same offsets again."""
+        self._note_growth()
+        if self.role is role:
+            self.replicate(b"", leader_high_watermark, leader_start)
 
     def _note_growth(self) -> None:
         if self.activity.idle_checks:  # the partition was idle, and needs its periodic checks again

@@ -48,20 +48,22 @@ class PrefixWatch:
             "_after_truncation": lambda replica: self._checked.pop(replica, None),
             "notify_watchers": self._changed,
             "replicate": self._changed,
+            "_note_queued_copy": self._changed,
         }
         wrapped = [(LocalReplica, name, self._observed(name, each)) for name, each in observers.items()]
         return replaced([WATCHABLE_REPLICAS, *wrapped])
 
-    def _observed(self, name: str, observe: Callable[..., object]) -> Callable[..., None]:
+    def _observed(self, name: str, observe: Callable[..., object]) -> Callable[..., Any]:
         method = getattr(LocalReplica, name)
 
-        def observed(replica: LocalReplica, *args: Any, **options: Any) -> None:
-            method(replica, *args, **options)
+        def observed(replica: LocalReplica, *args: Any, **options: Any) -> Any:
+            result = method(replica, *args, **options)
             try:
                 if replica.topic != TRANSACTION_STATE and replica.log.failed is None:
                     observe(replica, *args)
             except ViolationError as error:  # the node must not catch it
                 self._checks.append(partial(_raise, error))
+            return result
 
         return observed
 

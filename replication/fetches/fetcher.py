@@ -418,7 +418,6 @@ class ReplicaFetcher:
         except (KafkaError, StorageFullError) as error:
             self._note_refusal(partition, fetched, error, now)
             return
-        partition.replicate(b"", fetched.high_watermark, fetched.log_start)
         if partition.settings.follower_throttle is not None:
             self._charge(partition, 0, fetched.high_watermark, now)
         self._fetch_when_durable(partition)

@@ -28,11 +28,19 @@ CHANGING = (
     "isr_change_refused",
     "synced",
     "replicate",
+    "_note_queued_copy",
     "truncate_to_agreement",
     "restart_at",
 )
 """The methods of `LocalReplica` after which an invariant may be broken."""
-WATCHED = (*CHANGING, "_advance_high_watermark", "latest_offset", "read", "await_commit")
+WATCHED = (
+    *CHANGING,
+    "_note_leader_append",
+    "_advance_high_watermark",
+    "latest_offset",
+    "read",
+    "await_commit",
+)
 
 
 class _WatchableReplica(LocalReplica):
@@ -78,7 +86,7 @@ class Watch:
         for name in CHANGING:
             setattr(LocalReplica, name, self._noting(originals[name]))
         others = (
-            ("append", self._appending),
+            ("_note_leader_append", self._appending),
             ("latest_offset", self._returning_end),
             ("_advance_high_watermark", self._advancing),
             ("read", self._reading),
@@ -138,7 +146,9 @@ class Watch:
     def _appending(self, method: Callable[..., Any]) -> Callable[..., Any]:
         def appending(partition: LocalReplica, *args: Any, **options: Any) -> Any:
             appended = method(partition, *args, **options)
-            self._checks.append(partial(self._invariants.appended, partition))
+            self._note(partition)  # a thread's append ends outside the CHANGING methods
+            if isinstance(partition.role, LeaderRole):  # not if it was deposed during a thread's write
+                self._checks.append(partial(self._invariants.appended, partition))
             return appended
 
         return appending
