@@ -6,8 +6,8 @@ from enum import IntEnum
 from typing import Annotated, Final, NamedTuple
 
 import typer
-from typer._click.globals import get_current_context
 
+from cli.frame.typer_context import running_context
 from cli.terminal.streams import Terminal
 from kraft.admin.operations.safe_text import printable
 
@@ -51,7 +51,7 @@ class ChangeMode(NamedTuple):
     def checked(self) -> ChangeMode:
         """The mode, unless its flags contradict each other."""
         if self.dry_run and self.execute:
-            get_current_context().fail("--dry-run and --execute contradict each other.")
+            running_context().fail("--dry-run and --execute contradict each other.")
         return self
 
     def preview_note(self, action: str) -> str:

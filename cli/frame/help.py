@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Iterator, Mapping
-from typing import Final
+from itertools import dropwhile
+from typing import TYPE_CHECKING, Any, Final
 
 import typer
-from typer._click import Command, Context, Parameter
-from typer._click.exceptions import NoSuchOption, UsageError
 from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 
 from cli.frame.stray_secrets import HIDDEN_ADVICE, HIDDEN_REASON, has_stray_secret
 from cli.frame.synonyms import advice_on
+from cli.frame.typer_context import AnyContext, running
 from cli.terminal.streams import current_terminal
 from cli.terminal.tables import Block, Heading, Styled
 from kraft.process.complaints import MISUSE
@@ -26,17 +26,26 @@ _WIDEST_TERM: Final = 32
 _PLACEHOLDERS: Final = {"int": "N", "float": "NUMBER", "Path": "PATH"}
 
 
-class HelpPage(Command):
+VERB_WORDS: Final = "kraft.verb_words"
+"""The key in `ctx.meta` of the words that the last noun has left for its verb."""
+
+if TYPE_CHECKING:  # the common base class of Typer's commands and groups is private
+    _CommandOrGroup = TyperCommand
+else:
+    _CommandOrGroup = object
+
+
+class HelpPage(_CommandOrGroup):
     """A command that writes its help on the current terminal. `epilog` holds the examples, one a line."""
 
-    def get_help_option(self, ctx: Context) -> TyperOption | None:
+    def get_help_option(self, ctx: AnyContext) -> TyperOption | None:
         """Called by Typer."""
         option = super().get_help_option(ctx)
         if option is not None:
             option.callback = self._help_asked
         return option
 
-    def _help_asked(self, ctx: Context, _: Parameter, asked: bool) -> None:
+    def _help_asked(self, ctx: AnyContext, _: object, asked: bool) -> None:
         if asked and not ctx.resilient_parsing:
             self.show_help(ctx)
             raise typer.Exit
@@ -66,7 +75,7 @@ class HelpPage(Command):
                 sections.setdefault(title, {})[_term(each)] = _explanation(each)
         return sections
 
-    def show_help(self, ctx: Context) -> None:
+    def show_help(self, ctx: AnyContext) -> None:
         """Write the page."""
         terminal = current_terminal()
         width = max(60, min(terminal.width, _WIDEST_PAGE))
@@ -90,33 +99,40 @@ class HelpedCommand(HelpPage, TyperCommand):
         """The verbs, then the arguments and options."""
         return ({} if self.verbs is None else self.verbs.verb_sections()) | super().sections()
 
-    def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
+    def parse_args(self, ctx: AnyContext, args: list[str]) -> list[str]:
         """Called by Typer. The error for another tool's flag names the right flag."""
         try:
             extra = super().parse_args(ctx, args)
-        except UsageError as error:
+        except typer.TyperException as error:
             if has_stray_secret(ctx):
                 ctx.fail(f"{HIDDEN_REASON}. {HIDDEN_ADVICE}")
             flags = [flag for each in self.params for flag in each.opts]
-            if isinstance(error, NoSuchOption) and (advice := advice_on(error.option_name, flags)):
+            unknown_flag = _unknown_flag(error, flags)
+            if unknown_flag and (advice := advice_on(unknown_flag, flags)):
                 ctx.fail(f"{error.message}. {advice}")
             raise
         if extra and not ctx.resilient_parsing:
             ctx.fail(f"Too many arguments: {len(extra)} more than the command takes.")
         return extra
 
+    def invoke(self, ctx: AnyContext) -> Any:
+        """Called by Typer."""
+        with running(ctx):
+            return super().invoke(ctx)
+
 
 class HelpedGroup(HelpPage, TyperGroup):
     """A noun with its verbs."""
 
-    def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
+    def parse_args(self, ctx: AnyContext, args: list[str]) -> list[str]:
         """Called by Typer. A noun without a verb shows the help."""
         if not args and not ctx.resilient_parsing:
             self.show_help(ctx)
             raise typer.Exit(MISUSE)
+        ctx.meta[VERB_WORDS] = list(dropwhile(lambda word: word.startswith("-"), args))
         return super().parse_args(ctx, args)
 
-    def resolve_command(self, ctx: Context, args: list[str]) -> tuple[str | None, Command | None, list[str]]:
+    def resolve_command(self, ctx: AnyContext, args: list[str]) -> tuple[str | None, Any, list[str]]:
         """Called by Typer, which goes by spelling and would offer `delete-offsets` for `reset-offsets`."""
         is_unknown = args[0] not in self.commands and not ctx.resilient_parsing
         if is_unknown and (advice := advice_on(args[0], self.commands)):
@@ -144,7 +160,13 @@ class HelpedGroup(HelpPage, TyperGroup):
         return self.verb_sections() | super().sections()
 
 
-def summary_of(command: Command) -> str:
+def _unknown_flag(error: typer.TyperException, flags: list[str]) -> str | None:
+    """The flag that an error names, if the command lacks that flag."""
+    flag = getattr(error, "option_name", None)
+    return None if flag in flags else flag
+
+
+def summary_of(command: Any) -> str:
     """The first line of a command's description."""
     return (command.help or "").partition("\n")[0]
 

@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, NamedTuple, TypeVar, get_type_hints
 
 import typer
-from typer._click.globals import get_current_context
 
 from cli.frame.changes import ChangeMode, change_options
 from cli.frame.connection import ConnectionOptions
@@ -17,6 +16,7 @@ from cli.frame.invocation import Invocation
 from cli.frame.options import CONNECTION_OPTIONS, Confirm, Output
 from cli.frame.patterns import NameKind, for_each
 from cli.frame.stray_secrets import has_stray_secret
+from cli.frame.typer_context import running_context
 from cli.terminal.documents import OutputFormat
 from cli.terminal.streams import current_terminal
 from kraft.admin.operations.units import parse_duration_ms
@@ -143,7 +143,7 @@ def _callback(body: _Body, declaration: _Declaration) -> Callable[..., None]:
                 work,
                 changes=session.may_change,
                 plain_refusals=declaration.plain_refusals,
-                hides_details=has_stray_secret(get_current_context()),
+                hides_details=has_stray_secret(running_context()),
             )
         )
 
@@ -155,7 +155,7 @@ def _callback(body: _Body, declaration: _Declaration) -> Callable[..., None]:
 
 def _given_durations(values: Mapping[str, object]) -> list[str]:
     """The texts of the current command's flags that take a DURATION."""
-    parameters = get_current_context().command.params
+    parameters = running_context().command.params
     given = (values.get(each.name or "") for each in parameters if each.metavar == "DURATION")
     return [text for text in given if isinstance(text, str)]
 

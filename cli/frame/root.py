@@ -9,13 +9,13 @@ from importlib import import_module
 from typing import Any, Final
 
 import typer
-from typer._click import Command, Context
-from typer._click.shell_completion import CompletionItem
+from typer.core import TyperCommand
 from typer.main import get_command
 
 from cli.commands import NOUNS, SECTIONS
 from cli.frame.help import HelpedCommand, HelpedGroup, HelpSections, summary_of
 from cli.frame.stray_secrets import SPACING_ADVICE, note_suspects
+from cli.frame.typer_context import AnyContext
 
 _LEADING_FLAGS: Final = frozenset(
     {"-b", "--bootstrap-server", "--context", "--command-config", "-X", "--timeout"}
@@ -26,7 +26,7 @@ class _LazyCommands(UserDict[str, Any]):
     """Commands by name. A function in place of a command builds the command on first use."""
 
     def __getitem__(self, name: str) -> Any:
-        if not isinstance(self.data[name], Command):
+        if isinstance(self.data[name], partial):
             self.data[name] = self.data[name]()
         return self.data[name]
 
@@ -38,7 +38,7 @@ class RootGroup(HelpedGroup):
         super().__init__(**attributes)
         self.commands = _LazyCommands({**self.commands, **{name: partial(_noun, name) for name in NOUNS}})
 
-    def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
+    def parse_args(self, ctx: AnyContext, args: list[str]) -> list[str]:
         """Called by Typer. Moves the flag of `kraft --context prod topics list` after the verb.
 
         A noun may be singular, as in `kraft topic list`.
@@ -61,17 +61,17 @@ class RootGroup(HelpedGroup):
                 rest = words
         return super().parse_args(ctx, rest)
 
-    def resolve_command(self, ctx: Context, args: list[str]) -> tuple[str | None, Command | None, list[str]]:
+    def resolve_command(self, ctx: AnyContext, args: list[str]) -> tuple[str | None, Any, list[str]]:
         """Called by Typer. `kraft quorum` is a command, and `kraft quorum add` a verb of the same noun."""
         name, command, rest = super().resolve_command(ctx, args)
         return name, command and self._named_by(args), rest
 
-    def _named_by(self, words: list[str]) -> Command | None:
-        command: Command | None = self.commands.get(words[0])
+    def _named_by(self, words: list[str]) -> Any:
+        command = self.commands.get(words[0])
         verbs = command.verbs if isinstance(command, HelpedCommand) else None
         return verbs if verbs is not None and words[1:] and words[1] in verbs.commands else command
 
-    def _refuse_stray_secret(self, ctx: Context, flags: list[str], rest: list[str]) -> None:
+    def _refuse_stray_secret(self, ctx: AnyContext, flags: list[str], rest: list[str]) -> None:
         """Keep a secret from becoming a command's name, which errors would quote."""
         known = {*self.commands, *(flag for each in self.get_params(ctx) for flag in each.opts)}
         if flags[-2:-1] == ["-X"] and rest[0] not in known:
@@ -88,11 +88,22 @@ class RootGroup(HelpedGroup):
             "Nodes": {name: summary_of(self.commands[name]) for name in self.commands if name not in NOUNS}
         }
 
-    def shell_complete(self, ctx: Context, incomplete: str) -> list[CompletionItem]:
+    def shell_complete(self, ctx: AnyContext, incomplete: str) -> list[Any]:
         """Called by Typer."""
         named = (each for section in self.verb_sections().values() for each in section.items())
-        nouns = [CompletionItem(name, help=summary) for name, summary in named if name.startswith(incomplete)]
-        return nouns + Command.shell_complete(self, ctx, incomplete)
+        flags = TyperCommand(self.name, params=self.params).shell_complete(ctx, incomplete)
+        return [*_completions(ctx, list(named), incomplete), *flags]
+
+
+def _completions(ctx: AnyContext, choices: list[tuple[str, str]], incomplete: str) -> list[Any]:
+    """Typer's completions for words with their summaries. Only a parameter can make those."""
+    app = typer.Typer(add_completion=False)
+
+    @app.command()
+    def choose(word: str = typer.Argument(autocompletion=lambda: choices)) -> None:
+        del word
+
+    return get_command(app).params[0].shell_complete(ctx, incomplete)
 
 
 def _rejoined(words: list[str]) -> list[str]:
@@ -106,10 +117,10 @@ def _rejoined(words: list[str]) -> list[str]:
     return joined
 
 
-def _noun(name: str) -> Command:
+def _noun(name: str) -> Any:
     verbs: Mapping[str | None, Callable[[], typer.Typer]] = import_module(NOUNS[name].module).noun.verbs
 
-    def build(verb: str | None) -> Command:
+    def build(verb: str | None) -> Any:
         return get_command(verbs[verb]())
 
     group = HelpedGroup(name=name, help=NOUNS[name].summary)

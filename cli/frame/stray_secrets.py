@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final
 
-from typer._click import Context
+from typer import Context
 
 SPACING_ADVICE: Final = "Write no space after =, and quote a value with spaces."
 HIDDEN_REASON: Final = "the reason is hidden, because the word after -X KEY= may be a secret"

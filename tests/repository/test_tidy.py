@@ -250,3 +250,9 @@ def test_a_key_of_a_node_that_nothing_asks_for_says_so() -> None:
         if f'"{name}"' not in code and not name.startswith(internal)
     }
     assert silent == {name for name in BROKER_KEYS.keys() - behind_topics if not BROKER_KEYS[name].obeyed}
+
+
+def test_no_private_module_of_typer_is_used() -> None:
+    """Such an import would tie each application that uses the SDK to one version of Typer."""
+    private = re.compile(r"\btyper(\.\w+)*\._|from typer\S* import _")
+    assert [name for name, path in sources(*PACKAGES) if private.search(path.read_text("utf-8"))] == []
