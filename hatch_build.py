@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from importlib.machinery import EXTENSION_SUFFIXES
 from pathlib import Path
 from typing import Any
 
@@ -49,7 +50,7 @@ class CompilingHook(BuildHookInterface):
         if subprocess.run(command, cwd=copy, check=False).returncode:
             sys.exit("The compiled build has failed. It needs a C compiler and Python's header files.")
         for package in packages:
-            for library in (copy / package).rglob("*.so"):
+            for library in (copy / package).rglob(f"*{EXTENSION_SUFFIXES[0]}"):
                 # Hatch applies the wheel's `sources` to this path, and so moves it into kraft/_bundled.
                 build_data["force_include"][str(library)] = str(library.relative_to(copy))
         build_data.update(infer_tag=True, pure_python=False)

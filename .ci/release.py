@@ -1,0 +1,150 @@
+"""Builds a release into `dist/`, and tries each file as a user would: `python .ci/release.py`.
+
+The files are the sdist, the plain wheel, and the compiled wheel for this platform and version of Python. Both
+wheels are built from the sdist. Each file is installed into a new environment outside the checkout, where the
+README's first example must work. `dist/` appears only if all three have passed. Nothing is uploaded.
+
+The script needs only Python and a C compiler, and runs on Linux, macOS and Windows.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+import sysconfig
+import tempfile
+import time
+import venv
+from pathlib import Path
+
+CHECKOUT = Path(__file__).resolve().parents[1]
+START_TIMEOUT = 300
+COMMAND_TIMEOUT = 120
+"""Seconds in which the example's cluster must answer, and in which each command must end."""
+
+
+class Environment:
+    """A new virtual environment, whose commands run in its own folder and see nothing of the checkout."""
+
+    def __init__(self, folder: Path) -> None:
+        venv.create(folder, with_pip=True)
+        self.folder = folder
+        self._programs = sysconfig.get_path("scripts", "venv", {"base": str(folder)})
+        own_settings = ("KRAFT_", "PYTHONPATH", "HATCH_")
+        self.variables = {
+            name: value for name, value in os.environ.items() if not name.startswith(own_settings)
+        }
+        # A cluster that the developer's own context names must not get the example's records.
+        self.variables["KRAFT_BOOTSTRAP"] = "localhost:9092"
+
+    def command(self, words: list[str]) -> list[str]:
+        """The words, with the path of this environment's program."""
+        program = shutil.which(words[0], path=self._programs)
+        if program is None:
+            sys.exit(f"error: the installation has no program {words[0]}")
+        return [program, *words[1:]]
+
+    def run(self, *words: str, timeout: float | None = None, **variables: str) -> str:
+        """The output of a command. A failure ends the release."""
+        done = subprocess.run(
+            self.command(list(words)),
+            cwd=self.folder,
+            env=self.variables | variables,
+            capture_output=True,
+            encoding="utf-8",
+            errors="replace",
+            timeout=timeout,
+            check=False,
+        )
+        if done.returncode:
+            sys.exit(f"{done.stdout}{done.stderr}error: `{' '.join(words)}` has ended with {done.returncode}")
+        return done.stdout
+
+
+def build(work: Path) -> list[Path]:
+    """The sdist, the plain wheel and the compiled wheel."""
+    builder, files = Environment(work / "builder"), work / "dist"
+    builder.run("python", "-m", "pip", "install", "build")
+    builder.run("python", "-m", "build", "--sdist", "--outdir", str(files), str(CHECKOUT))
+    (sdist,) = files.iterdir()
+    wheel = (
+        "python",
+        "-m",
+        "pip",
+        "wheel",
+        "--no-deps",
+        "--no-cache-dir",
+        "--wheel-dir",
+        str(files),
+        str(sdist),
+    )
+    builder.run(*wheel)
+    (plain,) = files.glob("*.whl")
+    builder.run(*wheel, HATCH_BUILD_HOOKS_ENABLE="1")
+    (compiled,) = set(files.glob("*.whl")) - {plain}
+    return [sdist, plain, compiled]
+
+
+def first_example() -> list[list[str]]:
+    """The README's commands before its first heading. The first of them starts the cluster."""
+    first_screen = (CHECKOUT / "README.md").read_text("utf-8").partition("\n## ")[0]
+    return [
+        shlex.split(line, comments=True) for line in first_screen.splitlines() if line.startswith("    kraft")
+    ]
+
+
+def try_example(environment: Environment) -> None:
+    """Run the example, which must read back the records that it has written."""
+    start, *commands = first_example()
+    log = environment.folder / "cluster.log"
+    with (
+        log.open("wb") as output,
+        subprocess.Popen(
+            environment.command(start),
+            cwd=environment.folder,
+            env=environment.variables,
+            stdout=output,
+            stderr=output,
+        ) as cluster,
+    ):
+        try:
+            await_cluster(cluster, log)
+            printed = [environment.run(*words, timeout=COMMAND_TIMEOUT) for words in commands]
+        finally:
+            cluster.terminate()
+    (written,) = (words[3:] for words in commands if words[1] == "produce")
+    if sorted(printed[-1].split()) != sorted(written):
+        sys.exit(f"error: the example has written {written}, and has read {printed[-1]!r}")
+
+
+def await_cluster(cluster: subprocess.Popen[bytes], log: Path) -> None:
+    """Wait for the cluster's own word. Another cluster at the same port would answer a command too."""
+    deadline = time.monotonic() + START_TIMEOUT
+    while " ready in " not in (text := log.read_text("utf-8", errors="replace")):
+        if cluster.poll() is not None or time.monotonic() > deadline:
+            sys.exit(f"{text}error: the example's cluster has not started")
+        time.sleep(0.2)
+
+
+def main() -> None:
+    """Build, try, and only then fill `dist/`."""
+    shutil.rmtree(CHECKOUT / "dist", ignore_errors=True)
+    with tempfile.TemporaryDirectory(prefix="kraft-release-", ignore_cleanup_errors=True) as temporary:
+        work = Path(temporary)
+        files = build(work)
+        for number, file in enumerate(files):
+            environment = Environment(work / f"user-{number}")
+            environment.run("python", "-m", "pip", "install", "--no-compile", str(file))
+            version = environment.run("kraft", "--version").strip()
+            if version.endswith("(compiled)") != (file == files[-1]):
+                sys.exit(f"error: {file.name} reports {version}")
+            try_example(environment)
+            print(f"{file.name}: {version} has run the README's first example", flush=True)
+        shutil.copytree(work / "dist", CHECKOUT / "dist")
+
+
+if __name__ == "__main__":
+    main()
