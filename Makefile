@@ -24,7 +24,7 @@ SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 # The processes of a target share the modules that one of them has compiled.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: tools prepare demo lint lint-console bench docs pictures interop bytecode lock clean \
+.PHONY: tools prepare demo lint lint-console bench docs pictures interop bytecode lock clean release test-newest \
 	test test-without-lint test-full test-long test-simulations test-long-runs test-properties test-tools \
 	test-lowest test-pythons test-bytecode test-django test-celery compiled test-compiled \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest \
@@ -169,8 +169,8 @@ test-lowest:
 	HYPOTHESIS_PROFILE=quick $(LOWEST_VENV)/bin/python -m pytest --durations=30 -p no:randomly -n $(BUSY_WORKERS) \
 		--target=test --target=test-full --ignore=tests/sdk/celery/test_chords.py $(or $(ARGS),$(LIBRARY_TESTS))
 
-# The code that reads bytecode, on each Python that pyproject.toml names. The newest Python also tests Django 6,
-# which needs Python 3.12.
+# The code that reads bytecode, on each Python that pyproject.toml names. Django 5 is tested here too, because
+# CI runs `test-full` on the newest Python, which gets Django 6.
 PYTHONS := $(shell sed -n 's/.*"Programming Language :: Python :: \(3\.[0-9]*\)".*/\1/p' pyproject.toml)
 NEWEST_PYTHON := $(lastword $(PYTHONS))
 
@@ -179,10 +179,16 @@ test-pythons:
 		python=$$(.ci/find-python $$version); \
 		$(MAKE) test-bytecode PYTHON=$$python VENV=$(VENV)/pythons/$$version; \
 	done
-	$(MAKE) test-django PYTHON=$$(.ci/find-python $(NEWEST_PYTHON)) VENV=$(VENV)/pythons/$(NEWEST_PYTHON)
+	$(MAKE) test-django
+
+# `test-full` on the newest Python, in an environment of its own.
+NEWEST = PYTHON=$$(.ci/find-python $(NEWEST_PYTHON)) VENV=.venv-newest
+
+test-newest:
+	$(MAKE) test-full $(NEWEST)
 
 test-django: $(WITH)test-django
-	$(PYTEST) tests/sdk/django
+	$(PYTEST) -n $(BUSY_WORKERS) tests/sdk/django
 
 test-bytecode: $(WITH)pytest
 	$(PYTEST) tests/sdk/reading/test_unwinding.py
@@ -234,8 +240,12 @@ pictures: $(WITH)test-tools bytecode
 	$(BIN)/python -m tests.admin.top.picture
 	$(BIN)/python -m tests.admin.console.browser.pictures
 
+# The sdist and two wheels in dist/, each installed outside the checkout and tried with the README's first example.
+release:
+	$(PYTHON) .ci/release.py
+
 interop: $(WITH)interop bytecode
 	$(BIN)/python -m interop $(ARGS)
 
 clean:
-	rm -rf $(VENV) $(LOWEST_VENV) build dist .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache
+	rm -rf $(VENV) $(LOWEST_VENV) .venv-newest build dist .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache
