@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from typing import Final
 
 from textual import events
 from textual.app import App, ComposeResult
-from textual.drivers.linux_driver import LinuxDriver
 from textual.geometry import Region
 from textual.strip import Strip
 from textual.widget import Widget
@@ -18,6 +16,7 @@ from cli.top.drawing.lines import in_ascii
 from cli.top.layout import draw_screen
 from cli.top.navigation import TopNavigator
 from cli.top.views.output import OutputView
+from kraft.system.screen_driver import ScreenDriver
 
 _FRAME_PAUSE: Final = 0.1
 """Seconds between two frames for new data. A key gets its frame at once."""
@@ -42,14 +41,6 @@ class ScreenLines(Widget):
         return self.lines[y] if y < len(self.lines) else Strip.blank(self.size.width)
 
 
-class _TolerantDriver(LinuxDriver):
-    def run_input_thread(self) -> None:
-        """Drop input that is not UTF-8, such as an umlaut in Latin-1. Textual's driver would crash."""
-        while not self.exit_event.is_set():
-            with suppress(UnicodeDecodeError):
-                super().run_input_thread()
-
-
 class TopApp(App[None]):
     """Uses the terminal's own colours, so light and dark terminals both work."""
 
@@ -57,7 +48,7 @@ class TopApp(App[None]):
     CSS = "ScreenLines { height: 100%; }"
 
     def __init__(self, navigator: TopNavigator, *, has_unicode: bool = True) -> None:
-        super().__init__(_TolerantDriver, ansi_color=True)
+        super().__init__(ScreenDriver, ansi_color=True)
         self.theme = "ansi-dark"
         self.navigator = navigator
         self.canvas = ScreenLines()
