@@ -65,7 +65,7 @@ def test_the_first_example_of_the_readme(dev: Path) -> None:
 def test_retention_compaction_and_deletion_beside_a_reader(dev: Path) -> None:
     small = {"segment.ms": "1", "file.delete.delay.ms": "0"}
     policies = {
-        "expiring": {"retention.ms": "1"},
+        "expiring": {"retention.bytes": "1"},  # keeps the newest record, for which the reader waits
         "compacted": {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0"},
     }
     with kraft.sync.connect("127.0.0.1:9092") as client:
@@ -81,7 +81,7 @@ def test_retention_compaction_and_deletion_beside_a_reader(dev: Path) -> None:
                     return not any(b"oldest" in content_of(each) for each in segments)
 
                 topic.send("oldest", key="key")
-                topic.send("newer", key="key")
+                assert next(reader).value == "oldest"
                 eventually(first_record_is_gone)
                 output_of(["kraft", "topics", "delete", name, "--yes"])
                 eventually(lambda name=name: list(dev.glob(f"broker-*/{name}-0*")), lambda left: not left)
