@@ -5,6 +5,16 @@ thread back to its caller, and says what must happen before the work goes on. Th
 return value. `Steps` is the plainest form, whose only step is a pause. `logstore.steps` adds the steps that
 wait for a disk or for the bucket.
 
+These two are all the steps that a scheduler ever sees. A few cores also use a generator as a dialogue with
+their one caller. Such a generator never reaches a scheduler, because that caller answers each `yield`:
+
+    dialogue          yields                   and gets
+    ----------------  -----------------------  -------------------------------
+    `DecisionSteps`   metadata records         the view with these records
+    `Work`            the cost of a piece      nothing; `in_steps` adds pauses
+    `Reading`         an extent of the bucket  the verified bytes
+    `Rule`            a pair of schemas        the pair's verdict
+
 Nested work uses `yield from`. All other callers use the functions of this module, so that nobody else has to
 know that a generator ends by raising StopIteration.
 """
@@ -40,6 +50,14 @@ def advance(steps: Any, answer: Any = None) -> Any:
     """Run the work up to its next step, or to its end. `answer` is the outcome of the previous step."""
     try:
         return next(steps) if answer is None else steps.send(answer)
+    except StopIteration as end:
+        return Done(end.value)
+
+
+def interrupt(steps: Generator[Step, Any, T], error: BaseException) -> Step | Done[T]:
+    """As `advance`, after a step that has failed. The work gets `error` at its `yield`."""
+    try:
+        return steps.throw(error)
     except StopIteration as end:
         return Done(end.value)
 

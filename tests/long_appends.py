@@ -5,7 +5,7 @@ from __future__ import annotations
 from kafkawire.aliases import Buffer
 from logstore.log import Log, LogAppendInfo, Origin
 from logstore.preparation import LongPreparation
-from logstore.steps import LogSteps
+from logstore.steps import LogSteps, run
 
 
 def append_prepared(log: Log, records: Buffer, leader_epoch: int, now_ms: int) -> LogAppendInfo:
@@ -20,11 +20,6 @@ def append_prepared(log: Log, records: Buffer, leader_epoch: int, now_ms: int) -
 
 def outcome(steps: LogSteps[Buffer | None]) -> Buffer:
     """Run all steps at once, propagating their errors."""
-    while True:
-        try:
-            step = next(steps)
-        except StopIteration as end:
-            prepared: Buffer = end.value
-            return prepared
-        if step is not None:
-            step()
+    prepared = run(steps)
+    assert prepared is not None
+    return prepared

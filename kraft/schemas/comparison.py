@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from kafkawire.steps import Done, advance
 from kraft.schemas.limits import Budget, TooComplexError
 from kraft.schemas.schema import Direction, Finding, Verdict
 
@@ -36,7 +37,7 @@ class Pair(NamedTuple):
     writer: Any
 
 
-Steps = Generator[Pair | Verdict, Verdict, None]
+Rule = Generator[Pair | Verdict, Verdict, None]
 """A rule yields a Pair to get that pair's verdict, and yields a Verdict to add to the rule's own verdict."""
 
 
@@ -49,7 +50,7 @@ class Comparison(ABC):
         self.reading, self.writing = ("new", "old") if self.is_backward else ("old", "new")
 
     @abstractmethod
-    def judge(self, reader: Any, writer: Any) -> Steps:
+    def judge(self, reader: Any, writer: Any) -> Rule:
         """Apply the format's rules to a pair."""
 
     def pair(self, reader: Any, writer: Any, /) -> Pair:
@@ -86,9 +87,8 @@ class Comparison(ABC):
         answer = PASSED
         while stack:
             key, steps, earlier_passes = stack[-1]
-            try:
-                step = steps.send(answer)
-            except StopIteration:
+            step = advance(steps, answer)
+            if isinstance(step, Done):
                 stack.pop()
                 answer = finished[key] = unfinished.pop(key)
                 if not answer.refusals:
@@ -115,10 +115,10 @@ class Comparison(ABC):
         return answer
 
 
-def _started(steps: Steps) -> Steps:
+def _started(steps: Rule) -> Rule:
     """The same steps, ready for `send`."""
 
-    def waiting() -> Steps:
+    def waiting() -> Rule:
         yield PASSED
         yield from steps
 
@@ -152,7 +152,7 @@ def placed(outer: str, verdict: Verdict) -> Verdict:
     return Verdict(tuple(map(moved, verdict.refusals)), tuple(map(moved, verdict.warnings)))
 
 
-def descend(place: str, reader: object, writer: object) -> Steps:
+def descend(place: str, reader: object, writer: object) -> Rule:
     """Judge an inner pair, and adopt its findings."""
     verdict = yield Pair(reader, writer)
     if verdict != PASSED:

@@ -73,7 +73,14 @@ def test_work_that_is_no_longer_wanted_is_closed():
 
 
 def test_only_one_module_sees_the_end_of_stepped_work():
-    packages = ("kafkawire", "logstore", "metadata", "replication", "coordinator", "kraft/server")
+    packages = (
+        "kafkawire",
+        "logstore",
+        "metadata",
+        "replication",
+        "coordinator",
+        "kraft/server",
+        "kraft/schemas",
+    )
     found = [name for name, path in sources(*packages) if re.search("except StopIteration", path.read_text())]
-    # The links to old nodes drive a coroutine of aiohttp, which is no stepped work.
-    assert found == ["kafkawire/steps.py", "kraft/server/transport/before_0_5.py"]
+    assert found == ["kafkawire/steps.py"]

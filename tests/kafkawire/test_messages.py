@@ -8,7 +8,6 @@ import subprocess
 import sys
 import tracemalloc
 import uuid
-from collections.abc import Generator
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -19,6 +18,7 @@ from hypothesis import strategies as st
 from kafkawire import messages
 from kafkawire.apis import APIS, DECLARED_APIS, ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.steps import run_to_end
 from tests.example_counts import scaled
 from tests.kafkawire.kio_versions import versions_in_kio
 
@@ -30,15 +30,6 @@ EVERY_VERSION = [
 
 # Some messages have these fields as sets, under one name. Their bytes are compared all the same.
 RENAMED = {"authorized_operations", "cluster_authorized_operations", "topic_authorized_operations"}
-
-
-def finish(steps: Generator[None, None, Any]) -> Any:
-    """Run all steps and return the result."""
-    while True:
-        try:
-            next(steps)
-        except StopIteration as end:
-            return end.value
 
 
 def assert_same(theirs: Any, ours: Any) -> None:
@@ -87,7 +78,7 @@ def test_request_reads_and_writes_as_in_kio(
     flexible = APIS[key].is_flexible(version)
     header = struct.pack(">hhih6s", key, version, 77, 6, b"client") + (b"\x00" if flexible else b"")
     assert frame == struct.pack(">i", len(header) + len(body)) + header + body
-    stepped = finish(messages.decode_request_in_steps(key, version, memoryview(body)))
+    stepped = run_to_end(messages.decode_request_in_steps(key, version, memoryview(body)))
     assert messages.encode_request(key, version, 77, stepped, "client") == frame
 
 
@@ -106,7 +97,7 @@ def test_response_reads_and_writes_as_in_kio(
     ours = messages.decode_response(key, version, payload)
     assert_same(theirs, ours)
     assert messages.encode_response(key, version, -5, ours) == struct.pack(">i", len(payload)) + payload
-    stepped = finish(messages.encode_response_in_steps(key, version, -5, ours))
+    stepped = run_to_end(messages.encode_response_in_steps(key, version, -5, ours))
     assert stepped == struct.pack(">i", len(payload)) + payload
 
 
@@ -124,7 +115,7 @@ def refusal(key: int, version: int, body: bytes) -> ErrorCode | None:
     codes: set[ErrorCode | None] = set()
     for decode in (
         lambda: messages.decode_request(key, version, body),
-        lambda: finish(messages.decode_request_in_steps(key, version, memoryview(body))),
+        lambda: run_to_end(messages.decode_request_in_steps(key, version, memoryview(body))),
     ):
         try:
             decode()

@@ -13,6 +13,7 @@ import pytest
 from chaos.simulation.page_cache import PAGE, ForgetfulCache
 from kafkawire.errors import KafkaError
 from kafkawire.records import build_batch
+from kafkawire.steps import run_to_end
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryFile, MemoryStorage
 from logstore.disk.page_cache import BUFFER, MAX_MAPPINGS, PIECE, PageCache, SystemCache
@@ -90,13 +91,7 @@ class ColdLog:
         return data, offset
 
     def take(self, steps: LogSteps[Any]) -> Any:
-        while True:
-            try:
-                step = next(steps)
-            except StopIteration as end:
-                return end.value
-            if step is not None:
-                self.in_thread(step)
+        return run_to_end(steps, lambda step: None if step is None else self.in_thread(step))
 
 
 @pytest.mark.parametrize("forgetting", [0.0, 0.3, 1.0])

@@ -76,7 +76,11 @@ def test_everything_public_says_what_it_is() -> None:
             missing.append(name)
         for node in module.body:
             kinds = ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef
-            if isinstance(node, kinds) and not node.name.startswith("_") and ast.get_docstring(node) is None:
+            if not isinstance(node, kinds) or node.name.startswith("_"):
+                continue
+            # An overload is only a signature. Its implementation has the docstring.
+            is_overload = any(ast.unparse(decorator) == "overload" for decorator in node.decorator_list)
+            if not is_overload and ast.get_docstring(node) is None:
                 missing.append(f"{name}:{node.lineno} {node.name}")
     assert not missing, "without a docstring:\n" + "\n".join(missing)
 

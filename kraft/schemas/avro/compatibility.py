@@ -18,7 +18,7 @@ from kraft.schemas.avro.types import (
     short_name,
     written_names,
 )
-from kraft.schemas.comparison import Comparison, Pair, Steps, descend, placed, warning
+from kraft.schemas.comparison import Comparison, Pair, Rule, descend, placed, warning
 from kraft.schemas.json_text import print_json, quoted
 from kraft.schemas.schema import Direction, Verdict
 
@@ -45,7 +45,7 @@ class AvroComparison(Comparison):
         """Names count by their text, and other types by their place in the schema."""
         return tuple(side if isinstance(side, str) else id(side) for side in pair)
 
-    def judge(self, reader: Any, writer: Any) -> Steps:
+    def judge(self, reader: Any, writer: Any) -> Rule:
         """Apply Avro's rules of schema resolution."""
         wanted, written = self._reader.expand(reader), self._writer.expand(writer)
         self.budget.spend(len(wanted) + len(written))
@@ -86,7 +86,7 @@ class AvroComparison(Comparison):
             f"Keep the type {wanted}.",
         )
 
-    def _branches(self, union: list[Any], writer: Any) -> Steps:
+    def _branches(self, union: list[Any], writer: Any) -> Rule:
         """Some branch of the reader's union must read the writer's type.
 
         If none does, the findings of the branch with the writer's name are reported. They name a field, and
@@ -121,7 +121,7 @@ class AvroComparison(Comparison):
                     index[written_name].append(branch)
         return self._unions[id(union)]
 
-    def _named(self, wanted: Definition, written: Definition) -> Steps:
+    def _named(self, wanted: Definition, written: Definition) -> Rule:
         lists = (
             definition.get(key, ())
             for definition in (wanted, written)
@@ -150,7 +150,7 @@ class AvroComparison(Comparison):
                 f"Keep the size {wanted['size']}.",
             )
 
-    def _fields(self, wanted: list[Definition], written: dict[str, Definition]) -> Steps:
+    def _fields(self, wanted: list[Definition], written: dict[str, Definition]) -> Rule:
         self.budget.spend(sum(len(field.get("aliases", ())) for field in wanted))
         # A default would pass for a renamed field too, but would replace the old values.
         has_unread = written.keys() - {name for field in wanted for name in written_names(field, written)}
@@ -175,7 +175,7 @@ class AvroComparison(Comparison):
                 )
                 yield placed(place, missing)
 
-    def _symbols(self, wanted: Definition, written: Definition) -> Steps:
+    def _symbols(self, wanted: Definition, written: Definition) -> Rule:
         if unknown := sorted(set(written["symbols"]).difference(wanted["symbols"])):
             symbols = quoted(unknown)
             problem = f"the {self.reading} enum lacks the symbols {symbols}"
@@ -187,7 +187,7 @@ class AvroComparison(Comparison):
                 problem += f", and reads them as {quoted(wanted['default'])}"
                 yield warning("ENUM_SYMBOLS_DEFAULTED", problem, remedy)
 
-    def _altered_values(self, wanted: Definition, written: Definition) -> Steps:
+    def _altered_values(self, wanted: Definition, written: Definition) -> Rule:
         def change(key: str, was: object, now: object) -> str:
             return f"{self.writing} data with the {key} {self._quoted(was)} is read with {self._quoted(now)}"
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Any, Final
 
-from kraft.schemas.comparison import PASSED, Pair, Steps, descend, warning
+from kraft.schemas.comparison import PASSED, Pair, Rule, descend, warning
 from kraft.schemas.json_schema.containers import ObjectRules, judge_items
 from kraft.schemas.json_schema.context import KEEP, Context, rule_name
 from kraft.schemas.json_schema.nodes import ANYTHING, KINDS, Node
@@ -31,7 +31,7 @@ class JsonComparison(Context):
         self._unions: dict[Node, list[tuple[Node, Values, set[Hashable]]]] = {}
         self._stripped: dict[Node, Node] = {}
 
-    def judge(self, reader: Node, writer: tuple[Node, ...]) -> Steps:
+    def judge(self, reader: Node, writer: tuple[Node, ...]) -> Rule:
         """Each constraint of the reader must hold for each branch of the writer."""
         parts = self.constraints([reader])
         changed = [
@@ -52,7 +52,7 @@ class JsonComparison(Context):
                 self._some_branch(part, written) if part.branches else self._plain(part.keywords, written)
             )
 
-    def _written_branches(self, parts: list[Node], writer: tuple[Node, ...], union: Node) -> Steps:
+    def _written_branches(self, parts: list[Node], writer: tuple[Node, ...], union: Node) -> Rule:
         """Each of the reader's `parts` must accept each branch of a `union` among the writer's nodes."""
         rest = tuple(node for node in writer if node is not union)
         plain = tuple(node for node in rest if not node.branches)
@@ -80,7 +80,7 @@ class JsonComparison(Context):
         own = {key: value for key, value in part.keywords.items() if key != "allOf"}
         return self._stripped.setdefault(part, Node(own))
 
-    def _plain(self, wanted: dict[str, Any], written: Values) -> Steps:
+    def _plain(self, wanted: dict[str, Any], written: Values) -> Rule:
         self.budget.spend(20)
         yield from judge_type(self, wanted.get("type", KINDS), written.kinds)
         if not (kinds := written.kinds & wanted.get("type", KINDS)):
@@ -101,14 +101,14 @@ class JsonComparison(Context):
                 problem = f'a change beside "{key}" cannot be checked'
                 yield self.refusal(rule_name(key, "CHANGED"), problem, KEEP, KEEP)
 
-    def _negation(self, forbidden: Node, written: Values) -> Steps:
+    def _negation(self, forbidden: Node, written: Values) -> Rule:
         for written_not in written.stated("not"):
             if (yield self.pair(written_not, [forbidden])) == PASSED:
                 return
         if not written.excludes(self.values([forbidden])):
             yield self.unproven("NOT_TYPE_EXTENDED", "not")
 
-    def _condition(self, wanted: dict[str, Any], written: Values) -> Steps:
+    def _condition(self, wanted: dict[str, Any], written: Values) -> Rule:
         conditions = [node.keywords for node in written.nodes if "if" in node.keywords]
         same = [condition for condition in conditions if self.equality.holds(wanted["if"], condition["if"])]
         for key in ("then", "else"):
@@ -118,7 +118,7 @@ class JsonComparison(Context):
             verdict = yield Pair(wanted.get(key, ANYTHING), tuple(dict.fromkeys(known)))
             yield self.unproven("CONDITION_CHANGED", "if", "then", "else") if verdict.refusals else verdict
 
-    def _some_branch(self, union: Node, written: Values) -> Steps:
+    def _some_branch(self, union: Node, written: Values) -> Rule:
         """One branch must accept all values of a kind, or else each constant must find a branch."""
         if len(written.kinds) > 1:
             for kind in sorted(written.kinds):
@@ -167,7 +167,7 @@ class JsonComparison(Context):
         ranked = sorted(self._unions[union], key=lambda entry: -len(entry[2] & traits))
         return [(branch, values) for branch, values, _ in ranked if values.kinds & written.kinds]
 
-    def _overlaps(self, written: Values, others: list[Values]) -> Steps:
+    def _overlaps(self, written: Values, others: list[Values]) -> Rule:
         if not all(map(written.excludes, others)):
             yield warning(
                 "ONE_OF_MAY_OVERLAP",

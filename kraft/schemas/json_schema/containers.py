@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kraft.schemas.comparison import Steps, descend, placed, warning
+from kraft.schemas.comparison import Rule, descend, placed, warning
 from kraft.schemas.json_schema.context import Context
 from kraft.schemas.json_schema.nodes import ANYTHING, NOTHING, Node, flattened
 from kraft.schemas.json_schema.values import Values
@@ -29,7 +29,7 @@ class ObjectRules:
         )
         self._required = written.required()
 
-    def steps(self) -> Steps:
+    def steps(self) -> Rule:
         """Apply all rules."""
         for name in self._own | self._declared:
             yield from self._property(name)
@@ -70,7 +70,7 @@ class ObjectRules:
         found = (self._applying(node.keywords, name, in_doubt=False) for node in self._written.nodes)
         return self._check.constraints(node for applying in found for node in applying)
 
-    def _property(self, name: str) -> Steps:
+    def _property(self, name: str) -> Rule:
         check, writers = self._check, self._writers(name)
         for reader in self._applying(self._wanted, name, in_doubt=True):
             verdict = yield check.pair(reader, writers)
@@ -115,7 +115,7 @@ class ObjectRules:
             "REQUIRED_ATTRIBUTE_ADDED", problem, f"{loosen}, or give the property a default.", tighten
         )
 
-    def _undeclared(self) -> Steps:
+    def _undeclared(self) -> Rule:
         """Judge the properties that neither version names. Two different patterns may match the same name."""
         check, own_patterns = self._check, self._wanted.get("patternProperties", {})
         own_rest = self._wanted.get("additionalProperties", ANYTHING)
@@ -145,7 +145,7 @@ class ObjectRules:
         else:
             yield placed(".*", verdict)
 
-    def _dependencies(self) -> Steps:
+    def _dependencies(self) -> Rule:
         check = self._check
         for key, rule in (("dependentRequired", "ARRAY"), ("dependentSchemas", "SCHEMA")):
             for name, needed in self._wanted.get(key, {}).items():
@@ -164,7 +164,7 @@ class ObjectRules:
                     yield refusal
 
 
-def judge_items(check: Context, wanted: dict[str, Any], written: Values) -> Steps:
+def judge_items(check: Context, wanted: dict[str, Any], written: Values) -> Rule:
     """Judge each position that a version describes, and then all further positions."""
     own = len(wanted.get("prefixItems", ()))
     other = max(map(len, written.stated("prefixItems")), default=0)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from fractions import Fraction
 from typing import Any, Final
 
-from kraft.schemas.comparison import Steps, warning
+from kraft.schemas.comparison import Rule, warning
 from kraft.schemas.json_schema.context import KEEP, Context
 from kraft.schemas.json_schema.nodes import NUMBERS, Constant
 from kraft.schemas.json_schema.values import Values
@@ -19,7 +19,7 @@ _BOUNDED: Final = {
 }
 
 
-def judge_type(check: Context, wanted: frozenset[str], written: frozenset[str]) -> Steps:
+def judge_type(check: Context, wanted: frozenset[str], written: frozenset[str]) -> Rule:
     """Refuse the writer's kinds that the reader lacks."""
     if lost := written - wanted:
         yield check.refusal(
@@ -30,7 +30,7 @@ def judge_type(check: Context, wanted: frozenset[str], written: frozenset[str]) 
         )
 
 
-def judge_scalars(check: Context, wanted: dict[str, Any], written: Values) -> Steps:
+def judge_scalars(check: Context, wanted: dict[str, Any], written: Values) -> Rule:
     """Judge enums, bounds, multiples, patterns and formats."""
     if "enum" in wanted:
         yield from _enum(check, wanted["enum"], written.constants)
@@ -54,7 +54,7 @@ def judge_scalars(check: Context, wanted: dict[str, Any], written: Values) -> St
         )
 
 
-def _enum(check: Context, wanted: frozenset[Constant], written: frozenset[Constant] | None) -> Steps:
+def _enum(check: Context, wanted: frozenset[Constant], written: frozenset[Constant] | None) -> Rule:
     check.budget.spend(len(written or ()))
     if written is None:
         allowed = listing(check, wanted)

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import functools
 import ssl
 import types
 from collections import deque
@@ -25,6 +24,7 @@ from aiohttp import StreamReader, WSMsgType, web
 from msgspec.structs import astuple
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.steps import Done, advance, interrupt
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.process.http_port import trust
@@ -171,19 +171,19 @@ class SendQueue:
             self._draining.cancel()
 
     def _write(self, data: bytes) -> bool:
-        sending = self._send(data)
+        sending = self._send(data).__await__()
         try:
-            waiting_for = sending.send(None)
-        except StopIteration:
-            return True
+            waiting_for = advance(sending)
         except ConnectionError:
             self._closed = True
             return False
+        if isinstance(waiting_for, Done):
+            return True
         self._draining = asyncio.get_running_loop().create_task(self._drain(sending, waiting_for))
         self._draining.add_done_callback(self._drain_ended)
         return True
 
-    async def _drain(self, sending: Coroutine[Any, Any, None], waiting_for: Any) -> None:
+    async def _drain(self, sending: Generator[Any, Any, None], waiting_for: Any) -> None:
         try:
             await _resume(sending, waiting_for)
             while self._queue:
@@ -203,19 +203,15 @@ class SendQueue:
 
 
 @types.coroutine
-def _resume(sending: Coroutine[Any, Any, None], waiting_for: Any) -> Generator[Any, Any, None]:
+def _resume(sending: Generator[Any, Any, None], waiting_for: Any) -> Generator[Any, Any, None]:
     """Continue, in the awaiting task, a coroutine that is suspended at its first wait."""
-    while True:
+    while not isinstance(waiting_for, Done):
         try:
             received = yield waiting_for
         except BaseException as error:  # noqa: BLE001 - thrown into the coroutine
-            step = functools.partial(sending.throw, error)
+            waiting_for = interrupt(sending, error)
         else:
-            step = functools.partial(sending.send, received)
-        try:
-            waiting_for = step()
-        except StopIteration:
-            return
+            waiting_for = advance(sending, received)
 
 
 async def bulk_call(link: PeerConnection, method: str, value: Any, timeout: float) -> CallReply:

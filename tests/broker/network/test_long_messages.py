@@ -18,6 +18,7 @@ from kafkawire.frames import FrameReader
 from kafkawire.headers import parse_request_header
 from kafkawire.messages import decode_response, encode_response, encode_response_in_pieces
 from kafkawire.protocol.groups.list_groups import ListGroupsResponse
+from kafkawire.steps import run_to_end
 
 STEPS = 4
 COUNT = STEPS * PARTITIONS_PER_STEP + 1
@@ -35,11 +36,7 @@ def finish(steps: Generator[None, None, Any]) -> Any:
     """The result of work that takes at least STEPS steps."""
     for _ in range(STEPS):
         next(steps)
-    try:
-        while True:
-            next(steps)
-    except StopIteration as end:
-        return end.value
+    return run_to_end(steps)
 
 
 @pytest.mark.parametrize("version", [7, 12, 13])

@@ -8,6 +8,7 @@ from crc32c import crc32c
 from msgspec.structs import replace
 
 from kafkawire.records import ControlType, build_batch, build_control_batch, headers, read_header
+from kafkawire.steps import run_to_end
 from logstore.remote.extents import BucketError, Extent, MissingObjectError
 from logstore.remote.reads.cached_segment import find_batches
 from logstore.remote.reads.read_cache import ReadCache
@@ -107,12 +108,7 @@ class TieredLog(Queue):
             load()
 
     def finish(self, steps):
-        try:
-            while True:
-                if (step := next(steps)) is not None:
-                    self.complete(step)
-        except StopIteration as end:
-            return end.value
+        return run_to_end(steps, lambda step: None if step is None else self.complete(step))
 
     def read(self, offset, max_bytes=10**6, **options):
         while (load := (read := self.replica.read(offset, max_bytes, **options)).records.awaited) is not None:

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import astuple, replace
 
 from kafkawire.errors import KafkaError
+from kafkawire.steps import run_to_end
 from metadata.configs.bucket_keys import STORE_URL
 from metadata.controller.commands.bucket_commands import CommitCatalog, SetBucket
 from metadata.levels import CLUSTER_VERSION
@@ -35,17 +36,9 @@ def refusal(bench, *change):
     return result.error_message
 
 
-def finished(steps):
-    try:
-        while True:
-            next(steps)
-    except StopIteration as end:
-        return end.value
-
-
 def obstacles(bench, held=EVERY):
-    notes = {each: finished(Moment(bench.brokers[each].replicas).notes()) for each in EVERY}
-    return list(finished(judge(bench.image, notes, held)).behind.values())
+    notes = {each: run_to_end(Moment(bench.brokers[each].replicas).notes()) for each in EVERY}
+    return list(run_to_end(judge(bench.image, notes, held)).behind.values())
 
 
 def test_a_partition_that_its_first_leader_has_not_seen_is_empty(bench):

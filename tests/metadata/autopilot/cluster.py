@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Generator
 from typing import TypeVar
 from uuid import UUID
 
 from kafkawire.errors import ErrorCode
 from kafkawire.private.autopilot import AutopilotStatus
+from kafkawire.steps import run_to_end
 from metadata.autopilot.decide import Plan, decide
 from metadata.autopilot.report import describe
 from metadata.autopilot.settings import AutopilotSettings
@@ -33,14 +33,6 @@ T = TypeVar("T")
 
 GIB = 1024**3
 MAX_ROUNDS = 300
-
-
-def finish(steps: Generator[None, None, T]) -> T:
-    while True:
-        try:
-            next(steps)
-        except StopIteration as end:
-            return end.value
 
 
 class AutopilotCluster(Cluster):
@@ -116,10 +108,10 @@ class AutopilotCluster(Cluster):
         )
 
     def plan(self) -> Plan:
-        return finish(decide(self.situation()))[0]
+        return run_to_end(decide(self.situation()))[0]
 
     def status(self) -> AutopilotStatus:
-        return finish(describe(self.situation(), {}, 1, {}))
+        return run_to_end(describe(self.situation(), {}, 1, {}))
 
     def steer(self, plan: Plan | None = None) -> SteerReply:
         """Take one round, and check that it has harmed no partition."""
