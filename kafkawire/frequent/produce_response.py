@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from struct import Struct
 from typing import Final, NamedTuple
@@ -17,6 +17,7 @@ from kafkawire.codec.primitives import (
 from kafkawire.codec.topic_arrays import write_topics
 from kafkawire.codec.varints import unsigned
 from kafkawire.frequent.endpoints import NodeEndpoint, encode_endpoints
+from kafkawire.steps import Steps
 
 _FLEXIBLE: Final = 9
 
@@ -111,7 +112,7 @@ def encode_produce_response_in_steps(
     results: Sequence[ProduceResult],
     throttle_ms: int = 0,
     endpoints: Sequence[NodeEndpoint] = (),
-) -> Generator[None, None, bytes]:
+) -> Steps[bytes]:
     """Encode like `encode_produce_response`, and yield after every few partitions."""
     out = bytearray()
     topics = 0

@@ -25,7 +25,6 @@ from kraft.server.broker.cluster.controller_links import Addresses, Controllers,
 from kraft.server.broker.cluster.lifecycle import BrokerSupersededError, CopiedNodeError
 from kraft.server.broker.cluster.registration import BrokerAddresses, BrokerIdentity
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.reserve import RESERVE_KEY, DiskReserve
 from kraft.server.config import Address, NodeConfig
@@ -171,6 +170,7 @@ class Node:
         if not await self._ends_before_stop(asyncio.create_task(self._clock_check.wait_while_outvoted())):
             return
         self._identity = claim_directories(self._storage, self._config, unlocked)
+        self._format_marker = FormatMarker(self._storage, tuple(self._identity.directory_ids))
         try:
             if controllers := await self._find_controllers():
                 await self._run(controllers)
@@ -204,7 +204,6 @@ class Node:
             for role in (member, broker):
                 if role is not None:
                     role.register(server.handlers)
-            self._mark_directories(member, broker)
             watch = next(role.loop_watch for role in (broker, member) if role is not None)
             self._spawn(stack, authenticator.run())
             starts = self._add_routes(stack, server, member, broker, watch, authenticator)
@@ -215,7 +214,8 @@ class Node:
             self._spawn(stack, ports.check_advertised())
             self._spawn(stack, self._tls.watch())
             self._spawn(stack, self._clock_check.run())
-            self._spawn(stack, self._reserve.run(keeps_ballast=member is not None))
+            on_space_change = (lambda: None) if broker is None else broker.disk_space_changed
+            self._spawn(stack, self._reserve.run(on_space_change, keeps_ballast=member is not None))
             self._spawn(stack, ExpiryWarnings(self._tls.certificates).run())
             come_up_once = cache(partial(come_up, self._addresses(reached)))
             stack.push_async_callback(server.close)
@@ -345,14 +345,6 @@ class Node:
         role = with_level(",".join(sorted(each.value for each in config.roles)))
         options = PeerOptions(role, self._incarnation.hex, rng=self._rng, security=self._security)
         return peer.configure(replace(options, backoff_max=REDIAL_WITHIN) if config.is_member else options)
-
-    def _mark_directories(self, member: QuorumMember | None, broker: BrokerServer | None) -> None:
-        marker = FormatMarker(self._storage, tuple(self._identity.directory_ids))
-        if member is not None:
-            service = member.service
-            service.observe(lambda: marker.note(service.image))
-        if broker is not None:
-            broker.on_published.append(lambda delta: marker.note(delta.new))
 
     def _add_operators(
         self,
@@ -510,7 +502,14 @@ class Node:
             name_rules=name_rules(self._storage, config.metadata_dir),
         )
         member = QuorumMember(
-            setup, controller, self._storage, self._clock, self._rng, self._peer, self._fail
+            setup,
+            controller,
+            self._storage,
+            self._clock,
+            self._rng,
+            self._peer,
+            self._fail,
+            self._format_marker.note,
         )
         keep_private(config.metadata_dir, LOG_DIRECTORY)  # the log has passwords and SCRAM keys
         return member
@@ -527,12 +526,6 @@ class Node:
             log_dirs=self._identity.uuids(config.log_dirs),
             process_of=config.process_of,
         )
-        states = DirectoryStates(
-            config.log_dirs,
-            set(config.log_dirs).difference(spare_directories(config)),
-            self._identity.unusable,
-            may_go_offline=self._identity.may_go_offline,
-        )
         clients = ClientSecurity(config.network.protocols, authenticator if config.sasl.listeners else None)
         broker = BrokerServer(
             identity,
@@ -544,17 +537,21 @@ class Node:
                 config.secrets,
                 _authority_reader(config),
             ),
-            LogDirectories(
+            partial(
+                LogDirectories,
                 self._storage,
                 config.log_dirs,
                 self._clock,
                 reserve=self._reserve,
-                states=states,
+                vital=set(config.log_dirs).difference(spare_directories(config)),
+                unusable=self._identity.unusable,
+                may_go_offline=self._identity.may_go_offline,
                 expiry=self._clock_check.expiry,
             ),
             self._clock,
             BrokerNetwork(self._peer, self._controllers(controllers), clients),
             self._fail,
+            self._format_marker.note,
         )
         stack.push_async_callback(broker.controller_links.close)
         return broker

@@ -11,13 +11,14 @@ So the high watermarks of one moment are a state that a power cut could have lef
 
 from __future__ import annotations
 
-from collections.abc import Collection, Generator, Mapping
+from collections.abc import Collection, Mapping
 from enum import Enum
 from typing import NamedTuple
 
 import msgspec
 
 from kafkawire.aliases import TopicIdPartition
+from kafkawire.steps import Steps
 from metadata.delta import MetadataDelta
 from metadata.image import MetadataImage, PartitionImage, TopicImage
 from replication.backups.cuts import PartitionCut
@@ -65,7 +66,7 @@ class Moment:
             if isinstance(role := each.role, LeaderRole)
         }
 
-    def notes(self) -> Generator[None, None, Notes]:
+    def notes(self) -> Steps[Notes]:
         """The notes of that instant, in steps."""
         notes = Notes()
         for topic, index, partition in self.image.topics.partitions():
@@ -83,9 +84,7 @@ class Moment:
         return notes
 
 
-def judge(
-    image: MetadataImage, notes: Mapping[int, Notes], held: Collection[int]
-) -> Generator[None, None, Cut]:
+def judge(image: MetadataImage, notes: Mapping[int, Notes], held: Collection[int]) -> Steps[Cut]:
     """The cut that these notes give. The notes of the brokers in `held` are from the moment of `image`."""
     cut = Cut(image, {}, {})
     for topic, index, partition in image.topics.partitions():

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 from uuid import UUID
 
 from msgspec.structs import replace
 
 from kafkawire.aliases import TopicIdPartition
+from kafkawire.steps import Steps
 from logstore.remote.remote_log import RemoteLog
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from metadata.records import RemoveTopicRecord
@@ -118,7 +119,7 @@ def without_pending(image: MetadataImage, topics: Mapping[bytes, CatalogTopic]) 
 
 def catalog_topics(
     cut: Cut, before: Catalog | None, remote_log: Callable[[TopicIdPartition], RemoteLog | None]
-) -> Generator[None, None, dict[bytes, CatalogTopic]]:
+) -> Steps[dict[bytes, CatalogTopic]]:
     """The topics of the cut's catalog."""
     topics, pending = {}, pending_topics(cut, before)
     for topic in cut.image.topics:
@@ -155,7 +156,7 @@ def revives(image: MetadataImage, before: Catalog | None, catalog: Catalog) -> b
     return False
 
 
-def lags(cut: Cut) -> Generator[None, None, tuple[Lag, ...]]:
+def lags(cut: Cut) -> Steps[tuple[Lag, ...]]:
     """The partitions that are behind, by reason."""
     found: dict[str, Lag] = {}
     for (topic_id, index), obstacle in cut.behind.items():

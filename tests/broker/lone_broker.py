@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from functools import partial
 from uuid import UUID
 
 import pytest
@@ -22,8 +23,9 @@ def lone_broker(clock: Clock) -> BrokerServer:
     return BrokerServer(
         BrokerIdentity(1, "cluster", UUID(int=1), None, (UUID(int=2),)),
         BrokerConfiguration(1, {}),
-        LogDirectories(storage, ["data"], clock),
+        partial(LogDirectories, storage, ["data"], clock),
         clock,
         BrokerNetwork(lambda *_: pytest.fail("there is no other node"), Controllers({})),
         lambda error: pytest.fail(repr(error)),
+        mark_format=lambda _image: None,
     )

@@ -22,6 +22,8 @@ async def test_a_new_active_controller_goes_on_with_the_timer_of_a_dead_broker()
     for node in quorum.nodes:
         voters = VoterManager(node.driver, node.service, clock.monotonic)
         pilots[node] = Autopilot(node.service, voters, ControllerConfig(CLUSTER), clock)
+        node.service.observe(voters.state_changed)
+        node.service.observe(pilots[node].state_changed)
     old = await quorum.active()
     values = {"autopilot.enable": "true", "autopilot.replace.after.ms": "2000"}
     changes = tuple(ConfigAlteration(key, AlterConfigOp.SET, value) for key, value in values.items())

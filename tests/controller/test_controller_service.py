@@ -73,7 +73,7 @@ class ControllerNode(SimulatedNode):
         static = {"min.insync.replicas": str(config.node_id)}
         rng = random.Random(config.node_id)
         self.service = ControllerService(
-            ControllerConfig(CLUSTER, static=static), clock, rng, self.newest_driver, dict
+            ControllerConfig(CLUSTER, static=static), clock, rng, self.newest_driver, dict, lambda: None
         )
 
     def newest_driver(self) -> QuorumDriver:
@@ -103,9 +103,11 @@ class ControllerNode(SimulatedNode):
 
 def endpoints_of(node: ControllerNode) -> ControllerEndpoints:
     """Endpoints of a quorum that was never recovered, and that nobody describes."""
-    return ControllerEndpoints(
+    endpoints = ControllerEndpoints(
         node.service, lambda: pytest.fail("described"), int, lambda _: None, lambda _: None
     )
+    node.service.observe(endpoints.state_changed)
+    return endpoints
 
 
 class Quorum:
@@ -415,7 +417,12 @@ async def test_a_restarted_controller_does_not_log_old_changes(caplog: pytest.Lo
     standby = next(node for node in quorum.nodes if node is not active)
     standby.crash(power_lost=False)
     standby.service = ControllerService(
-        ControllerConfig(CLUSTER), VirtualClock(quorum.queue), random.Random(1), standby.newest_driver, dict
+        ControllerConfig(CLUSTER),
+        VirtualClock(quorum.queue),
+        random.Random(1),
+        standby.newest_driver,
+        dict,
+        lambda: None,
     )
     standby.start()
     await quorum.until(lambda: standby.service.image.is_active(1))

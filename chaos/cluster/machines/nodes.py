@@ -31,7 +31,6 @@ from kraft.server.broker.cluster.controller_links import Controllers, VoterFile
 from kraft.server.broker.cluster.lifecycle import BrokerSupersededError
 from kraft.server.broker.cluster.registration import BrokerAddresses, BrokerIdentity
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.reserve import AUTOMATIC, RESERVE_KEY, DiskReserve
 from kraft.server.config import Address, NodeConfig
@@ -307,7 +306,7 @@ class NodeProcess:
         except (StorageError, FormatError) as error:
             self._fail(error)
             return
-        self.spawn(self.reserve.run(keeps_ballast=machine.is_controller))
+        self.spawn(self.reserve.run(self._disk_space_changed, keeps_ballast=machine.is_controller))
         machine.site.on_start(self)
         streams = machine.site.streams
         streams.listen((machine.host, NODE_PORT), self.loop, self.node_id, server.accept)
@@ -426,7 +425,7 @@ class NodeProcess:
         controller = ControllerConfig.from_settings(site.cluster_id, site.settings)
         controller = replace(controller, name_rules=name_rules(self.storage, LOG_DIR))
         storage, clock = self.storage, self.machine.clock
-        return QuorumMember(setup, controller, storage, clock, self.rng, self._peer, self._fail)
+        return QuorumMember(setup, controller, storage, clock, self.rng, self._peer, self._fail, _keep_format)
 
     def _claim_directory(self) -> DirectoryIds:
         """Check `meta.properties` as a node does."""
@@ -455,7 +454,6 @@ class NodeProcess:
         site, machine = self.machine.site, self.machine
         log_dirs, node = ids.uuids(machine.log_dirs), site.process_of.get(self.node_id)
         identity = BrokerIdentity(self.node_id, site.cluster_id, self.incarnation, None, log_dirs, node)
-        states = DirectoryStates(machine.log_dirs, (), ids.unusable, may_go_offline=ids.may_go_offline)
         file = VoterFile(self.storage, LOG_DIR)
         addresses = file.read() or site.founders
         search = partial(discover_voters, [*site.founders.values()], self._peer)
@@ -465,8 +463,14 @@ class NodeProcess:
             BrokerConfiguration(
                 self.node_id, site.settings, None, LOGINS.token_key if site.has_logins else None
             ),
-            LogDirectories(
-                self.storage, machine.log_dirs, machine.clock, reserve=self.reserve, states=states
+            partial(
+                LogDirectories,
+                self.storage,
+                machine.log_dirs,
+                machine.clock,
+                reserve=self.reserve,
+                unusable=ids.unusable,
+                may_go_offline=ids.may_go_offline,
             ),
             machine.clock,
             BrokerNetwork(
@@ -478,7 +482,16 @@ class NodeProcess:
                 open_store=partial(site.open_store, self.node_id),
             ),
             self._fail,
+            _keep_format,
         )
+
+    def _disk_space_changed(self) -> None:
+        if self.broker is not None:
+            self.broker.disk_space_changed()
+
+
+def _keep_format(_image: MetadataImage) -> None:
+    """Stands for the `FormatMarker`. No older release opens a simulated disk."""
 
 
 async def _run_schema_job(job: bytes) -> bytes:

@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
@@ -89,6 +89,7 @@ from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.client.client import MakePeer
 from kraft.server.transport.server.handlers import Handlers
 from logstore.log import Log
+from logstore.segments.loads import LoadObserver
 from metadata.calls import other_metadata
 from metadata.delta import MetadataDelta
 from metadata.image import CONSUMER_OFFSETS, BrokerState, MetadataImage
@@ -241,12 +242,11 @@ class _Liveness(msgspec.Struct, frozen=True):
 def _liveness(
     base: BrokerBase,
     replication: _Replication,
-    heartbeat_now: Callable[[], None],
     roles_changed: Callable[[], None],
 ) -> _Liveness:
     node_id, configuration = base.identity.node_id, base.configuration
     session_timeout = configuration.seconds("broker.session.timeout.ms")
-    full_disks = FullDisks(base, heartbeat_now, replication.changes.open_postponed)
+    full_disks = FullDisks(base, replication.changes.open_postponed)
     sources = HeartbeatSources(
         metadata_offset=lambda: base.metadata.image.offset,
         limps=lambda: base.stalls.in_cooldown(base.clock.monotonic()),
@@ -416,8 +416,19 @@ class BrokerNetwork(msgspec.Struct, frozen=True):
     """Opens a bucket. None stands for the real stores."""
 
 
+class OpenDirectories(Protocol):
+    """Makes the broker's `LogDirectories`, given the arguments that only the broker has."""
+
+    def __call__(
+        self, *, on_offline_logs: Callable[[], None], load_observers: Sequence[LoadObserver]
+    ) -> LogDirectories: ...
+
+
 class BrokerServer:
-    """The broker role of a node. The caller closes `controller_links`, also after a failure."""
+    """The broker role of a node. The caller closes `controller_links`, also after a failure.
+
+    `mark_format` gets each published image; see `FormatMarker`.
+    """
 
     has_started = False
     """Whether the listeners are open. The broker has then had current metadata."""
@@ -426,17 +437,21 @@ class BrokerServer:
         self,
         identity: BrokerIdentity,
         configuration: BrokerConfiguration,
-        directories: LogDirectories,
+        open_directories: OpenDirectories,
         clock: Clock,
         network: BrokerNetwork,
         on_failure: Callable[[BaseException], None],
+        mark_format: Callable[[MetadataImage], None],
     ) -> None:
+        self._mark_format = mark_format
+        session_timeout = configuration.seconds("broker.session.timeout.ms")
+        stalls = _stall_detector(session_timeout, self._stalled)
+        directories = open_directories(
+            on_offline_logs=self._logs_went_offline, load_observers=[WatchedLoads(stalls).begin]
+        )
         turns, make_peer = Turns(clock.monotonic), network.make_peer
         # The controller counts a link as broken until the next heartbeat, and its grace time is short.
         links = ControllerLinks(identity.node_id, network.controllers, make_peer, self._heartbeat_now)
-        session_timeout = configuration.seconds("broker.session.timeout.ms")
-        stalls = _stall_detector(session_timeout, self._stalled)
-        directories.load_observers.append(WatchedLoads(stalls).begin)
         outbox: PendingWork[LocalReplica] = PendingWork(
             self._outbox_filled,
             directories.checkpoints.log_truncated,
@@ -468,7 +483,7 @@ class BrokerServer:
         self._replication = _replication(base, self._publish, self._roles_changed, self._fetcher_changed)
         bucket = Bucket(self, base, self._replication.syncs, network.open_store)
         self._maintenance = _maintenance(base, self._replication.syncs, self._find_spared, bucket)
-        self._liveness = _liveness(base, self._replication, self._heartbeat_now, self._roles_changed)
+        self._liveness = _liveness(base, self._replication, self._roles_changed)
         self._coordination = _coordination(base, self._liveness.lease, self._share_states_pending)
         self._feed = MetadataFeed(links.peers, self, self._leader_changed, links.follow)
         self._latest: MetadataImage | None = None
@@ -485,8 +500,9 @@ class BrokerServer:
         self.loop_watch = LoopWatch(TICK_INTERVAL, self._tick)
         self.high_watermarks = HighWatermarks(base.replicas, base.broker_links.peer)
         self.on_published: list[Callable[[MetadataDelta], None]] = []
-        """Observers outside the broker, which are called after the parts."""
+        """Optional observers, such as the metrics and the console. They are called after the parts."""
         self._stages = {stage: asyncio.Event() for stage in Stage}
+        self._directory_watch = _directory_watch(base, self._replication.changes, self.lifecycle)
         self._listed = self._list_parts()
         """The parts without those that a `LazyPart` adds, registers and runs."""
         self._set_parts(self._listed)
@@ -513,7 +529,7 @@ class BrokerServer:
         return (
             Housekeeping(base, maintenance.durability, maintenance.moves),  # closes the logs last
             base.stalls,
-            _directory_watch(base, replication.changes, self.lifecycle),
+            self._directory_watch,
             base.broker_links,
             Job(Stage.STARTED, self.loop_watch.run),
             replication.fetch_server,
@@ -674,6 +690,15 @@ class BrokerServer:
         for part in self.parts:
             part.metadata_received(image)
 
+    def disk_space_changed(self) -> None:
+        """Follow a directory that has become full or tight, or has room again; see `DiskReserve.run`."""
+        self._liveness.full_disks.mark_replicas()
+        self._heartbeat_now()
+        self._maintenance.durability.disk_space_changed()
+
+    def _logs_went_offline(self) -> None:
+        self._directory_watch.logs_went_offline()
+
     def _replica_added(self, replica: LocalReplica) -> None:
         self._replication.syncs.changes.serve(replica)
         for part in self.parts:
@@ -696,6 +721,7 @@ class BrokerServer:
         self.metadata.publish(image)
         for part in self.parts:
             part.metadata_changed(delta)
+        self._mark_format(image)
         for observer in self.on_published:
             observer(delta)
 

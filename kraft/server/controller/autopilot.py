@@ -59,7 +59,6 @@ class Autopilot:
         self._engaged = asyncio.Event()
         self._describing = asyncio.Lock()
         self._events = Events("autopilot")
-        service.observe(self._state_changed)
 
     def register(self, handlers: Handlers) -> None:
         """Register the calls of brokers and operators."""
@@ -76,7 +75,8 @@ class Autopilot:
             if self.rounds is not None:
                 await asyncio.sleep(await self.rounds.take())
 
-    def _state_changed(self) -> None:
+    def state_changed(self) -> None:
+        """Follow the service's image and leadership."""
         service = self._service
         is_new_term, self._leadership = self._leadership != service.leadership, service.leadership
         if not is_engaged(service.image):

@@ -89,7 +89,6 @@ class ControllerEndpoints:
         self._lost: dict[int, int] = {}
         """Brokers whose last link has closed, each with the count of links opened before the loss."""
         self._broker_epochs: dict[Link, int] = {}
-        service.observe(self._leadership_may_have_changed)
         self._was_active = False
         self._changed = asyncio.Event()
         self._snapshots = _Snapshots()
@@ -198,7 +197,8 @@ class ControllerEndpoints:
         if self._service.active:
             self._service.execute(event).add_done_callback(_ignore_failure)
 
-    def _leadership_may_have_changed(self) -> None:
+    def state_changed(self) -> None:
+        """Follow the service's image and leadership."""
         if self._service.active and not self._was_active:
             self._take_over_links()
         self._was_active = self._service.active

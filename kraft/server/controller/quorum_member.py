@@ -38,6 +38,7 @@ from logstore.disk.storage import Storage
 from metadata.calls import KNOWN_QUORUM, QUORUM_VOTERS, QuorumDescription
 from metadata.controller.decision import ControllerConfig
 from metadata.controller.settings.cluster_version import ControllerSupport
+from metadata.image import MetadataImage
 from metadata.levels import Level, allows
 from metadata.serde import to_wire
 
@@ -60,7 +61,7 @@ class VoterSetup(msgspec.Struct, frozen=True):
 class QuorumMember:
     """One voter or learner. Create it on the event loop that will run it.
 
-    Raises VotersChangedError, StorageError.
+    `mark_format` gets each committed image; see `FormatMarker`. Raises VotersChangedError, StorageError.
     """
 
     def __init__(
@@ -72,7 +73,10 @@ class QuorumMember:
         rng: random.Random,
         make_peer: MakePeer,
         on_failure: Callable[[BaseException], None],
+        mark_format: Callable[[MetadataImage], None],
     ) -> None:
+        self._is_assembled = False
+        self._mark_format = mark_format
         self._setup = setup
         self._clock = clock
         self._make_peer = make_peer
@@ -80,12 +84,11 @@ class QuorumMember:
         self.links: TransportLinks = TransportLinks(lambda: self.driver)
         self._store = _open_journal(storage, setup.directory, setup.quorum, clock, rng)
         self.service: ControllerService = ControllerService(
-            controller, clock, rng, lambda: self.driver, self._support
+            controller, clock, rng, lambda: self.driver, self._support, self._state_changed
         )
         events = self._driver_events(on_failure)
         self.driver = QuorumDriver(setup.quorum, self._store, events, self.links, setup.disk, now, rng)
         _check_addresses(setup, self.driver.voters)
-        self.service.observe(self._note_level)
         self._levels = ControllerLevels(self.service, lambda: self.driver.voters.ids)
         self.voters = VoterManager(self.driver, self.service, now, is_standalone=setup.entry.is_standalone)
         self.autopilot = Autopilot(self.service, self.voters, controller, clock)
@@ -93,8 +96,6 @@ class QuorumMember:
         self._describer = QuorumDescriber(
             self.driver, self.service, clock, lambda: self.voter_addresses, setup.listener_name
         )
-        self.on_voters: list[Callable[[], None]] = []
-        """Called after each change of `voter_addresses`."""
         self._published: Mapping[int, tuple[str, int]] = {}
         self._was_voter = self.is_voter
         self._stranded = StrandedBrokers(
@@ -113,6 +114,7 @@ class QuorumMember:
         self._timer: asyncio.TimerHandle | None = None
         self._fires_at = math.inf
         self._loop = asyncio.get_running_loop()
+        self._is_assembled = True
 
     def _driver_events(self, on_failure: Callable[[BaseException], None]) -> DriverEvents:
         return DriverEvents(
@@ -130,9 +132,16 @@ class QuorumMember:
     def _linked_brokers(self) -> set[int]:
         return self.endpoints.linked_brokers()
 
-    def _note_level(self) -> None:
+    def _state_changed(self) -> None:
+        """Pass a new image or leadership on to the controller's parts."""
+        if not self._is_assembled:
+            return
         if allows(self.service.image, Level.BEST_COPY):
             self._store.keeps_mark = True
+        self.voters.state_changed()
+        self.autopilot.state_changed()
+        self.endpoints.state_changed()
+        self._mark_format(self.service.image)
 
     @property
     def is_voter(self) -> bool:
@@ -219,8 +228,6 @@ class QuorumMember:
             role="voter" if self.is_voter else "learner",
         )
         self.endpoints.publish_voters(_as_rows(voters))
-        for changed in self.on_voters:
-            changed()
 
     def _reschedule(self) -> None:
         # Each message postpones the deadline. The timer stays as it is, and rechecks when it fires.

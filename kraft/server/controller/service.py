@@ -82,6 +82,7 @@ class ControllerService:
     """Implements `QuorumListener`; one for each controller node.
 
     `log` returns the log that this service listens to. `support` returns the other controllers' levels.
+    `on_change` is called after each change of `image` or `leadership`.
     """
 
     def __init__(
@@ -91,6 +92,7 @@ class ControllerService:
         rng: random.Random,
         log: Callable[[], MetadataLog],
         support: Callable[[], ControllerSupport],
+        on_change: Callable[[], None],
     ) -> None:
         self.leadership = Leadership(0, None)
         self.coding = StepQueue(clock.monotonic)
@@ -102,6 +104,7 @@ class ControllerService:
         self._loader = MetadataLoader()
         self._log = log
         self._support = support
+        self._on_change = on_change
         self._state: _Active | _Standby = _Standby()
         self._observers: list[Callable[[], None]] = []
         self._batches: deque[CommittedBatch] = deque()
@@ -151,7 +154,7 @@ class ControllerService:
         return state.controller.disks(broker_id) if isinstance(state, _Active) else ()
 
     def observe(self, changed: Callable[[], None]) -> None:
-        """Subscribe to changes of `image` and `leadership`."""
+        """Add an optional observer of `image` and `leadership`, such as the metrics or the console."""
         self._observers.append(changed)
 
     def batches_from(self, offset: int) -> list[CommittedBatch] | None:
@@ -178,7 +181,7 @@ class ControllerService:
         if self.leadership == Leadership(batch.term, self.node_id):
             self._log_changes(MetadataDelta(before, self.image))
         self._keep(batch)
-        self._notify_observers()
+        self._notify_of_change()
 
     def _keep(self, batch: CommittedBatch) -> None:
         kept = self._batches
@@ -195,7 +198,7 @@ class ControllerService:
         replace_image()
         self._batches.clear()
         self._batches_bytes = 0
-        self._notify_observers()
+        self._notify_of_change()
 
     def take_snapshot(self) -> Callable[[], bytes]:
         """See `MetadataLogListener`."""
@@ -207,7 +210,7 @@ class ControllerService:
         self._resign()
         if leadership.leader_id == self._log().node_id:
             self._activate()
-        self._notify_observers()
+        self._notify_of_change()
 
     def _log_changes(self, delta: MetadataDelta) -> None:
         for broker_id, (was, broker) in delta.brokers.items():
@@ -215,7 +218,8 @@ class ControllerService:
                 self._events.info("broker.is", broker=broker_id, state=broker.state.value, epoch=broker.epoch)
         self.elections.note(delta, self._clock.monotonic())
 
-    def _notify_observers(self) -> None:
+    def _notify_of_change(self) -> None:
+        self._on_change()
         for changed in tuple(self._observers):  # observers may unsubscribe during the loop
             changed()
 
@@ -361,7 +365,7 @@ class ControllerService:
         if self._state is state:
             self._events.warning("controller.proposal_lost", term=state.term, outcome=outcome.name)
             self._resign()
-            self._notify_observers()
+            self._notify_of_change()
 
     def _reactivate(self, state: _Active) -> None:
         """Restart from the committed image after a lost proposal, if this node still leads.
@@ -373,7 +377,7 @@ class ControllerService:
             return
         if self._log().leadership == Leadership(state.term, self._log().node_id):
             self._activate()
-            self._notify_observers()
+            self._notify_of_change()
 
     # -- time -------------------------------------------------------------------------------------
 

@@ -74,7 +74,6 @@ class VoterManager:
         self._failing_since = inf
         self._logged = ""
         self._events = Events("quorum")
-        service.observe(self._state_changed)
 
     def register(self, handlers: Handlers) -> None:
         """Register the calls of brokers and learners."""
@@ -229,7 +228,8 @@ class VoterManager:
                 self._failing_since, self._logged = inf, ""
             await asyncio.sleep(pause)
 
-    def _state_changed(self) -> None:
+    def state_changed(self) -> None:
+        """Follow the service's image and leadership."""
         if self._service.leadership != self._leadership:
             self._leadership, self._elected_at = self._service.leadership, self._monotonic()
             self._failing_since = inf

@@ -66,7 +66,7 @@ def sync(log: Log) -> None:
 
 @contextlib.asynccontextmanager
 async def running(reserve: DiskReserve) -> AsyncIterator[None]:
-    task = asyncio.create_task(reserve.run(keeps_ballast=True))
+    task = asyncio.create_task(reserve.run(lambda: None, keeps_ballast=True))
     try:
         yield
     finally:

@@ -13,7 +13,6 @@ from kafkawire.records import build_batch
 from kraft.process.clock import SystemClock
 from kraft.server.broker.cluster.registration import BrokerAddresses, BrokerIdentity, online_ids, registration
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.directory_watch import DirectoryWatch
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_moves import LogMoves
@@ -49,8 +48,10 @@ class Machine:
         for path in paths:
             self.storage.make_directory(path)
         clock, configuration, cluster = SystemClock(), BrokerConfiguration(1, SETTINGS), self.cluster
-        self.states = DirectoryStates(paths, may_go_offline=True)
-        directories = self.directories = LogDirectories(self.storage, paths, clock, states=self.states)
+        directories = self.directories = LogDirectories(
+            self.storage, paths, clock, may_go_offline=True, on_offline_logs=self._logs_went_offline
+        )
+        self.states = directories.states
         outbox: PendingWork[LocalReplica] = PendingWork(lambda: None, directories.checkpoints.log_truncated)
         self.replicas = Replicas(
             1, directories, configuration, outbox, lambda _: None, lambda _: None, lambda: None
@@ -70,6 +71,9 @@ class Machine:
         self.settle()
         run(directories.stray_steps())
         self.moves.resume()
+
+    def _logs_went_offline(self) -> None:
+        self.watch.logs_went_offline()
 
     def _send(self, report: LogDirsReport | None) -> None:
         self.report = report

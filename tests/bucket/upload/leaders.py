@@ -83,7 +83,7 @@ class Leader:
         self.replicas, self.number = [], 1
         configuration = BrokerConfiguration(1, dict(settings))
         base = replace(lone_broker(self)._base, replicas=self.hosted, configuration=configuration)
-        self.access = BucketAccess(base, self._open)
+        self.access = BucketAccess(base, self._open, on_catalog=lambda: None)
         self.access.metadata_received(replace(IMAGE, bucket=BucketRecord(self.store.url)))
         self.run(self.access.claim(self.store.url))
         self.store.requests.clear()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import TypeVar
 from uuid import UUID
 
 from kafkawire.errors import ErrorCode
@@ -28,8 +27,6 @@ from metadata.disk_use import DiskUse
 from metadata.image import MetadataImage, PartitionEntry
 from metadata.roster import Roster
 from tests.metadata.conftest import Cluster
-
-T = TypeVar("T")
 
 GIB = 1024**3
 MAX_ROUNDS = 300

@@ -9,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode
+from kafkawire.steps import run_to_end
 from kraft.server.broker.configuration import BrokerConfiguration
 from metadata.autopilot.decide import decide
 from metadata.autopilot.obstacles import ObstacleKind
@@ -23,7 +24,7 @@ from metadata.levels import CLUSTER_VERSION
 from metadata.records import ConfigRecord, ConfigResourceType, FeatureLevelRecord, MoveReason
 from metadata.snapshot import decode_snapshot, encode_snapshot
 from replication.fetches.throttles import ThrottleRule
-from tests.metadata.autopilot.cluster import GIB, AutopilotCluster, finish
+from tests.metadata.autopilot.cluster import GIB, AutopilotCluster
 
 
 def obstacles(cluster: AutopilotCluster) -> list[tuple[ObstacleKind, int]]:
@@ -155,7 +156,7 @@ def test_a_replica_does_not_return_to_the_broker_that_it_has_left() -> None:
     cluster.start(2)
     left = {(cluster.image.topics.by_name["t"].topic_id, number, 2): 0.0 for number in range(4)}
     assert cluster.plan().moves
-    assert not finish(decide(replace(cluster.situation(), departures=left)))[0].moves
+    assert not run_to_end(decide(replace(cluster.situation(), departures=left)))[0].moves
 
 
 def test_a_lost_broker_is_replaced_and_a_broker_that_is_down_is_awaited() -> None:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from kafkawire.steps import run_to_end
 from metadata.autopilot.report import describe
-from tests.metadata.autopilot.cluster import GIB, AutopilotCluster, finish
+from tests.metadata.autopilot.cluster import GIB, AutopilotCluster
 
 
 def test_a_size_is_unknown_until_its_broker_reports() -> None:
@@ -16,6 +17,6 @@ def test_a_size_is_unknown_until_its_broker_reports() -> None:
     assert [each.is_size_known for each in reported.nodes] == [True, True, True]
     assert [each.is_size_known for each in reported.planned] == [True]
 
-    silent = finish(describe(replace(cluster.situation(), sizes={}), {}, 1, {}))
+    silent = run_to_end(describe(replace(cluster.situation(), sizes={}), {}, 1, {}))
     assert [each.is_size_known for each in silent.nodes] == [False, True, True]  # two have no replica
     assert [each.is_size_known for each in silent.planned] == [False]

@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from kafkawire.steps import run_to_end
 from metadata.autopilot.decide import decide
 from metadata.autopilot.memory import PROGRESS_INTERVAL, AutopilotMemory
 from metadata.autopilot.obstacles import ObstacleKind
@@ -16,7 +17,7 @@ from metadata.autopilot.votes import next_vote_change, quorum_size
 from metadata.controller.commands.autopilot_commands import SetDrain
 from metadata.roster import Roster, RosterEntry
 from tests.example_counts import scaled
-from tests.metadata.autopilot.cluster import GIB, AutopilotCluster, finish
+from tests.metadata.autopilot.cluster import GIB, AutopilotCluster
 
 
 def seat(cluster: AutopilotCluster, voters: list[int]) -> None:
@@ -110,7 +111,7 @@ def test_a_lost_voter_does_not_count_while_it_lingers_as_a_learner() -> None:
     cluster.roster = Roster(1, tuple(voters), (dead,))
     situation = cluster.situation()
     standing = AutopilotMemory().standing(cluster.roster, situation.settings, 0.0)
-    change = finish(decide(replace(situation, standing=standing)))[0].vote
+    change = run_to_end(decide(replace(situation, standing=standing)))[0].vote
     assert (change.node_id, change.promotes) == (4, False)
 
 
@@ -119,7 +120,7 @@ def test_a_broker_is_lost_after_its_time_outside_an_outage() -> None:
     cluster.fence(2)
     memory.observe(cluster.image, 0.0)
     situation = cluster.situation()
-    survey = finish(decide(situation))[1]
+    survey = run_to_end(decide(situation))[1]
 
     def at(now: float) -> tuple[frozenset[int], frozenset[int]]:
         standing = memory.standing(None, situation.settings, now)
@@ -140,9 +141,9 @@ def test_the_rate_doubles_while_a_move_gets_no_nearer() -> None:
     hastes = []
     for number, copied in enumerate([0, 100, 100, 100, 200]):
         sizes = {1: cluster.sizes, 2: {"t": {0: copied}}, 3: {}}
-        survey = finish(decide(replace(cluster.situation(), sizes=sizes)))[1]
+        survey = run_to_end(decide(replace(cluster.situation(), sizes=sizes)))[1]
         memory.note_survey(survey, number * PROGRESS_INTERVAL, has_outage=False)
         hastes.append(memory.haste)
     cluster.copy()
-    memory.note_survey(finish(decide(cluster.situation()))[1], 1000.0, has_outage=False)
+    memory.note_survey(run_to_end(decide(cluster.situation()))[1], 1000.0, has_outage=False)
     assert [*hastes, memory.haste] == [1, 1, 2, 4, 4, 1]

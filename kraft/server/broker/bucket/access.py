@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from hashlib import blake2b
 from itertools import count
 from typing import Final, TypeVar
@@ -39,7 +39,10 @@ _NO_BUCKET: Final = f"the cluster has no bucket. Set {STORE_URL}"
 class BucketAccess(Part):
     """The stores, the committed catalog, and the problems that this broker has with them."""
 
-    def __init__(self, base: BrokerBase, open_store: OpenStore | None) -> None:
+    def __init__(
+        self, base: BrokerBase, open_store: OpenStore | None, on_catalog: Callable[[], None]
+    ) -> None:
+        """`on_catalog` is called when the local logs have new remote logs."""
         self.base = base
         self.image = EMPTY_IMAGE
         """The newest image, which may not be published yet."""
@@ -52,13 +55,11 @@ class BucketAccess(Part):
         self.damage = KnownDamage(self._keep_damaged_records)
         self._stores = OpenStores(open_store, base.directories.paths, base.clock.monotonic)
         self._stores.configure(base.configuration.store_settings(self.image))
-        self._catalogs = CatalogFollower(base, self._stores, self.note_problem)
+        self._catalogs = CatalogFollower(base, self._stores, self.note_problem, on_catalog)
         self._pages = PageCache()
         self._tokens = count()
         self._events = Events("broker")
         self.counters = self._stores.counters
-        self.on_catalog = self._catalogs.observers
-        """Observers that are called when the local logs have new remote logs."""
 
     def metadata_received(self, image: MetadataImage) -> None:
         """See `Part`."""

@@ -35,7 +35,7 @@ class BucketService:
 
     def __init__(self, base: BrokerBase, syncs: LogSyncs, open_store: OpenStore | None) -> None:
         self._syncs = syncs
-        access = self.access = BucketAccess(base, open_store)
+        access = self.access = BucketAccess(base, open_store, self._catalog_changed)
         self.inspector = Inspector(access)
         calls = Calls(base)
         scrubber = Scrubber(access, calls)
@@ -63,6 +63,9 @@ class BucketService:
             LogBuilds(access),
             BuildReports(base),
         )
+
+    def _catalog_changed(self) -> None:
+        self._log_starts.catalog_changed()
 
     async def retain(self, spared: SparedRecords) -> None:
         """See `Bucket`."""

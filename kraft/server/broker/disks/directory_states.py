@@ -25,7 +25,7 @@ class DirectoryStates:
     """The states of a broker's log directories, by their paths in `log.dirs`.
 
     The node cannot do without the `vital` directories. `unusable` has the reason for each directory that
-    failed before the broker was built.
+    failed before the broker was built. `on_offline` gets the path of each directory that goes offline.
     """
 
     def __init__(
@@ -35,6 +35,7 @@ class DirectoryStates:
         unusable: Mapping[str, str] | None = None,
         *,
         may_go_offline: bool = False,
+        on_offline: Callable[[str], None] = lambda _path: None,
     ) -> None:
         self.paths = tuple(paths)
         self.online = self.paths
@@ -45,7 +46,7 @@ class DirectoryStates:
         """The ids of the directories that were online when the broker was built."""
         self.may_go_offline = may_go_offline
         """Whether the cluster's level allows offline directories and moves."""
-        self.on_offline: list[Callable[[str], None]] = []
+        self._on_offline = on_offline
         self._vital = vital
         self._node_id, self._topics = -1, TopicsImage()
         self._events = Events("log")
@@ -108,8 +109,7 @@ class DirectoryStates:
             reason=reason,
             advice="Repair or replace the disk, then restart the node. Its other directories go on serving.",
         )
-        for observer in self.on_offline:
-            observer(path)
+        self._on_offline(path)
 
     @contextmanager
     def tolerating(self) -> Iterator[None]:

@@ -55,7 +55,6 @@ class DirectoryWatch(Part):
         self._image = EMPTY_IMAGE
         self._report: LogDirsReport | None = None
         self._unconfirmed_since: float | None = None
-        directories.on_offline_logs.append(self._logs_went_offline)
 
     def metadata_received(self, image: MetadataImage) -> None:
         """Follow an image of this incarnation, before the replicas get the image. Raises StorageError."""
@@ -79,7 +78,8 @@ class DirectoryWatch(Part):
             path = next(reversed(self._states.offline), self._states.paths[0])
             raise StorageError(path, f"has failed, and no controller has confirmed that within {_TIMEOUT}")
 
-    def _logs_went_offline(self) -> None:
+    def logs_went_offline(self) -> None:
+        """Stop the replicas of `LogDirectories.offline_logs`, and report them to the controller."""
         self._stop_replicas(self._directories.offline_logs)
         self._revise_report()
 

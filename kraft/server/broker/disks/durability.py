@@ -99,6 +99,7 @@ class Durability(Part):
         self.syncs = syncs
         # Both are keyed by whether acknowledgements wait for the sync.
         self._wakes = {True: asyncio.Event(), False: asyncio.Event()}
+        self._space_changed = asyncio.Event()
         self._unsynced: dict[bool, dict[LocalReplica, None]] = {True: {}, False: {}}
         self._events = Events("log")
         self._find_spared = find_spared
@@ -194,10 +195,13 @@ class Durability(Part):
         async for partition in in_turns(self._replicas, self._clock):
             partition.log.expire_producers(now_ms)
 
+    def disk_space_changed(self) -> None:
+        """Look again whether a disk is nearly full."""
+        self._space_changed.set()
+
     async def _free_space(self) -> None:
         """While a disk is nearly full, apply retention and remove deleted files without waiting."""
-        reserve, changed = self._directories.reserve, asyncio.Event()
-        reserve.observers.append(changed.set)
+        reserve, changed = self._directories.reserve, self._space_changed
         states, (shortest, longest) = self._directories.states, FREEING_PAUSES
         while True:
             while not any(

@@ -19,16 +19,11 @@ REVIEW_INTERVAL: Final = 1.0
 
 
 class FullDisks(Part):
-    """Applies the measurements of `directories.reserve`.
-
-    `on_change` is called when a directory has become full, or has room again.
-    """
+    """Applies the measurements of `directories.reserve`."""
 
     runs_from = Stage.STARTED
 
-    def __init__(
-        self, base: BrokerBase, on_change: Callable[[], None], open_postponed: Callable[[], None]
-    ) -> None:
+    def __init__(self, base: BrokerBase, open_postponed: Callable[[], None]) -> None:
         self._directories = base.directories
         self._reserve = base.directories.reserve
         self._ids = dict(zip(base.directories.paths, base.identity.log_dirs, strict=False))
@@ -36,8 +31,7 @@ class FullDisks(Part):
         self._configuration = base.configuration
         self._open_postponed = open_postponed
         self._has_full = asyncio.Event()
-        self._reserve.observers += (self._mark_replicas, on_change)
-        self._mark_replicas()
+        self.mark_replicas()
 
     def tick(self, now: float) -> None:  # noqa: ARG002 - see `Part`
         """Create the logs for which no disk had room, as soon as a log directory is not full."""
@@ -64,9 +58,10 @@ class FullDisks(Part):
         while True:
             await self._has_full.wait()
             await asyncio.sleep(REVIEW_INTERVAL)
-            self._mark_replicas()
+            self.mark_replicas()
 
-    def _mark_replicas(self) -> None:
+    def mark_replicas(self) -> None:
+        """Tell the replicas which of them lie on a full disk now."""
         if any(self._reserve.volumes[path].is_full for path in self._directories.states.online):
             self._has_full.set()
             self._replicas.set_full(self._is_full)

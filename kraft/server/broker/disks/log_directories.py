@@ -16,7 +16,7 @@ Nothing changes before the first log is opened, so a rejected broker leaves its 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from typing import NamedTuple, TypeVar
 from uuid import UUID
@@ -87,7 +87,9 @@ class _LiveLog(NamedTuple):
 class LogDirectories:
     """A `replication.replicas.LogHost` over one or several directories.
 
-    All methods raise StorageError for a failure that the broker does not survive.
+    All methods raise StorageError for a failure that the broker does not survive. `on_offline_logs` is called
+    after each failure that the broker survives. `load_observers` see each read that waits for a disk. For
+    `vital`, `unusable` and `may_go_offline`, see `DirectoryStates`.
     """
 
     def __init__(
@@ -97,22 +99,28 @@ class LogDirectories:
         clock: Clock,
         *,
         reserve: DiskReserve | None = None,
-        states: DirectoryStates | None = None,
         expiry: ExpiryClock | None = None,
+        vital: Collection[str] = (),
+        unusable: Mapping[str, str] | None = None,
+        may_go_offline: bool = False,
+        on_offline_logs: Callable[[], None] = lambda: None,
+        load_observers: Sequence[LoadObserver] = (),
     ) -> None:
+        self._is_loaded = False
+        self.states = DirectoryStates(
+            paths, vital, unusable, may_go_offline=may_go_offline, on_offline=self._drop_directory
+        )
         self.expiry = expiry or ExpiryClock(clock)
         self.paths = tuple(paths)
         self.reserve = reserve or DiskReserve(storage, paths, clock)
         self.waits = DiskWaits()
-        self.load_observers: list[LoadObserver] = []
+        self._load_observers = load_observers
         self.dirty = {path: DirtyRanges(path, self.waits.behind) for path in paths}
         self._census = StrayCensus(storage)
         self.cut_records = CutRecords(storage, self.reserve)
-        self.states = states or DirectoryStates(paths)
         self.offline_logs: dict[TopicIdPartition, None] = {}
         """The logs that have gone offline, until the metadata say so."""
-        self.on_offline_logs: list[Callable[[], None]] = []
-        """Called after each failure that the broker survives."""
+        self._report_offline_logs = on_offline_logs
         self._storage = storage
         self._clock = clock
         self._events = Events("log")
@@ -128,7 +136,7 @@ class LogDirectories:
         self._summarizes = False
         self.states.insist(self._load)
         self._recovery = RecoveryReport(0 if self._clean else len(self._found), clock.monotonic)
-        self.states.on_offline.append(self._drop_directory)
+        self._is_loaded = True
 
     def _load(self) -> None:
         """Read the online directories."""
@@ -271,7 +279,7 @@ class LogDirectories:
             raise StorageError(parent, self.states.offline[parent])
         self._found.pop(name, None)  # the log's checkpoints were kept until now
         self._live[key] = _LiveLog(topic_id, log)
-        log.loads.observers = self.load_observers
+        log.loads.observers = self._load_observers
         log.observe_appends(self._note_append, REPORTED_BYTES)
         self._recovery.advance(len(self._found))
         return log, known[HIGH_WATERMARKS]
@@ -544,6 +552,8 @@ class LogDirectories:
 
     def _drop_directory(self, path: str) -> None:
         """Take the logs of a failed directory offline, and leave its files alone from now on."""
+        if not self._is_loaded:
+            return  # `_load` begins again without that directory
         self.offline_logs.update({(topic_id.bytes, index): None for topic_id, index in self.resumable(path)})
         for name, logs in tuple(self._found.items()):
             self._found[name] = [each for each in logs if each.parent != path]
@@ -555,10 +565,6 @@ class LogDirectories:
             if parent_of(live.log.directory) == path:
                 self._take_offline(key, self.states.offline[path])
         self._report_offline_logs()
-
-    def _report_offline_logs(self) -> None:
-        for observer in self.on_offline_logs:
-            observer()
 
     def _take_offline(self, key: tuple[str, int], reason: str) -> None:
         topic_id, log = self._live.pop(key)

@@ -105,8 +105,6 @@ class DiskReserve:
         self._keeps_ballast_since: float | None = None
         self._events = Events("disk")
         self.volumes = {path: Volume(path, Ballast(storage, path)) for path in paths}
-        self.observers: list[Callable[[], None]] = []
-        """Called on the event loop when a directory becomes full, exhausted or tight, or ceases to be."""
         storage.on_full += (self._make_room,)
         for volume in self.volumes.values():
             self._take(volume, *self._measure(volume, None))
@@ -148,23 +146,28 @@ class DiskReserve:
         # Only a full directory refuses clients, whose batches would use up the ballast.
         return (volume.is_full or kind is not Write.RECORDS) and volume.ballast.give_way(kind, size)
 
-    async def run(self, *, keeps_ballast: bool = False) -> None:
-        """Measure until cancelled. `keeps_ballast` calls `keep_ballast` first."""
+    async def run(self, on_change: Callable[[], None], *, keeps_ballast: bool = False) -> None:
+        """Measure until cancelled. `keeps_ballast` calls `keep_ballast` first.
+
+        `on_change` is called when a directory becomes full, exhausted or tight, or ceases to be.
+        """
         if keeps_ballast:
             self.keep_ballast()
         async with asyncio.TaskGroup() as group:
             for volume in self.volumes.values():
-                group.create_task(self._watch(volume))
+                group.create_task(self._watch(volume, on_change))
 
-    async def _watch(self, volume: Volume) -> None:
+    async def _watch(self, volume: Volume, on_change: Callable[[], None]) -> None:
         loop, woken = asyncio.get_running_loop(), asyncio.Event()
         volume.watcher = loop, woken
-        self._take(volume, *self._measure(volume, None))  # a new directory was missing at first
+        if self._take(volume, *self._measure(volume, None)):  # a new directory was missing at first
+            on_change()
         while True:
             woken.clear()
             if volume.total >= 0 or volume.has_run_out or volume.is_full:
                 measure = partial(self._measure, volume, self._wanted_ballast(volume))
-                self._take(volume, *await in_disk_thread(measure))
+                if self._take(volume, *await in_disk_thread(measure)):
+                    on_change()
             if volume.is_full:  # further writes without space bring no news
                 await asyncio.sleep(FULL_INTERVAL)
                 continue
@@ -189,11 +192,12 @@ class DiskReserve:
             volume.ballast.approach(wanted_ballast, usable)
         return total, free
 
-    def _take(self, volume: Volume, total: int, free: int) -> None:
+    def _take(self, volume: Volume, total: int, free: int) -> bool:
+        """Take a measurement, and return whether the volume's state has changed."""
         before = was_full, was_exhausted, _ = volume.is_full, volume.is_exhausted, volume.is_tight
         volume.take(total, free, self._setting, self._clock.monotonic())
         if before == (volume.is_full, volume.is_exhausted, volume.is_tight):
-            return
+            return False
         facts: dict[str, Any] = {"directory": volume.path, "free": free, "reserve": volume.reserve}
         if volume.is_full and not was_full:
             self._events.warning("disk.full", **facts, advice=_FULL_ADVICE)
@@ -201,8 +205,7 @@ class DiskReserve:
             self._events.info("disk.has_room", **facts)
         if volume.is_exhausted and not was_exhausted:
             self._events.error("disk.exhausted", **facts, advice=_EXHAUSTED_ADVICE)
-        for observer in self.observers:
-            observer()
+        return True
 
 
 _FULL_ADVICE: Final = "Delete or truncate topics, or add space. Until then, a broker takes no records here."

@@ -30,10 +30,14 @@ class CatalogFollower:
     """Follows the cluster's own catalog, and the source catalogs of restored tiered topics."""
 
     def __init__(
-        self, base: BrokerBase, stores: OpenStores, note_problem: Callable[[str, str | None], None]
+        self,
+        base: BrokerBase,
+        stores: OpenStores,
+        note_problem: Callable[[str, str | None], None],
+        on_catalog: Callable[[], None],
     ) -> None:
         self.catalog: Catalog | None = None
-        self.observers: list[Callable[[], None]] = []
+        self._on_catalog = on_catalog
         self._base = base
         self._stores = stores
         self._note_problem = note_problem
@@ -150,8 +154,7 @@ class CatalogFollower:
             if self._is_current:  # an older catalog may lack a topic whose restore has ended
                 self._sources = {key: logs for key, logs in self._sources.items() if key in self._restored}
             await apply_in_turns(map(self.update_log, self._base.replicas), self._base.clock)
-            for observer in self.observers:
-                observer()
+            self._on_catalog()
 
     def update_log(self, replica: LocalReplica) -> None:
         """Give a local log its remote log."""

@@ -36,7 +36,10 @@ class LogStarts(Part):
         self._spared: SparedRecords | None = None
         self._is_due = asyncio.Event()
         self._events = Events("log")
-        access.on_catalog.append(self._is_due.set)
+
+    def catalog_changed(self) -> None:
+        """Follow the new remote logs of the local logs."""
+        self._is_due.set()
 
     def roles_changed(self) -> None:
         """See `Part`."""
