@@ -13,6 +13,10 @@ MAX_IDLE_CHECKS: Final = 100
 class PartitionActivity(Generic[P]):
     """The activity of one partition; `awake` has the broker's partitions that are checked.
 
+    An *idle check* is a periodic check that finds nothing to do. Its partition is marked True in `awake`, and
+    further checks only count, until an event resets the mark. After MAX_IDLE_CHECKS the partition leaves
+    `awake`, and costs nothing until its next event.
+
     There is no reference to the partition: a cycle would keep a deleted partition in memory until the next
     garbage collection.
     """

@@ -114,7 +114,9 @@ class CommittedReader:
         from logstore.remote.reads.time_search import TieredSearch
 
         search = TieredSearch(log, partial(replica.outbox.remote_reader, log, replica.key), up_to)
-        return (yield from search.max_timestamp() if timestamp is None else search.offset_for_time(timestamp))
+        if timestamp is None:
+            return (yield from search.max_timestamp())
+        return (yield from search.offset_for_time(timestamp))
 
     def check_role(self) -> None:
         """Raise KafkaError NOT_LEADER_OR_FOLLOWER if the replica's role has changed."""
@@ -148,9 +150,8 @@ class CommittedReader:
         found = source.read(offset, max_bytes, up_to=up_to)
         if not (self._read_committed and found.size):
             return found, ()
-        return found, {
-            producer_id for producer_id, _ in source.aborted_transactions(offset, found.next_offset)
-        }
+        aborted = source.aborted_transactions(offset, found.next_offset)
+        return found, {producer_id for producer_id, _ in aborted}
 
     def is_aborted(self, header: BatchHeader) -> bool:
         """Whether a batch that is in the log now belongs to an aborted transaction."""

@@ -30,13 +30,15 @@ def damaged_to_drop(leader: LeaderRole, log: Log, min_isr: int) -> frozenset[int
         # The controller may elect any member. A follower that has not fetched yet may be damaged too, and a
         # full follower would hand the partition back.
         fit = _fit_to_lead(leader)
-        are_known = all(leader.followers[each].end_offset >= 0 for each in fit)
-        return isr.members - fit if fit and are_known else frozenset()
-    waiting = sorted(each for each in isr.members if awaits_new_copy(leader, log, each))
-    return frozenset(waiting[: max(0, len(isr.members) - min_isr)])
+        have_all_fetched = all(leader.followers[broker].end_offset >= 0 for broker in fit)
+        return isr.members - fit if fit and have_all_fetched else frozenset()
+    waiting = sorted(broker for broker in isr.members if awaits_new_copy(leader, log, broker))
+    spare_members = max(0, len(isr.members) - min_isr)
+    return frozenset(waiting[:spare_members])
 
 
 def _fit_to_lead(leader: LeaderRole) -> frozenset[int]:
+    """The in-sync followers that are intact and have room."""
     return leader.isr.committed.members - leader.damaged.keys() - leader.full - {leader.local_id}
 
 
@@ -48,12 +50,17 @@ def could_store_twice(leader: LeaderRole, log: Log) -> bool:
 def is_stuck_at_uncommitted(leader: LeaderRole, log: Log, follower_id: int) -> bool:
     """Whether a follower waits for an unreadable batch that no other replica has. Raises StorageError.
 
-    A committed batch would be on another replica. A single follower proves too little: it may have lost the
-    batch. The caller compares the follower with the high watermark.
+    For example, the leader's batch at offset 40 is corrupt, and both followers end at 40. Had that batch been
+    committed, a follower would have it. So a follower may join the ISR at 40, and take over. A single
+    follower proves too little, since that follower may have lost the batch. The caller also compares the
+    follower with the high watermark.
     """
-    ends = [each.end_offset for each in leader.followers.values()]
+    ends = [follower.end_offset for follower in leader.followers.values()]
     end = leader.followers[follower_id].end_offset
-    if leader.local_id not in leader.damaged or len(ends) < 2 or min(ends) < 0 or end < max(ends):
+    is_leader_damaged = leader.local_id in leader.damaged
+    are_all_ends_known = min(ends) >= 0
+    has_longest_log = end == max(ends)
+    if not (is_leader_damaged and len(ends) >= 2 and are_all_ends_known and has_longest_log):
         return False
     try:
         log.read(end, 1, up_to=log.end_offset)
@@ -76,4 +83,4 @@ def may_be_emptied(leader: LeaderRole, log: Log, follower_id: int) -> bool:
 def followers_without(role: ReplicaRole, offset: int) -> tuple[int, ...]:
     """The followers whose last fetch shows that they cannot repair `offset`. Only a leader knows."""
     followers = role.followers if isinstance(role, LeaderRole) else {}
-    return tuple(broker for broker, each in followers.items() if 0 <= each.end_offset <= offset)
+    return tuple(broker for broker, follower in followers.items() if 0 <= follower.end_offset <= offset)

@@ -39,7 +39,7 @@ class DueChange(msgspec.Struct):
 
 
 _ONLY_CONFIGS: Final = DueChange(configs=True)
-"""Shared by many replicas, and never amended."""
+"""Shared by all replicas whose only change is their configuration. `want` replaces it before any edit."""
 
 
 class DueChanges:

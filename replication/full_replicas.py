@@ -134,7 +134,8 @@ def why_no_room(leader: LeaderRole, min_isr: int) -> str | None:
     """The reason to refuse a client's records, or None."""
     if leader.local_id in leader.full:
         return f"the disk of broker {leader.local_id} is full"
-    if (full := leader.full & leader.maximal) and not can_spare_full_replicas(leader, min_isr):
+    full = leader.full & leader.maximal
+    if full and not can_spare_full_replicas(leader, min_isr):
         return f"the disk of broker {min(full)} is full, and too few in-sync replicas have room"
     return None
 
@@ -148,16 +149,23 @@ def replicas_to_drop(
         return frozenset()
     if is_written_to and leader.local_id in leader.full:
         # A follower that has not fetched from this leader may be full too.
-        are_known = all(leader.followers[each].end_offset >= 0 for each in isr.members - leader.full)
-        return isr.members & leader.full if are_known else frozenset()
+        have_all_fetched = all(
+            leader.followers[broker].end_offset >= 0 for broker in isr.members - leader.full
+        )
+        return isr.members & leader.full if have_all_fetched else frozenset()
     followers = isr.members & leader.full & leader.followers.keys()
-    return frozenset(each for each in followers if leader.followers[each].end_offset < log_end)
+    return frozenset(broker for broker in followers if leader.followers[broker].end_offset < log_end)
 
 
 def withholds_records(leader: LeaderRole, min_isr: int, log: Log, follower_id: int, offset: int) -> bool:
     """Whether a full follower at `offset` gets no records. Raises StorageError, KafkaError.
 
-    A follower below the local start must learn of that, since it then drops its whole log.
+    Records would only use up the follower's reserve, so the leader sends them in two cases alone. In both,
+    the partition cannot spare its full replicas. The follower is in the ISR, so that commits wait for it. Or
+    the follower lacks at most SMALL_TAIL bytes, and can then join.
+
+    A fetch below the leader's local start is always answered. The error makes the follower drop its whole
+    log, which frees space.
     """
     if offset < log.local_start_offset:
         return False

@@ -14,8 +14,11 @@ RETRY_ISR_AFTER = 0.5
 BrokerEpochs = Callable[[int], int | None]
 """Returns a broker's epoch, or None if the broker is unknown, fenced or shutting down (KIP-841)."""
 
-BARRED_JOIN_WAIT = 0.5
-"""Seconds for which the high watermark waits for a barred follower, from when that was last caught up."""
+KEPT_OUT_JOIN_WAIT = 0.5
+"""Seconds for which the high watermark waits for a follower that the controller keeps out of the ISR.
+
+The time counts from the moment at which the follower was last caught up.
+"""
 
 
 class FollowerProgress:
@@ -43,28 +46,37 @@ class FollowerProgress:
         """The end of the records that a stream has sent. They count only once they are acknowledged."""
         self.leader_end_at = 0.0
         """The time of the fetch that set `leader_end_when_fetched`."""
-        self.is_barred = False
+        self.is_kept_out = False
         """The controller has kept the running follower out of the ISR, as for a hanging disk."""
 
     def fetched(self, offset: int, broker_epoch: int, leader_end: int, now: float) -> None:
         """Record a fetch at `offset`.
 
-        A follower is caught up when it reaches the leader's log end, either the current end or the end at its
-        previous fetch (Kafka's `Replica.updateFetchStateOrThrow`). On a stream many fetches come within a
-        round trip. The end to reach therefore stays while the records up to that end are in flight.
+        Under constant load a follower never reaches the leader's present log end. So the follower also counts
+        as caught up, as of its previous fetch, if it has reached the log end of that moment (Kafka's
+        `Replica.updateFetchStateOrThrow`). That earlier log end is the follower's target.
+
+        On a stream many fetches arrive within one round trip. Suppose that the target is 100, the leader has
+        sent the records up to 100, and a fetch acknowledges 60. A new target with each fetch would always be
+        a round trip ahead of the follower. So the target stays until the records in flight are acknowledged.
         """
         self.end_offset = offset
         self.broker_epoch = broker_epoch
         self.fetched_at = now
+        target = self.leader_end_when_fetched
+        has_target = target >= 0
         if offset >= leader_end:
-            self.keeps_pace, self.caught_up_at = True, now
-        elif 0 <= self.leader_end_when_fetched <= offset:
-            self.keeps_pace, self.caught_up_at = True, max(self.caught_up_at, self.leader_end_at)
-        elif 0 <= self.leader_end_when_fetched <= self.sent_offset:
-            return
+            self.keeps_pace = True
+            self.caught_up_at = now
+        elif has_target and offset >= target:
+            self.keeps_pace = True
+            self.caught_up_at = max(self.caught_up_at, self.leader_end_at)
+        elif has_target and self.sent_offset >= target:
+            return  # the records up to the target are in flight
         else:
             self.keeps_pace = False
-        self.leader_end_when_fetched, self.leader_end_at = leader_end, now
+        self.leader_end_when_fetched = leader_end
+        self.leader_end_at = now
 
 
 class LeaderRole:
@@ -135,26 +147,28 @@ class LeaderRole:
         self.is_isr_settled = self.is_proposal_sent = False
         self.maximal = isr.maximal
         for broker in isr.committed.members.intersection(self.followers):
-            self.followers[broker].is_barred = False
+            self.followers[broker].is_kept_out = False
 
     def adopt_isr(self, isr: CommittedIsr, now: float) -> None:
         """Take a newer ISR from the metadata.
 
-        The controller fences a broker in steps, so a removed follower may still look eligible and caught up.
-        Proposals then back off: each would be refused, and would hold the high watermark until then.
+        The controller fences a broker in steps: first it removes the broker from each ISR, and last it marks
+        the broker as fenced. In between, a removed follower still looks eligible and caught up. A proposal to
+        add that follower would be refused, and would stop the high watermark until the refusal. So proposals
+        back off if the controller has removed a follower that seems to run.
         """
         if isinstance(self._isr, CommittedIsr):
             for broker in self._isr.members - isr.members:
                 follower = self.followers.get(broker)
                 if follower is not None and self.broker_epochs(broker) == follower.broker_epoch:
                     self.retry_isr_at = now + RETRY_ISR_AFTER
-                    follower.is_barred = True
+                    follower.is_kept_out = True
         self.isr = isr
 
     def drop_refused_change(self, now: float) -> None:
         """Return to the committed ISR, because the controller has found a member ineligible."""
         for broker in (self.maximal - self._isr.committed.members).intersection(self.followers):
-            self.followers[broker].is_barred = True
+            self.followers[broker].is_kept_out = True
         self.isr = self._isr.committed
         self.retry_isr_at = now + RETRY_ISR_AFTER
 
@@ -188,9 +202,12 @@ class LeaderRole:
     def committed_end(self, local_end: int, now: float, lag: float, join_wait: float | None = None) -> int:
         """The next high watermark: the smallest log end of all electable and joining replicas.
 
-        A follower outside the ISR counts as joining for `lag` seconds after it was last caught up, or for
-        only `join_wait` seconds once it stops keeping pace. Returns -1 while an in-sync follower has not
-        fetched in this epoch.
+        A follower joins the ISR when it reaches the high watermark. Under constant load, a high watermark
+        that ignored this follower would always be a little ahead, and the follower would never join. So the
+        high watermark also waits for a follower outside the ISR that was caught up in the last `lag` seconds.
+        Producers wait with it, so the time is only `join_wait` once that follower stops keeping pace.
+
+        Returns -1 while an in-sync follower has not fetched in this epoch.
         """
         end = local_end
         maximal = self.maximal
@@ -198,8 +215,8 @@ class LeaderRole:
             if follower.end_offset >= end:
                 continue
             wait = lag if join_wait is None or follower.keeps_pace else join_wait
-            if follower.is_barred:
-                wait = min(wait, BARRED_JOIN_WAIT)
+            if follower.is_kept_out:
+                wait = min(wait, KEPT_OUT_JOIN_WAIT)
             if broker in maximal or self._is_about_to_join(broker, follower, local_end, now, wait):
                 end = follower.end_offset
         return end
@@ -207,14 +224,14 @@ class LeaderRole:
     def _is_about_to_join(
         self, broker: int, follower: FollowerProgress, local_end: int, now: float, lag: float
     ) -> bool:
-        # Without this wait a follower under constant load chases a high watermark that is always ahead of it.
-        return (
-            follower.end_offset >= 0
-            and broker not in self.full
-            and self._is_caught_up(follower, local_end, now, lag)
-            and self.broker_epochs(broker) == follower.broker_epoch
-            and broker not in self.offline
-        )
+        has_fetched = follower.end_offset >= 0
+        if not has_fetched or broker in self.full:
+            return False
+        return self._is_caught_up(follower, local_end, now, lag) and self._is_running(broker, follower)
+
+    def _is_running(self, broker: int, follower: FollowerProgress) -> bool:
+        """Whether the incarnation that has fetched is still unfenced, and its log directory works."""
+        return self.broker_epochs(broker) == follower.broker_epoch and broker not in self.offline
 
     @staticmethod
     def _is_caught_up(follower: FollowerProgress, local_end: int, now: float, lag: float) -> bool:
@@ -223,7 +240,7 @@ class LeaderRole:
     def caught_up(self, local_end: int, now: float, lag: float) -> list[int]:
         """The followers that may join the ISR without another fetch. The others may have stopped fetching."""
         followers = self.followers.items()
-        return [broker for broker, each in followers if self._is_caught_up(each, local_end, now, lag)]
+        return [broker for broker, follower in followers if self._is_caught_up(follower, local_end, now, lag)]
 
     def proposes_to_add(self, broker: int, high_watermark: int, now: float, *, has_all: bool = False) -> bool:
         """Move to PendingExpand if `broker` may join the ISR.
@@ -234,15 +251,13 @@ class LeaderRole:
         halves the changes after the start of a large cluster.
         """
         isr = self.isr
-        is_open = isinstance(isr, CommittedIsr) or (
-            isinstance(isr, PendingExpand) and not self.is_proposal_sent
-        )
-        if not is_open or broker in self.maximal or now < self.retry_isr_at:
+        is_unsent_expansion = isinstance(isr, PendingExpand) and not self.is_proposal_sent
+        may_propose = isinstance(isr, CommittedIsr) or is_unsent_expansion
+        if not may_propose or broker in self.maximal or now < self.retry_isr_at:
             return False
         follower = self.followers[broker]
-        if follower.end_offset < max(high_watermark, 0 if has_all else self.start_offset):
-            return False
-        if self.broker_epochs(broker) != follower.broker_epoch or broker in self.offline:
+        offset_to_reach = max(high_watermark, 0 if has_all else self.start_offset)
+        if follower.end_offset < offset_to_reach or not self._is_running(broker, follower):
             return False
         earlier = tuple(isr.joining.items()) if isinstance(isr, PendingExpand) else ()
         self.isr = PendingExpand(isr.committed, broker, follower.broker_epoch, earlier)
@@ -250,8 +265,11 @@ class LeaderRole:
         return True
 
     def is_at_rest(self, high_watermark: int, local_end: int) -> bool:
-        """Whether the partition needs no periodic checks: all records are committed and on all in-sync
-        replicas. Other replicas join when they fetch, or when the metadata show their broker again."""
+        """Whether the partition needs no periodic checks.
+
+        That is so if all records are committed and on all in-sync replicas. Other replicas need no check
+        either: they join when they fetch, or when the metadata show their broker again.
+        """
         if not self.is_isr_settled or not isinstance(self._isr, CommittedIsr):
             return False
         if self.followers and high_watermark < local_end:
@@ -263,11 +281,12 @@ class LeaderRole:
         return True
 
     def proposes_to_remove(self, local_end: int, now: float, lag: float, hand_over_wait: float = 0.0) -> bool:
-        """Move to PendingShrink if members have not been caught up for `lag` seconds
-        (replica.lag.time.max.ms).
+        """Move to PendingShrink if members have not been caught up for `lag` (replica.lag.time.max.ms).
 
-        If half of the ISR has stopped fetching, this leader may be unreachable. Those members stay for
-        `hand_over_wait` seconds, since only an in-sync replica can take over.
+        If half of the ISR or more has stopped fetching, the fault may be the leader's. For example, a
+        firewall disconnects leader 1 from followers 2 and 3, but not from the controller. An ISR of {1} would
+        leave no replica that may take over. So silent members stay for `hand_over_wait` seconds, in which
+        they can report the broken links, and the controller can elect one of them.
         """
         isr = self.isr
         if not isinstance(isr, CommittedIsr) or now < self.retry_isr_at:
@@ -280,10 +299,14 @@ class LeaderRole:
         )
         if not behind:
             return False
-        silences = [
-            now - max(self.followers[each].fetched_at, self.followers[each].caught_up_at) for each in behind
-        ]
-        if 2 * sum(lag < each < hand_over_wait for each in silences) >= len(isr.members):
+        recently_silent = 0
+        for broker in behind:
+            follower = self.followers[broker]
+            silent_for = now - max(follower.fetched_at, follower.caught_up_at)
+            if lag < silent_for < hand_over_wait:
+                recently_silent += 1
+        may_be_unreachable = 2 * recently_silent >= len(isr.members)
+        if may_be_unreachable:
             return False
         self.isr = PendingShrink(isr, behind)
         return True

@@ -55,7 +55,7 @@ class LeaderlessReplicas:
         self._due[key] = None
 
     def forget(self, key: TopicIdPartition) -> None:
-        """Report a replica no more."""
+        """Stop reporting a replica."""
         if self._waiting.pop(key, None) is not None:
             self._due.pop(key, None)
 
@@ -71,7 +71,8 @@ class LeaderlessReplicas:
 
 def _report(key: TopicIdPartition, waiting: _Waiting, now: float) -> LogEnd:
     replica, image, since = waiting
-    empty = LogEnd(UUID(bytes=key[0]), key[1], image.leader_epoch, waited=now - since)
+    topic_id, index = key
+    empty = LogEnd(UUID(bytes=topic_id), index, image.leader_epoch, waited=now - since)
     if replica is None:
         return empty
     log = replica.log
@@ -81,9 +82,14 @@ def _report(key: TopicIdPartition, waiting: _Waiting, now: float) -> LogEnd:
 
 
 def _last_epochs(log: Log) -> tuple[EpochStart, ...]:
+    """The last leader epochs that have records, the newest first."""
     epochs: list[EpochStart] = []
     end = log.end_offset
-    while end > log.start_offset and len(epochs) < REPORTED_EPOCHS and (epoch := log.epoch_at(end - 1)) >= 0:
-        end = max(log.end_offset_for_epoch(epoch - 1).end_offset, log.start_offset)
-        epochs.append(EpochStart(epoch, end))
+    while end > log.start_offset and len(epochs) < REPORTED_EPOCHS:
+        epoch = log.epoch_at(end - 1)
+        if epoch < 0:
+            break
+        start = max(log.end_offset_for_epoch(epoch - 1).end_offset, log.start_offset)
+        epochs.append(EpochStart(epoch, start))
+        end = start
     return tuple(epochs)

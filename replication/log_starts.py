@@ -21,7 +21,7 @@ def delete_records(partition: LocalReplica, offset: int) -> int:
     Returns the resolved offset. Raises KafkaError NOT_LEADER_OR_FOLLOWER, POLICY_VIOLATION for a compact-only
     or mirrored topic, OFFSET_OUT_OF_RANGE beyond the high watermark; StorageError.
     """
-    partition.leads()
+    partition.leads()  # raises on a follower
     if partition.settings.mirrored is not None:
         raise read_only_error(partition.topic, partition.settings.mirrored)
     log = partition.log
@@ -48,7 +48,7 @@ def low_watermark(partition: LocalReplica) -> int:
         for broker, follower in leader.followers.items()
         if leader.broker_epochs(broker) is not None and broker not in leader.offline
     ]
-    return min(partition.log.start_offset, *starts) if starts else partition.log.start_offset
+    return min([partition.log.start_offset, *starts])
 
 
 def record_log_start(partition: LocalReplica, follower_id: int, log_start: int) -> None:

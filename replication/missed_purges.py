@@ -1,6 +1,9 @@
 """Keeps a replica from missing the tombstones and transaction markers that compaction purges.
 
-A replica that misses them keeps deleted keys, shows aborted records, or never ends a transaction. So:
+A replica that misses them keeps deleted keys, shows aborted records, or never ends a transaction. For
+example, a follower has the key "a" at offset 5, and is down for a week. Meanwhile the leader gets a tombstone
+for "a" at offset 9, compacts, and purges the tombstone. If the follower went on from offset 6, it would keep
+"a" for ever. Three rules prevent that:
 
 - A leader purges nothing that a live follower still has to copy.
 - A follower that ends below the leader's purges is copied anew, unless this leader has sent that follower
@@ -27,9 +30,11 @@ def has_missed_purges(leader: LeaderRole, log: Log, follower_id: int, broker_epo
     NOT_LEADER_OR_FOLLOWER while the metadata cannot tell whether the follower's process is electable.
     """
     progress = leader.followers[follower_id]
-    if (progress.purges, progress.broker_epoch) == (log.compaction.purges, broker_epoch):
-        return False
-    if follower_id not in leader.maximal and follower_id not in leader.eligible:
+    is_same_incarnation = progress.broker_epoch == broker_epoch
+    if is_same_incarnation and progress.purges == log.compaction.purges:
+        return False  # the leader has accepted this follower's last fetch, and has purged nothing since
+    is_electable = follower_id in leader.maximal or follower_id in leader.eligible
+    if not is_electable:
         return True
     if leader.broker_epochs(follower_id) != broker_epoch:
         raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -59,7 +64,9 @@ def purge_limit(role: ReplicaRole, log: Log) -> int:
     if not isinstance(role, LeaderRole):
         return log.end_offset
     ends = (
-        each.end_offset for broker, each in role.followers.items() if role.broker_epochs(broker) is not None
+        follower.end_offset
+        for broker, follower in role.followers.items()
+        if role.broker_epochs(broker) is not None
     )
     slowest = min(ends, default=log.end_offset)
     return slowest if slowest >= log.compaction.purged_to else 0

@@ -1,5 +1,8 @@
 """Keeps restored records for a while, although their retention time may have passed.
 
+For example, a topic with a retention of one day is restored from a backup of last week. Without this grace
+period, retention would delete all of its records before anybody could read them.
+
 Only expiry by age waits. The wait is at most `retention.ms`, so a topic under steady load at most doubles.
 """
 
@@ -11,7 +14,7 @@ from replication.partition import LocalReplica
 
 
 def grace_ms(config: LogConfig) -> int:
-    """The length of the grace; negative if records never expire by age."""
+    """The length of the grace period; negative if records never expire by age."""
     return min(config.retention_ms, config.restore_grace_ms) if config.deletes else -1
 
 

@@ -17,11 +17,12 @@ NEVER: Final = 2**63 - 1
 class SyncSchedule:
     """The sync schedule of one log."""
 
-    __slots__ = ("_asked_for", "_due", "_log")
+    __slots__ = ("_due", "_log", "_requested_to")
 
     def __init__(self, log: Log) -> None:
         self._log = log
-        self._asked_for = log.recovery_point
+        self._requested_to = log.recovery_point
+        """The log end at the last request for a sync. That sync may not have ended yet."""
         self._due: float | None = None
 
     def reaches_flush_messages(self) -> bool:
@@ -30,15 +31,16 @@ class SyncSchedule:
         The caller requests the sync.
         """
         log = self._log
-        most = log.config.flush_messages
-        if most == NEVER:
+        flush_messages = log.config.flush_messages
+        if flush_messages == NEVER:
             return False
         end = log.end_offset
-        if end < self._asked_for:  # the log was truncated
-            self._asked_for = 0
-        if end - max(self._asked_for, log.recovery_point) < most:
+        if end < self._requested_to:  # the log was truncated
+            self._requested_to = 0
+        unsynced_records = end - max(self._requested_to, log.recovery_point)
+        if unsynced_records < flush_messages:
             return False
-        self._asked_for = end
+        self._requested_to = end
         return True
 
     @property

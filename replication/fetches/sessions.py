@@ -2,6 +2,16 @@
 
 A session remembers its follower's fetch positions. Partitions notify the session of changes, and only
 notified partitions are read. Idle partitions cost nothing.
+
+A notified partition waits in one of three queues. Suppose that its high watermark is 90, and its log end 100:
+
+    queue     next offset to send  the follower lacks              is served
+    --------  -------------------  ------------------------------  -------------------------------------
+    changed   90 to 99             records that producers await    at once
+    backlog   below 90             committed records               in turns with `changed`, if the link
+                                                                   and the disk have room
+    quiet     100                  at most the new high watermark  with other records, or at the end of
+                                                                   the fetch's wait
 """
 
 from __future__ import annotations
@@ -44,9 +54,9 @@ MAX_MISFITS = 8
 MAX_VERIFIED = 8 * MAX_VERIFIED_BATCHES
 """A reply counts as full after this many batches whose checksums the leader may have had to verify."""
 MAX_LOADING = 16
-"""The backlog rests while this many partitions of a session wait for the disk."""
-TAIL_LASTS = 1.0
-"""Seconds after records for which producers wait, in which the backlog gives way on the link."""
+"""The backlog is paused while this many partitions of a session wait for the disk."""
+BACKLOG_YIELDS_FOR = 1.0
+"""Seconds for which the backlog yields a full link, after records for which producers wait."""
 OFFSETS_EVERY = 0.05
 """Seconds between the replies whose records take along the new high watermarks of other partitions."""
 _NO_ERROR = int(ErrorCode.NONE)  # looking up and encoding an enum member would cost every reply
@@ -103,9 +113,9 @@ class ReplicaSession:
         """Whether more backlog would queue on the link. The stream sets this."""
         self.backlog_bytes = 0
         """The bytes of backlog in all replies so far."""
-        self._tail_until = -inf
+        self._backlog_yields_until = -inf
         self._loading: dict[TopicIdPartition, None] = {}
-        """Partitions whose next records are not at hand. The end of their load queues them again."""
+        """Partitions whose next records are not in memory. The end of their load queues them again."""
         self._quiet: dict[TopicIdPartition, None] = {}
         """Partitions whose only news may be offsets that can wait. They join `_changed` now and then."""
         self._quiet_until = -inf
@@ -119,25 +129,22 @@ class ReplicaSession:
     @property
     def has_news(self) -> bool:
         """Whether `collect` may have a reason to reply before the fetch's wait is over."""
-        return bool(self._changed or self._refusals or (self._backlog and not self._backlog_rests()))
+        return bool(self._changed or self._refusals or (self._backlog and not self._is_backlog_paused()))
 
-    def _backlog_rests(self) -> bool:
-        return len(self._loading) >= MAX_LOADING or (
-            self.is_link_full and self._received_at < self._tail_until
-        )
+    def _is_backlog_paused(self) -> bool:
+        is_disk_busy = len(self._loading) >= MAX_LOADING
+        would_delay_producers = self.is_link_full and self._received_at < self._backlog_yields_until
+        return is_disk_busy or would_delay_producers
 
     def notify(self, partition: LocalReplica) -> None:
         """Queue a partition that may have new records or a new role, and wake the waiting fetch."""
         key = partition.key
         known = self._fetching.get(key)
-        if (
-            known is not None
-            and known.role is partition.role
-            and known.offset >= partition.log.end_offset
-            and not known.progress.has_consumers
-        ):
-            self._quiet[key] = None
-            return
+        if known is not None and known.role is partition.role:
+            is_all_sent = known.offset >= partition.log.end_offset
+            if is_all_sent and not known.progress.has_consumers:
+                self._quiet[key] = None
+                return
         if key not in self._backlog:
             self._changed[key] = None
         if self.wake is not None:
@@ -160,8 +167,9 @@ class ReplicaSession:
         self._received_at = now
         if self._paused and now >= self._resume_at:
             paused, self._paused = self._paused, {}
-            for key in filter(self._fetching.__contains__, paused):
-                self._enqueue(key, self._fetching[key])
+            for key in paused:
+                if key in self._fetching:
+                    self._enqueue(key, self._fetching[key])
         for key in request.dropped:
             self._forget(key)
         full = frozenset(request.full) if request.full else ()
@@ -184,13 +192,16 @@ class ReplicaSession:
             return  # a refusal is on its way, after which the follower starts again
         if self._refusals:
             self._refusals.pop(key, None)  # it answers an earlier fetch offset
-        if partition is None or (goes_on and known is not None and known.partition is not partition):
+        is_replaced = goes_on and known is not None and known.partition is not partition
+        if partition is None or is_replaced:
             self._refuse(asked, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, None)
             return
         leader = partition.role
-        if isinstance(leader, LeaderRole) and (full or leader.full or asked.health or leader.damaged):
-            note_disk_at_leader(partition, self.replica_id, key in full)
-            partition.note_health(self.replica_id, asked.health, now)
+        if isinstance(leader, LeaderRole):
+            has_or_had_trouble = full or leader.full or asked.health or leader.damaged
+            if has_or_had_trouble:
+                note_disk_at_leader(partition, self.replica_id, key in full)
+                partition.note_health(self.replica_id, asked.health, now)
         try:
             diverging = partition.fetched_by(
                 self.replica_id, broker_epoch, asked.leader_epoch, asked.offset, asked.last_epoch, now
@@ -206,9 +217,15 @@ class ReplicaSession:
         known.asked = asked
         progress = known.progress = known.role.followers[self.replica_id]
         if not goes_on:
-            if asked.offset < progress.sent_offset or (known.in_flight and asked.offset == known.offset):
-                partition.log.integrity.end_freshness()  # a repeated fetch reports a failed checksum
-            known.offset, known.in_flight, progress.sent_offset = asked.offset, False, -1
+            # A follower that finds a wrong checksum has no message for that. It fetches the same records
+            # again. The leader sends recent batches unverified, and must verify them from now on.
+            repeats_streamed = asked.offset < progress.sent_offset
+            repeats_last_reply = known.in_flight and asked.offset == known.offset
+            if repeats_streamed or repeats_last_reply:
+                partition.log.integrity.end_freshness()
+            known.offset = asked.offset
+            known.in_flight = False
+            progress.sent_offset = -1
             if self._is_stream:  # the follower ignores the replies in flight
                 known.sent_high_watermark = known.sent_log_start = -1
         if asked.log_start != progress.log_start:
@@ -252,7 +269,9 @@ class ReplicaSession:
 
     def _refuse(self, asked: FetchFrom, code: ErrorCode, partition: LocalReplica | None) -> None:
         start, end = (-1, -1) if partition is None else (partition.log.start_offset, partition.log.end_offset)
-        self._refusals[asked.key] = FetchedPartition(*asked.key, code, -1, start, 0, adjust_to=end)
+        self._refusals[asked.key] = FetchedPartition(
+            *asked.key, code, high_watermark=-1, log_start=start, size=0, adjust_to=end
+        )
         self._forget(asked.key)
 
     def _forget(self, key: TopicIdPartition) -> None:
@@ -276,7 +295,7 @@ class ReplicaSession:
 
     def _next_keys(self) -> tuple[TopicIdPartition, ...]:
         """The partitions to read for one reply. The two queues take turns at going first."""
-        if not self._backlog or self._backlog_rests():
+        if not self._backlog or self._is_backlog_paused():
             return tuple(islice(self._changed, MAX_PARTITIONS))
         self._backlog_first = not self._backlog_first
         keys = (
@@ -303,9 +322,8 @@ class ReplicaSession:
             self._changed.update((key, None) for key in self._quiet if key not in self._backlog)
             self._quiet.clear()
         keys = self._next_keys()
-        read, slices = self._read_until_full(
-            keys, max_bytes, max_bytes if partition_bytes is None else partition_bytes
-        )
+        partition_limit = max_bytes if partition_bytes is None else partition_bytes
+        read, slices = self._read_until_full(keys, max_bytes, partition_limit)
         has_reason_to_reply = (
             slices
             or self._refusals
@@ -339,9 +357,11 @@ class ReplicaSession:
         """
         read: list[tuple[_Fetching, FetchedPartition]] = []
         slices: list[LogSlice] = []
-        room, misfits, verified = max(max_bytes, 1), 0, 0
+        room = max(max_bytes, 1)
+        misfits = verified = 0
         for key in keys:
-            if room <= 0 or misfits == MAX_MISFITS or verified >= MAX_VERIFIED:
+            is_reply_full = room <= 0 or misfits == MAX_MISFITS or verified >= MAX_VERIFIED
+            if is_reply_full:
                 break
             fetching = self._fetching.get(key)
             if fetching is None or fetching.in_flight:
@@ -362,19 +382,20 @@ class ReplicaSession:
                 if key in self._backlog:
                     self.backlog_bytes += records.size
                 else:
-                    self._tail_until = self._received_at + TAIL_LASTS
+                    self._backlog_yields_until = self._received_at + BACKLOG_YIELDS_FOR
                 if not fetching.partition.log.integrity.is_fresh(fetching.offset):
                     verified += min(records.next_offset - fetching.offset, MAX_VERIFIED_BATCHES)
             elif records.awaited is not None:
                 self._load(fetching, records.awaited)
                 continue
-            elif slices and self._is_owed_records(fetching):  # the next batch is larger than the room
+            elif slices and self._has_unsent_records(fetching):  # the next batch is larger than the room
                 misfits += 1
                 continue
             read.append((fetching, entry))
         return read, slices
 
     def _awaits_disk(self, fetching: _Fetching) -> bool:
+        """Whether a partition waits for its own load, or as backlog for the end of another load."""
         if fetching.key in self._loading and fetching.role is fetching.partition.role:
             self._dequeue(fetching.key)
             return True
@@ -387,14 +408,15 @@ class ReplicaSession:
 
     def _end_load(self, key: TopicIdPartition) -> None:
         self._loading.pop(key, None)
-        if (fetching := self._fetching.get(key)) is not None:
+        fetching = self._fetching.get(key)
+        if fetching is not None:
             self._enqueue(key, fetching)
             if key in self._backlog:  # first, so that loads do not run ahead of the link
                 self._backlog = {key: None} | self._backlog
         if self.wake is not None:
             self.wake()
 
-    def _is_owed_records(self, fetching: _Fetching) -> bool:
+    def _has_unsent_records(self, fetching: _Fetching) -> bool:
         return fetching.partition.log.end_offset > fetching.offset and not fetching.is_withheld
 
     def _throttled_rate(self, fetching: _Fetching) -> int | None:
@@ -423,7 +445,7 @@ class ReplicaSession:
         """Read one partition's changes. Raises KafkaError if this broker has lost the leadership."""
         partition, leader, offset = fetching.partition, fetching.role, fetching.offset
         if partition.role is not leader:
-            partition.leads()
+            partition.leads()  # raises if another broker leads
             raise KafkaError(ErrorCode.FENCED_LEADER_EPOCH)  # a role lasts for one epoch
         purged_to = announced_purges(leader, partition.log, self.replica_id, offset)  # usually -1
         fetching.is_withheld = self.replica_id in leader.full and withholds_records(
@@ -433,10 +455,8 @@ class ReplicaSession:
             records, purged_to = EMPTY_SLICE, -1
         else:
             records = partition.read_for_follower(offset, room, at_least_one=at_least_one)
-        if (
-            partition.settings.leader_throttle is not None
-            and (rate := self._throttled_rate(fetching)) is not None
-        ):
+        rate = None if partition.settings.leader_throttle is None else self._throttled_rate(fetching)
+        if rate is not None:
             self._budget.spend(records.size, rate, self._received_at)
         entry = FetchedPartition(
             *fetching.key,
@@ -444,7 +464,7 @@ class ReplicaSession:
             partition.high_watermark,
             partition.log.start_offset,
             records.size,
-            -1,
+            -1,  # no diverging epoch; keywords would cost every reply
             purged_to,
             offset,
             records.next_offset if records.size else offset,
@@ -502,8 +522,9 @@ class ReplicaSessions:
 
     def retain(self, replica_ids: Sequence[int]) -> None:
         """End the sessions of brokers that are no longer part of the cluster."""
-        for session in [s for s in self._sessions.values() if s.replica_id not in replica_ids]:
-            self._end(session)
+        for session in tuple(self._sessions.values()):
+            if session.replica_id not in replica_ids:
+                self._end(session)
 
     def _end(self, session: ReplicaSession) -> None:
         self._sessions.pop(session.replica_id, None)

@@ -23,10 +23,13 @@ from replication.fetches.fetch_messages import MAX_REPLIES, NEW_SESSION, Replica
 from replication.fetches.sessions import Lookup, ReplicaSession, ReplicaSessions
 
 REPLY_BYTES = 1 << 20  # not Final: a simulation lowers it, also in the compiled build
-"""Bytes of records in one reply. Larger replies cost more CPU for each byte, and hold the event loop."""
+"""Bytes of records in one reply. Larger replies cost more CPU for each byte, and block the event loop."""
 SPACING: Final = 0.005
-"""Seconds for which new records wait for the fetch that answers the last reply. On a short line that fetch
-comes first, so records share replies under load. On a long line replies follow each other at this pace."""
+"""Seconds for which new records wait for the fetch that answers the last reply.
+
+With a low latency that fetch arrives first, so under load the records of one round trip share a reply. With a
+high latency the replies follow each other at this interval, and the link stays full.
+"""
 
 
 class ReplyStream:
@@ -54,7 +57,8 @@ class ReplyStream:
     def receive(self, request: StreamFetch, now: float) -> ReplicaSession:
         """Take a fetch. Raises KafkaError, which ends the stream."""
         session, in_flight = self.session, self._in_flight
-        if request.session_id != (NEW_SESSION if session is None else session.session_id):
+        expected_id = NEW_SESSION if session is None else session.session_id
+        if request.session_id != expected_id:
             raise KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
         if not 0 <= request.applied <= len(in_flight):
             raise KafkaError(ErrorCode.INVALID_REQUEST, "a fetch counts replies that were not sent")
@@ -87,26 +91,30 @@ class ReplyStream:
             if may_wait and now < self._spaced_until:
                 self.wake_at = min(self._spaced_until, self._reply_by)
                 return None
-        room, backlog_before = min(request.max_bytes, REPLY_BYTES), session.backlog_bytes
+        room = min(request.max_bytes, REPLY_BYTES)
+        backlog_before = session.backlog_bytes
         collected = session.collect(room, request.partition_bytes, may_wait=may_wait)
         if collected is None:
             if may_wait:
                 return None
             collected = session.empty_reply(), []
         size = 0
-        for records in collected[1]:
+        _, slices = collected
+        for records in slices:
             size += records.size
         self._in_flight.append(size)
         self._bytes_in_flight += size
         self._replies += 1
-        if session.backlog_bytes - backlog_before > REPLY_BYTES // 2:
+        is_mostly_backlog = session.backlog_bytes - backlog_before > REPLY_BYTES // 2
+        if is_mostly_backlog:
             self._backlog.note_sent(self._replies, now)
             session.is_link_full = self._backlog.is_full
         self._reply_by = inf
         if session.has_news:  # the reply was full
             self._spaced_until = self.wake_at = now
         else:
-            self._spaced_until, self.wake_at = now + SPACING, inf
+            self._spaced_until = now + SPACING
+            self.wake_at = inf
         return collected
 
     def _has_room(self, request: StreamFetch) -> bool:

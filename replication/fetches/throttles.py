@@ -39,9 +39,8 @@ def throttle_rule(rate: int, replicas: Sequence[str], broker_id: int) -> Throttl
         return None
     if "*" in replicas:
         return ThrottleRule(rate)
-    pairs = (
-        map(int, each.split(":")) for each in replicas if 0 < len(each) < 100
-    )  # int() refuses long texts
+    entries = [entry for entry in replicas if 0 < len(entry) < 100]  # int() refuses very long numbers
+    pairs = (map(int, entry.split(":")) for entry in entries)
     partitions = frozenset(index for index, broker in pairs if broker == broker_id)
     return ThrottleRule(rate, partitions) if partitions else None
 
@@ -52,7 +51,7 @@ class ByteBudget:
     def __init__(self) -> None:
         self._rate = -1
         self._balance = 0.0
-        self._refilled_at = self._last_turn = self._turn_takes = 0.0
+        self._refilled_at = self._last_resumption = self._last_reply_seconds = 0.0
 
     def is_overdrawn(self, rate: int, now: float) -> bool:
         """Whether throttled replicas must pause."""
@@ -64,10 +63,15 @@ class ByteBudget:
         return min(THROTTLE_PAUSE, max(SHORTEST_PAUSE, -self._balance / max(self._rate, 1)))
 
     def next_turn(self, now: float) -> float:
-        """The end of a replica's pause. Replicas resume one by one, so their leaders do not send at once."""
-        turn = max(now + self.pause(), self._last_turn + self._turn_takes)
-        self._last_turn = min(turn, now + THROTTLE_PAUSE)
-        return self._last_turn
+        """The end of a replica's pause.
+
+        If all paused replicas resumed at the same moment, each of their leaders would send a full reply, and
+        together they would exceed the rate. So each replica resumes later than the one before, by the time
+        that the last reply has cost.
+        """
+        resumption = max(now + self.pause(), self._last_resumption + self._last_reply_seconds)
+        self._last_resumption = min(resumption, now + THROTTLE_PAUSE)
+        return self._last_resumption
 
     def spend(self, size: int, rate: int, now: float) -> None:
         """Charge bytes that were copied."""
@@ -78,4 +82,4 @@ class ByteBudget:
             self._refilled_at = now
         self._balance -= size
         if size:
-            self._turn_takes = size / max(rate, 1)
+            self._last_reply_seconds = size / max(rate, 1)

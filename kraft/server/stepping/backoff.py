@@ -14,12 +14,16 @@ class Backoff:
 
     @property
     def is_last_doubling(self) -> bool:
-        """Whether the next pause is the last short pause. Callers log a lasting failure then, once."""
+        """Whether the next pause is the last short pause. Callers log a lasting failure then, once.
+
+        With pauses of 1, 2, 4, 5, 5 … seconds, this is true only before the pause of 4.
+        """
         return self._next < self._longest <= 2 * self._next
 
     def next(self) -> float:
         """Count a failure, and return the seconds to pause."""
-        pause, self._next = self._next, min(2 * self._next, self._longest)
+        pause = self._next
+        self._next = min(2 * pause, self._longest)
         return pause
 
     def reset(self) -> None:

@@ -1,4 +1,4 @@
-"""The table of budgets: the seconds that work may hold the event loop, and the sizes of its steps.
+"""The table of budgets: the seconds that work may occupy the event loop, and the sizes of its steps.
 
 The pure cores know no clock. They keep the sizes of their own steps, also under names with `_PER_STEP`.
 """

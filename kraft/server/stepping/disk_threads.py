@@ -1,7 +1,7 @@
 """Dedicated threads for disk operations.
 
-The event loop's default threads also resolve host names. A hanging disk would occupy them all, and cut the
-node off from its peers.
+The event loop's default threads also resolve host names. A hanging disk would occupy them all, and
+disconnect the node from its peers.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _READERS: Final = ReadThreads(3, "background reads")
 
 
 class ThreadJob:
-    """Shows whether work in a thread gets on, whatever the work is.
+    """Shows whether work in a thread makes progress, whatever the work is.
 
     A thread uses the processor between any two disk operations, and none while an operation hangs.
     """
@@ -72,7 +72,8 @@ def _as_job(threads: Executor, work: Callable[[], T]) -> asyncio.Future[T]:
     loop = asyncio.get_running_loop()
     if not HAS_THREAD_CLOCKS:
         return loop.run_in_executor(threads, work)
-    job, jobs = ThreadJob(), _jobs.setdefault(loop, {})
+    job = ThreadJob()
+    jobs = _jobs.setdefault(loop, {})
     future = loop.run_in_executor(threads, job.run, work)
     jobs[job] = None
     future.add_done_callback(lambda _: jobs.pop(job))

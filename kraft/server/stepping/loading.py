@@ -55,7 +55,7 @@ def start_load(load: Load, waiter: Callable[[], None]) -> None:
     """Run a load, unless an equal load is running. Then call `waiter`, which must not raise."""
     if isinstance(load, RemoteLoad):
         load.join(waiter)
-    elif load.join(waiter):
+    elif load.join(waiter):  # true for the first waiter
         in_read_thread(load).add_done_callback(partial(_finish, load))
 
 
@@ -72,8 +72,10 @@ async def loaded(load: Load) -> None:
 
 async def when_at_hand(attempt: Callable[[], T | Load]) -> T:
     """Repeat an attempt after each of its loads. The attempt must check that its log is still in use."""
-    while isinstance(result := attempt(), Load):
+    result = attempt()
+    while isinstance(result, Load):
         await loaded(result)
+        result = attempt()
     return result
 
 
@@ -82,7 +84,8 @@ def _finish(load: DiskLoad, work: asyncio.Future[None]) -> None:
     load.finish()
     if load.kept_bytes:
         while _kept and sum(_kept.values()) + load.kept_bytes > MAX_KEPT_BYTES:
-            _discard(next(iter(_kept)))
+            oldest = next(iter(_kept))
+            _discard(oldest)
         _kept[load] = load.kept_bytes
     work.result()  # a bug goes to the event loop's handler
 

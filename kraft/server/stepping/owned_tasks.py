@@ -26,7 +26,10 @@ class OwnedTasks:
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         del self._tasks[task]
-        if self._on_failure and not task.cancelled() and (failure := task.exception()) is not None:
+        if self._on_failure is None or task.cancelled():
+            return
+        failure = task.exception()
+        if failure is not None:
             self._on_failure(failure)
 
     async def wait(self) -> None:

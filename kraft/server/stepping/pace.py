@@ -12,7 +12,11 @@ from kraft.server.stepping.budgets import BACKGROUND_TURN
 T = TypeVar("T")
 
 BUSY_SHARE: Final = 0.25
-"""On a busy node, a turn lasts this share of the time that the work has waited for the turn."""
+"""On a busy node, a turn lasts this share of the time that the work has waited for the turn.
+
+If other work takes 12 ms of each pass, a turn may last 3 ms. With turns of a fixed length, the work would get
+an ever smaller share as the load grows.
+"""
 
 
 class Pace:
@@ -26,7 +30,8 @@ class Pace:
 
     async def pause(self) -> None:
         """Yield to the event loop if the turn is used up."""
-        if (paused := self._now()) >= self._turn_ends:
+        paused = self._now()
+        if paused >= self._turn_ends:
             await asyncio.sleep(0)
             resumed = self._now()
             wanted = max(self._shortest, BUSY_SHARE * (resumed - paused))

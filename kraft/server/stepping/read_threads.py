@@ -13,9 +13,13 @@ T = TypeVar("T")
 
 
 class ReadThreads(Executor):
-    """Up to `most` threads that call `prepare` first. Python joins a ThreadPoolExecutor at its exit."""
+    """Up to `most` threads that call `prepare` first.
 
-    def __init__(self, most: int, name: str, prepare: Callable[[], object] = tuple) -> None:
+    These are daemon threads. Python joins a ThreadPoolExecutor at its exit, so a read from a hanging disk
+    would keep the process alive.
+    """
+
+    def __init__(self, most: int, name: str, prepare: Callable[[], object] = lambda: None) -> None:
         self._queue: SimpleQueue[tuple[Future[Any], Callable[[], Any]]] = SimpleQueue()
         self._new_thread = partial(threading.Thread, target=self._serve, name=name, daemon=True)
         self._unstarted = most

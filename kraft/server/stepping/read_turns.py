@@ -1,7 +1,7 @@
 """Limits the time that all fetches together spend on reading in one pass of the event loop.
 
-Reads of old batches are slow, since they verify. Fetches that arrive or wake in
-a pass share READ_BUDGET seconds. Unfinished fetches take turns for another READ_BUDGET seconds. These fetches
+Reads of old batches are slow, because they verify checksums. Fetches that arrive or wake in a
+pass share READ_BUDGET seconds. Unfinished fetches take turns for another READ_BUDGET seconds. These fetches
 have their own queue, because a consumer must not wait behind the long requests of `Turns`.
 
 Renewing the budget costs a pass of the loop. So the budget is renewed only once half of it is spent, and a
@@ -35,7 +35,8 @@ class ReadTurns:
             return False
         began = self._now()
         is_complete = read(began + self._left)
-        if (took := self._now() - began) > NEGLIGIBLE:
+        took = self._now() - began
+        if took > NEGLIGIBLE:
             self._left -= took
             if self._left < READ_BUDGET / 2:
                 self._schedule()

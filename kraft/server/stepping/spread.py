@@ -45,7 +45,7 @@ class _Background(StepPolicy):
         self._bytes_per_second = bytes_per_second
         self._check = check
         self._turn_began = clock.monotonic()
-        self._paid_until = self._turn_began
+        self._rate_used_until = self._turn_began
 
     async def pause(self) -> None:
         if self._clock.monotonic() - self._turn_began >= BACKGROUND_TURN:
@@ -70,8 +70,8 @@ class _Background(StepPolicy):
 
     async def _throttle(self, size: int) -> None:
         if size:
-            self._paid_until = await _pay(
-                size, self._paid_until, self._clock, self._bytes_per_second, self._check
+            self._rate_used_until = await _sleep_for_rate(
+                size, self._rate_used_until, self._clock, self._bytes_per_second, self._check
             )
         self._begin_turn()
 
@@ -80,18 +80,24 @@ class _Background(StepPolicy):
         self._check()
 
 
-async def _pay(
+async def _sleep_for_rate(
     size: float, since: float, clock: Clock, rate_now: Callable[[], float], check: Callable[[], object]
 ) -> float:
-    """Wait until the time from `since` has paid for `size` bytes; return the time up to which it is spent."""
+    """Sleep until `size` bytes fit the rate. Returns the time up to which the rate is then used up.
+
+    `since` is the previous call's result. For example, 10 MB at 1 MB/s take 10 s. If `since` lies 3 s back,
+    7 s remain. An operator may change the rate meanwhile, so the sleep goes in pieces of RECHECK seconds,
+    and a doubled rate halves the rest.
+    """
     rate, now = rate_now(), clock.monotonic()
-    owed = size / rate - (now - since)
-    while owed > RECHECK:
+    remaining = size / rate - (now - since)
+    while remaining > RECHECK:
         await asyncio.sleep(RECHECK)
         check()
-        before, rate = rate, rate_now()
+        old_rate, rate = rate, rate_now()
         now += RECHECK
-        owed = (owed - RECHECK) * (before / rate)
-    if owed > 0:
-        await asyncio.sleep(owed)
-    return max(now + owed, now - RECHECK)  # little unused time is saved, so a lowered rate applies at once
+        remaining = (remaining - RECHECK) * (old_rate / rate)
+    if remaining > 0:
+        await asyncio.sleep(remaining)
+    # At most RECHECK seconds of unused rate carry over, so that a lowered rate applies at once.
+    return max(now + remaining, now - RECHECK)

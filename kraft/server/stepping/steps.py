@@ -40,7 +40,7 @@ def in_chunks(work: Callable[[list[Item]], object], items: Iterable[Item]) -> St
 
 
 def clear_in_steps(items: list[Item]) -> Steps[None]:
-    """Empty a list. Freeing a hundred thousand items at once would hold the event loop."""
+    """Empty a list. Freeing a hundred thousand items at once would block the event loop."""
     while items:
         del items[-ITEMS_PER_STEP:]
         yield

@@ -72,7 +72,10 @@ class _Queue:
 
     def add(self, work: _Job) -> None:
         """Append new work."""
-        (self._running if len(self._running) < self._concurrency else self._waiting).append(work)
+        if len(self._running) < self._concurrency:
+            self._running.append(work)
+        else:
+            self._waiting.append(work)
 
     def add_again(self, work: _Job) -> None:
         """Requeue work after its turn."""
@@ -116,7 +119,7 @@ class Turns:
         """Seconds that new requests have taken in this pass of the loop."""
         self._next_pass: asyncio.Handle | None = None
         self.observers: list[Callable[[RequestOrigin, float], None]] = []
-        """Called with the payer and the seconds of each turn that has a payer."""
+        """Get the payer and the seconds of each turn. Only a broker with request quotas has an observer."""
 
     def __len__(self) -> int:
         """Long requests that wait for their next turn."""
@@ -128,23 +131,27 @@ class Turns:
         """Run the first turn. Returns the result if the work is done, else a future.
 
         Exceptions of the steps propagate. If the connection of `client` closes, the work is abandoned and the
-        future is cancelled. `client` pays for the time; `payer` does for work that outlives its client.
+        future is cancelled. The time counts against the request quota of `client`. Work that must outlive
+        its client passes that connection as `payer` instead.
         """
         payer = client or payer
-        began, is_crowded = self._now(), self._spent >= PASS_BUDGET
+        began = self._now()
+        is_crowded = self._spent >= PASS_BUDGET
         try:
             done = self._advance(steps, began + (CROWDED_FIRST_TURN if is_crowded else FIRST_TURN))
             if done is not None:
                 return done.result
         finally:
-            if (took := self._now() - began) > NEGLIGIBLE:
+            took = self._now() - began
+            if took > NEGLIGIBLE:
                 self._spent += took
                 self._schedule()
             if self.observers and payer is not None:
                 for observer in self.observers:
                     observer(payer, took)
         result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        (self._postponed if is_crowded else self._young).add(_Job(steps, result, client, payer))
+        queue = self._postponed if is_crowded else self._young
+        queue.add(_Job(steps, result, client, payer))
         self._schedule()
         return result
 
@@ -200,8 +207,9 @@ class Turns:
 
     def _take_turn(self, work: _Job, queue: _Queue, until: float) -> None:
         began = self._now()
+        turn_ends = began + FIRST_TURN if queue is self._postponed else until
         try:
-            done = self._advance(work.steps, began + FIRST_TURN if queue is self._postponed else until)
+            done = self._advance(work.steps, turn_ends)
         except Exception as error:  # noqa: BLE001 - the caller gets the error through the future
             work.result.set_exception(error)
             del work.result  # avoids a cycle, as in `finish`

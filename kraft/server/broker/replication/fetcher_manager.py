@@ -38,6 +38,8 @@ CHECKSUMS = "replica.checksums"
 ERROR_BACKOFF = 1.0
 """Seconds to back off after an unexpected exception."""
 
+_LOST_SESSION = (ErrorCode.FETCH_SESSION_ID_NOT_FOUND, ErrorCode.INVALID_FETCH_SESSION_EPOCH)
+
 _Fetch = TypeVar("_Fetch", bound=ReplicaFetch)
 
 
@@ -104,10 +106,7 @@ class ReplicaFetcherManager(Part):
                 fetcher.reset()
                 await asyncio.sleep(0.02)
             except KafkaError as error:
-                if error.code not in (
-                    ErrorCode.FETCH_SESSION_ID_NOT_FOUND,
-                    ErrorCode.INVALID_FETCH_SESSION_EPOCH,
-                ):
+                if error.code not in _LOST_SESSION:
                     self._events.warning("fetch.refused", leader=leader_id, reason=error.code.name)
                     await asyncio.sleep(0.05)
                 fetcher.reset()
@@ -146,7 +145,8 @@ class ReplicaFetcherManager(Part):
         if fetcher.uncompared:  # only logs of an earlier process
             request = await self._compared(fetcher, peer, request)
         await self._calls.exchange(fetcher, peer, request, settings.wait + settings.timeout)
-        if (wait := self._waits.charge(fetcher, max_bytes)) is not None:
+        wait = self._waits.charge(fetcher, max_bytes)
+        if wait is not None:
             await wait
 
     async def _compared(self, fetcher: ReplicaFetcher, peer: Peer, request: _Fetch) -> _Fetch:
@@ -167,7 +167,10 @@ class ReplicaFetcherManager(Part):
             checksums = [NO_CHECKSUM] * len(asked)  # the leader runs an earlier release
         async for (replica, batch), checksum in in_turns(zip(asked, checksums, strict=True), self._clock):
             still_follows = partial(replica.follows, fetcher.leader_id, batch.leader_epoch)
-            while still_follows() and (load := load_for_comparison(replica, batch)) is not None:
+            while still_follows():
+                load = load_for_comparison(replica, batch)
+                if load is None:
+                    break
                 await loaded(load)
             if still_follows() and truncate_if_different(replica, batch, checksum):
                 self._events.warning(

@@ -27,7 +27,11 @@ TIMEOUT = 30.0
 MAX_CHANGES = 200
 """Changes per request. Applying the reply to this many takes a few milliseconds."""
 MAX_LOGGED = 20
-"""Refusals of one reply that are logged. If a reply completes or expands more ISRs, a line counts them."""
+"""Limit of the log lines of one kind for one reply.
+
+After a broker's restart, thousands of ISRs grow at once. Above this limit, one line counts the ISRs that have
+become complete, and one line the others that have grown. Further refusals are not logged.
+"""
 
 
 class IsrUpdates(Part):
@@ -102,19 +106,19 @@ class IsrUpdates(Part):
             self._events.info("isr.expanded", partitions=len(expanded))
             unlogged |= expanded
         for (partition, change), result in results:
-            self._apply_result(partition, change, result, logs=partition not in unlogged)
+            self._apply_result(partition, change, result, is_logged=partition not in unlogged)
 
     def _apply_result(
-        self, partition: LocalReplica, change: IsrChange, result: AlterPartitionResult, *, logs: bool
+        self, partition: LocalReplica, change: IsrChange, result: AlterPartitionResult, *, is_logged: bool
     ) -> None:
         now = self._monotonic()
         if result.error_code is ErrorCode.NONE:
-            if logs:
+            if is_logged:
                 isr = ",".join(str(broker) for broker in result.isr)
                 self._events.info("isr.changed", topic=change.topic, partition=change.partition, isr=isr)
             partition.isr_changed(change, frozenset(result.isr), result.partition_epoch, now)
         elif result.error_code is not ErrorCode.NEW_LEADER_ELECTED:
-            if logs:
+            if is_logged:
                 reason = result.error_code.name
                 self._events.info(
                     "isr.refused", topic=change.topic, partition=change.partition, reason=reason

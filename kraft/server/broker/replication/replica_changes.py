@@ -89,7 +89,11 @@ class ReplicaChanges(Part):
         self._clock = clock
         self._publish = publish
         self._roles_changed = roles_changed
-        self._image = self._published = self._complete = EMPTY_IMAGE
+        self._image = EMPTY_IMAGE
+        self._published = EMPTY_IMAGE
+        """The image that clients see. It lacks the new partitions whose logs are not open yet."""
+        self._complete = EMPTY_IMAGE
+        """The last image of which all logs were open."""
         self._next_publish_at = 0.0
         self._roles_pending = asyncio.Event()
         self._deadlines_due = asyncio.Event()
@@ -140,7 +144,8 @@ class ReplicaChanges(Part):
         while True:
             await self._deadlines_due.wait()
             skipped = min(len(self._replicas.outbox.awake) // MANY_LOGS, MOST_SKIPPED_CHECKS)
-            for number, _ in enumerate(self._replicas.tick_steps(self._clock.monotonic(), 1 + skipped), 1):
+            steps = self._replicas.tick_steps(self._clock.monotonic(), weight=1 + skipped)
+            for number, _ in enumerate(steps, start=1):
                 if number % DEADLINES_PER_STEP == 0:
                     await asyncio.sleep(0)
             if skipped:

@@ -52,7 +52,7 @@ class CopyReply(NamedTuple):
         """Parse the reply; raises KafkaError CORRUPT_MESSAGE if `value` is malformed."""
         match value:
             case [int(next_offset), [*aborted]]:
-                return cls(next_offset, [_transaction(each) for each in aborted])
+                return cls(next_offset, [_transaction(fields) for fields in aborted])
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "a malformed reply")
 
 
@@ -81,7 +81,8 @@ class CopyServer(Part):
         high watermark), OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE; StorageError.
         """
         attempt = partial(self._attempt, CopyRequest.from_wire(value))
-        return when_at_hand(attempt) if isinstance(result := attempt(), Load) else result
+        result = attempt()
+        return when_at_hand(attempt) if isinstance(result, Load) else result
 
     def _attempt(self, asked: CopyRequest) -> CallResult | Load:
         partition = self._replicas.by_key((asked.topic_id, asked.partition))
@@ -95,7 +96,7 @@ class CopyServer(Part):
         if isinstance(read, Load):
             return read
         found, reply = read
-        return CallResult([reply.next_offset, [list(each) for each in reply.aborted]], [found])
+        return CallResult([reply.next_offset, [list(transaction) for transaction in reply.aborted]], [found])
 
 
 def read_copy(partition: LocalReplica, asked: CopyRequest) -> tuple[LogSlice, CopyReply]:
@@ -116,7 +117,11 @@ def read_copy(partition: LocalReplica, asked: CopyRequest) -> tuple[LogSlice, Co
 
 
 def _check_nothing_left(partition: LocalReplica, asked: CopyRequest) -> None:
-    """Check that the range has no more batches. The requester would drop a missed batch as compacted."""
+    """Check that an empty read means that the range has no more batches.
+
+    A read is also empty if a batch begins in the range and ends behind it. The requester takes an empty reply
+    for a range that compaction has emptied, and would drop that batch's records.
+    """
     if asked.offset >= asked.up_to:
         return
     following = partition.log.read(asked.offset, 1, up_to=partition.high_watermark)
