@@ -38,13 +38,13 @@ class FullDiskHold(Hold[LocalReplica]):
         """Whether the own disk is full, and the cluster's feature level lets the leader learn of that."""
 
     def check_append(
-        self, replica: LocalReplica, leader: LeaderRole, origin: Origin | None, now: float, uses_reserve: bool
+        self, replica: LocalReplica, leader: LeaderRole, origin: Origin | None, now: float, is_urgent: bool
     ) -> None:
         """Refuse records without room, but never a coordinator's. A full leader begins to hand over."""
         if self.is_reported:
             _drop_full_replicas(replica, leader, now, is_written_to=True)
         reason = why_no_room(leader, replica.settings.min_insync_replicas)
-        if reason is not None and not uses_reserve and origin is not Origin.COORDINATOR:
+        if reason is not None and not is_urgent and origin is not Origin.COORDINATOR:
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, reason)
 
     def offset_to_join(self, replica: LocalReplica, leader: LeaderRole, follower_id: int) -> int:

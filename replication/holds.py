@@ -46,9 +46,9 @@ class Hold(Generic[Replica]):
         self.name = name
 
     def check_append(
-        self, replica: Replica, leader: LeaderRole, origin: Origin | None, now: float, uses_reserve: bool
+        self, replica: Replica, leader: LeaderRole, origin: Origin | None, now: float, is_urgent: bool
     ) -> None:
-        """Raise KafkaError to refuse a leader's append. `origin` is None for copies from another cluster."""
+        """Raise KafkaError to refuse a leader's append. `origin` is None in `append_with_offsets`."""
 
     def deletable_end(self, replica: Replica) -> int:
         """The offset from which retention must spare the records."""

@@ -22,7 +22,6 @@ from logstore.epochs import EpochStart
 from logstore.invariants import violated
 from logstore.log import EMPTY_SLICE, Busy, EpochEnd, Log, LogAppendInfo, LogSlice, Origin, QueuedAppend
 from logstore.preparation import LongPreparation
-from logstore.remote.remote_log import RemoteLog
 from metadata.image import PartitionImage
 from replication.activity import PartitionActivity
 from replication.damaged_replicas import (
@@ -44,6 +43,7 @@ from replication.sync_schedule import SyncSchedule
 from replication.waiting import DelayedProduce, ProducePurgatory, Watcher
 
 _NO_OFFSET_IS_NEW = 2**63 - 1
+"""The `new_from` of batches that may all be old, so that their producers expire by their timestamps."""
 
 
 class ClientRead(NamedTuple):
@@ -88,7 +88,7 @@ class LocalReplica:
         self._is_new_copy = False
         """Whether a reassignment adds this replica, which is not in sync yet."""
         self._follows_unclean_election = False
-        self._kept: tuple[int, int] | None = None
+        self._range_set_aside: tuple[int, int] | None = None
         """The range of offsets that was set aside for the next truncation."""
         self.postponed_image: PartitionImage | None = None
         """The image whose role the replica takes after the queued changes of its log."""
@@ -166,6 +166,7 @@ class LocalReplica:
         """Take the role that the metadata gives this replica. A stale image changes nothing."""
         if image.partition_epoch < self.partition_epoch or image.leader_epoch < self.role.epoch:
             return
+        # While the role waits, the replica is offline in the new epoch. It neither leads nor fetches.
         is_held = any(hold.delays_role(self, image) for hold in self.holds.all)
         waits = is_held or self._must_wait_to_lead(image)
         self.postponed_image = image if waits else None
@@ -177,7 +178,8 @@ class LocalReplica:
             self._step_down(FollowerRole(image.leader, image.leader_epoch))
         self.partition_epoch = image.partition_epoch
         self.is_electable = self.local_id in image.isr or self.local_id in image.elr
-        was_in_isr, self.is_in_isr = self.is_in_isr, self.local_id in image.isr
+        was_in_isr = self.is_in_isr
+        self.is_in_isr = self.local_id in image.isr
         if was_in_isr and not self.is_in_isr:
             self.notify_watchers()
         self._follows_unclean_election = image.recovering
@@ -186,9 +188,11 @@ class LocalReplica:
 
     def _must_wait_to_lead(self, image: PartitionImage) -> bool:
         """Whether the replica is elected, and a queued change blocks appends or raises the log start."""
-        log, leads = self.log, isinstance(self.role, LeaderRole) and self.role.epoch == image.leader_epoch
-        is_elected = image.leader == self.local_id and not leads
-        return is_elected and (log.changes.blocks_appends or log.requested_start > log.start_offset)
+        leads_already = isinstance(self.role, LeaderRole) and self.role.epoch == image.leader_epoch
+        if image.leader != self.local_id or leads_already:
+            return False
+        is_start_rising = self.log.requested_start > self.log.start_offset
+        return self.log.changes.blocks_appends or is_start_rising
 
     def configure(self, settings: ReplicationSettings) -> None:
         """Apply new settings.
@@ -270,21 +274,18 @@ class LocalReplica:
         now: float,
         now_ms: int,
         origin: Origin = Origin.CLIENT,
-        uses_reserve: bool = False,
+        is_urgent: bool = False,
     ) -> LogAppendInfo | QueuedAppend | LongPreparation | Busy:
         """Append one batch, as `Log.append_as_leader`, and wake the fetches that wait for records.
 
-        Also raises the errors of `check_append` and of the holds. With `uses_reserve`, a full disk does not
-        refuse the batch.
+        Also raises the errors of `check_append` and of the holds. `is_urgent` marks a batch that finishes
+        work which is under way. A hold that only rations a resource lets such a batch pass.
         """
         leader = self.check_append(acks)
         if self.holds.on_appends:
-            self._check_holds(leader, origin, now, uses_reserve)
-        if (
-            leader.lacks_producers
-            and origin is not Origin.COORDINATOR
-            and could_store_twice(leader, self.log)
-        ):
+            self._check_holds(leader, origin, now, is_urgent)
+        may_miss_a_retry = leader.lacks_producers and origin is not Origin.COORDINATOR
+        if may_miss_a_retry and could_store_twice(leader, self.log):
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "the leader's log is damaged, and it hands over")
         appended = self.log.append_as_leader(records, leader.epoch, now_ms, origin=origin)
         if isinstance(appended, LogAppendInfo):
@@ -304,13 +305,16 @@ class LocalReplica:
         if self.watchers:
             self.notify_watchers()
 
-    def _check_holds(self, leader: LeaderRole, origin: Origin | None, now: float, uses_reserve: bool) -> None:
+    def _check_holds(self, leader: LeaderRole, origin: Origin | None, now: float, is_urgent: bool) -> None:
         for hold in self.holds.on_appends:
-            hold.check_append(self, leader, origin, now, uses_reserve)
+            hold.check_append(self, leader, origin, now, is_urgent)
 
     def await_commit(self, next_offset: int, deadline: float, waiter: DelayedProduce[LocalReplica]) -> bool:
-        """Whether `next_offset` is committed; if not, `waiter` is called on commit, on failure, or by
-        `expire` after `deadline` (monotonic seconds)."""
+        """Whether the records below `next_offset` are committed.
+
+        If not, `waiter` is called at their commit, at the end of the leadership, or at the first `tick` after
+        `deadline` (monotonic seconds).
+        """
         if self.high_watermark >= next_offset:
             return True
         self.purgatory.add(next_offset, deadline, waiter)
@@ -379,15 +383,13 @@ class LocalReplica:
         leader = self.role
         if not isinstance(leader, LeaderRole):
             return -1
-        candidates = [
-            (follower.end_offset, broker)
-            for broker, follower in leader.followers.items()
-            if broker in leader.isr.committed.members
-            and broker not in leader.damaged
-            and follower.log_start <= offset <= follower.end_offset
-            and leader.broker_epochs(broker) == follower.broker_epoch
-            and is_near(broker)
-        ]
+        candidates: list[tuple[int, int]] = []
+        for broker, follower in leader.followers.items():
+            is_fit = broker in leader.isr.committed.members and broker not in leader.damaged
+            has_offset = follower.log_start <= offset <= follower.end_offset
+            is_running = leader.broker_epochs(broker) == follower.broker_epoch
+            if is_fit and has_offset and is_running and is_near(broker):
+                candidates.append((follower.end_offset, broker))
         _, chosen = max(candidates, default=(-1, -1))
         if candidates and not leader.followers[chosen].has_consumers:
             leader.followers[chosen].has_consumers = True
@@ -395,28 +397,33 @@ class LocalReplica:
         return chosen
 
     def latest_offset(self, *, read_committed: bool, claimed_epoch: int = -1) -> int:
-        """The end that a consumer sees. OFFSET_NOT_AVAILABLE until the high watermark of a new leader has
-        reached the start of its epoch: an older leader may have shown more (KIP-207)."""
+        """The end that a consumer sees.
+
+        A follower's high watermark lags. If the old leader has shown 100, its successor may begin with 90. So
+        that the end never falls, the answer is OFFSET_NOT_AVAILABLE until the high watermark has reached the
+        start of the new epoch (KIP-207).
+        """
         self.check_epoch(claimed_epoch)
         leader = self.leads()
         if self.high_watermark < leader.start_offset:
             raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE)
         return self.log.last_stable_offset(self.high_watermark) if read_committed else self.high_watermark
 
-    # -- logs that copy another cluster --------------------------------------------------------------
+    # -- batches whose offsets were assigned elsewhere ----------------------------------------------
 
-    def append_mirrored(
-        self, batches: bytearray, now: float, *, uses_reserve: bool = False
+    def append_with_offsets(
+        self, batches: bytearray, now: float, *, is_urgent: bool = False
     ) -> LogAppendInfo | QueuedAppend | Busy:
         """Append batches that have their offsets and this leader's epoch already. Raises as `append`."""
-        leader, first_offset = self.check_append(-1), self.log.end_offset
+        leader = self.check_append(acks=-1)
+        first_offset = self.log.end_offset
         if not self.settings.takes_copies:
-            violated("only a read-only topic takes the batches of another cluster", replica=self)
-        self._check_holds(leader, None, now, uses_reserve)
+            violated("only a read-only topic takes batches that have their offsets", replica=self)
+        self._check_holds(leader, None, now, is_urgent)
         note_append = partial(self._note_leader_append, leader, first_offset, now)
         try:
             appended = self.log.append_as_follower(batches, new_from=_NO_OFFSET_IS_NEW)
-        finally:  # a full disk may have taken some of the batches
+        finally:  # a failed write may have appended some of the batches
             if self.log.failed is None and self.log.end_offset > first_offset:
                 note_append()
         if isinstance(appended, QueuedAppend):
@@ -424,36 +431,42 @@ class LocalReplica:
         return appended
 
     def truncate_between_epochs(self, offset: int) -> Busy | None:
-        """Truncate between two leader epochs. A log that would be incomplete afterwards is emptied.
+        """Give up the role, and truncate the log before the next leader epoch begins. See `Busy`.
 
-        See `Busy`.
+        A log that would be incomplete afterwards is emptied. Suppose that compaction has dropped a=1 at
+        offset 3, because a=2 follows at offset 8. After a truncation at 5 the log would have neither value.
+        The same goes for a=2 in a transaction that loses its commit marker, and may then be aborted.
         """
-        log, compacted_to = self.log, self.log.compaction.compacted_to
         self._step_down(OfflineRole(self.role.epoch))
-        if (busy := self.set_aside(offset)) is not None:
+        busy = self.set_aside(offset)
+        if busy is not None:
             return busy
-        if offset > log.start_offset and offset >= max(compacted_to, log.local_start_offset):
-            # Compaction has relied on the outcome of each transaction, so a cut marker counts too.
-            reopened = log.first_undecided_at(offset) if compacted_to else None
-            if reopened is None or reopened >= compacted_to:
-                return self._truncate(offset)
-        return self._empty(0)
+        log = self.log
+        compacted_to = log.compaction.compacted_to
+        keeps_local_records = offset > log.start_offset and offset >= log.local_start_offset
+        if not keeps_local_records or offset < compacted_to:
+            return self._empty(0)
+        reopened = log.first_undecided_at(offset) if compacted_to else None
+        reopens_compacted_transaction = reopened is not None and reopened < compacted_to
+        return self._empty(0) if reopens_compacted_transaction else self._truncate(offset)
 
     # -- damaged logs ------------------------------------------------------------------------------
 
     def note_health(self, broker_id: int, health: int, now: float) -> None:
         """Record the `ReplicaHealth` of a replica at the leader, and change the ISR if that is due."""
         leader = self.role
-        if not isinstance(leader, LeaderRole) or not (health or leader.damaged):
+        is_damaged = health != ReplicaHealth.INTACT
+        if not isinstance(leader, LeaderRole) or not (is_damaged or leader.damaged):
             return
         before = leader.damaged.pop(broker_id, ReplicaHealth.INTACT)
-        if health and broker_id in leader.replicas:
+        if is_damaged and broker_id in leader.replicas:
             leader.damaged[broker_id] = health
-            if health == ReplicaHealth.BEYOND_REPAIR != before and broker_id != self.local_id:
+            is_newly_beyond_repair = health == ReplicaHealth.BEYOND_REPAIR and before != health
+            if is_newly_beyond_repair and broker_id != self.local_id:
+                # The follower may have the last good copy of a batch, so this log is verified first.
                 self.log.integrity.mark_all_unverified()
-        self.propose_to_remove(
-            leader, damaged_to_drop(leader, self.log, self.settings.min_insync_replicas), now
-        )
+        leaving = damaged_to_drop(leader, self.log, self.settings.min_insync_replicas)
+        self.propose_to_remove(leader, leaving, now)
 
     # -- the leader's end of replication ------------------------------------------------------------
 
@@ -493,9 +506,10 @@ class LocalReplica:
             is_old = claimed_epoch < leader.epoch
             raise KafkaError(ErrorCode.FENCED_LEADER_EPOCH if is_old else ErrorCode.UNKNOWN_LEADER_EPOCH)
         progress = leader.followers.get(follower_id)
-        if progress is None or (
-            broker_epoch != progress.broker_epoch and leader.is_replaced(follower_id, broker_epoch)
-        ):
+        if progress is None:
+            raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        is_other_incarnation = broker_epoch != progress.broker_epoch
+        if is_other_incarnation and leader.is_replaced(follower_id, broker_epoch):
             raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
         if leader.damaged and may_be_emptied(leader, self.log, follower_id):
@@ -505,36 +519,40 @@ class LocalReplica:
         # Does the follower's log agree with this log?
         log = self.log
         end = log.end_offset
-        if last_epoch >= 0 and (last_epoch != log.latest_epoch or offset > end):
+        has_records = last_epoch >= 0
+        ends_in_latest_epoch = last_epoch == log.latest_epoch and offset <= end
+        if has_records and not ends_in_latest_epoch:
             agreed = log.end_offset_for_epoch(last_epoch)
             if agreed.epoch < 0:
                 raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
             if agreed.epoch < last_epoch or agreed.end_offset < offset:
                 return agreed
         if not log.local_start_offset < offset <= end:
-            self._check_fetch_offset(offset, is_empty=last_epoch < 0 and follower_id not in leader.maximal)
+            is_new_copy = not has_records and follower_id not in leader.maximal
+            self._check_fetch_offset(offset, is_new_copy=is_new_copy)
         compaction = log.compaction
-        is_behind_purges = 0 < offset < compaction.purged_to and last_epoch >= 0
+        is_behind_purges = has_records and 0 < offset < compaction.purged_to
         if is_behind_purges and has_missed_purges(leader, log, follower_id, broker_epoch):
             return COPY_ANEW  # compaction has removed tombstones that the follower never got
 
         # The logs agree, so the fetch counts as an acknowledgement.
         progress.purges = compaction.purges
         progress.fetched(offset, broker_epoch, end, now)
-        if self.activity.idle_checks and offset < end:
+        was_idle = self.activity.idle_checks > 0
+        if was_idle and offset < end:
             self.outbox.awake[self] = None  # so that `tick` watches the follower's lag
         if follower_id not in leader.maximal and self._proposes_to_add(leader, follower_id, now):
             self.outbox.want_isr_change(self)
         self._advance_high_watermark(leader, now)
         return None
 
-    def _check_fetch_offset(self, offset: int, *, is_empty: bool) -> None:
+    def _check_fetch_offset(self, offset: int, *, is_new_copy: bool) -> None:
         """Refuse an offset outside the log, or one that the follower must skip."""
         log = self.log
         if not log.start_offset <= offset <= log.end_offset:
             raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
         first_served = log.local_start_offset
-        if is_empty:
+        if is_new_copy:
             for hold in self.holds.all:
                 first_served = max(first_served, hold.start_of_new_copy(self))
         if offset < first_served:
@@ -599,8 +617,11 @@ class LocalReplica:
     def isr_changed(self, change: IsrChange, isr: frozenset[int], partition_epoch: int, now: float) -> None:
         """Record that the controller accepted `change` at `partition_epoch`.
 
-        A shrink, or growth from below min.insync.replicas, only takes effect through the metadata. The
-        controller may have chosen the eligible replicas by a newer min.insync.replicas (KIP-966).
+        A shrink, or growth from below min.insync.replicas, takes effect only through the metadata (KIP-966).
+        Suppose that min.insync.replicas has just risen from 1 to 2, and this broker does not know yet. The
+        controller shrinks the ISR from {1, 2} to {1}. That is below the minimum, so replica 2 stays eligible.
+        If this leader acted on the reply, it would commit alone, and replica 2 could be elected without those
+        records. The metadata bring the setting and the ISR in their true order.
         """
         leader = self.role
         if not isinstance(leader, LeaderRole) or leader.epoch != change.leader_epoch:
@@ -633,12 +654,9 @@ class LocalReplica:
 
     def _proposes_to_add(self, leader: LeaderRole, broker: int, now: float) -> bool:
         """As `LeaderRole.proposes_to_add`. A hold may demand more than the high watermark."""
-        if (
-            leader.damaged
-            and awaits_new_copy(leader, self.log, broker)
-            and not self._is_under_min_isr(leader)
-        ):
-            return False
+        is_to_be_emptied = bool(leader.damaged) and awaits_new_copy(leader, self.log, broker)
+        if is_to_be_emptied and not self._is_under_min_isr(leader):
+            return False  # only a replica outside the ISR may be emptied, and the writes do not need this one
         joins_at = self.high_watermark
         for hold in self.holds.all:
             joins_at = max(joins_at, hold.offset_to_join(self, leader, broker))
@@ -678,7 +696,9 @@ class LocalReplica:
             raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
         log = self.log
         agreed = log.end_offset_for_epoch(last_epoch) if last_epoch >= 0 else EpochEnd(-1, log.end_offset)
-        if agreed.epoch < last_epoch or not log.start_offset <= offset <= agreed.end_offset:
+        knows_epoch = agreed.epoch >= last_epoch
+        has_offset = log.start_offset <= offset <= agreed.end_offset
+        if not (knows_epoch and has_offset):
             raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
     def replicate(
@@ -696,7 +716,7 @@ class LocalReplica:
         if isinstance(self.role, LeaderRole):
             violated("a leader never copies records", replica=self)
         if len(records):
-            # Committed batches may be of any age, and so may all batches from another cluster.
+            # Committed batches may be of any age, and so may all batches that the leader has copied.
             new_from = _NO_OFFSET_IS_NEW if self.settings.takes_copies else leader_high_watermark
             appended = self.log.append_as_follower(
                 records,
@@ -740,8 +760,11 @@ class LocalReplica:
     def truncate_to_agreement(self, diverging: EpochEnd) -> None:
         """Truncate the records that the leader cannot have, given the end of its `diverging.epoch`.
 
-        After an unclean election these may be records that have replaced earlier records in a compaction. The
-        rest of the log is then incomplete, and is copied anew.
+        After an unclean election the truncation may reach into the compacted part of the log. The rest would
+        then lack values (see `truncate_between_epochs`), so the log is copied anew.
+
+        Committed records are set aside first. That is skipped if the leader orders a new copy of a damaged or
+        compacted log, since the leader has those records.
 
         A busy log stays as it is. The follower's next fetch then leads here again.
         """
@@ -751,10 +774,13 @@ class LocalReplica:
         end = min(agreed_end(log, diverging), log.end_offset)
         was_compacted = max(end, log.start_offset) < log.compaction.compacted_to
         # An empty leader's reply equals COPY_ANEW, which only damaged and compacted logs get.
-        is_replaced = diverging == COPY_ANEW and (self.health != ReplicaHealth.INTACT or log.config.compacts)
-        if (self._follows_unclean_election or not is_replaced) and self._keep_committed(end) is not None:
+        may_get_new_copy = self.health != ReplicaHealth.INTACT or log.config.compacts
+        is_replaced = diverging == COPY_ANEW and may_get_new_copy
+        may_lose_records = self._follows_unclean_election or not is_replaced
+        if may_lose_records and self._set_committed_aside(end) is not None:
             return
-        if diverging == COPY_ANEW or (was_compacted and not self.is_electable):
+        would_be_incomplete = was_compacted and not self.is_electable
+        if diverging == COPY_ANEW or would_be_incomplete:
             self._empty(0)
         else:
             self._truncate(end)
@@ -763,44 +789,35 @@ class LocalReplica:
         """Empty the log and copy from `offset` on. A busy log stays as it is, until the next fetch."""
         if isinstance(self.role, LeaderRole):
             violated("a leader never empties its log", replica=self, offset=offset)
-        if self._keep_committed(offset) is None:
+        if self._set_committed_aside(offset) is None:
             self._empty(offset)
 
-    def restart_behind(self, remote: RemoteLog, producers: bytes) -> Busy | None:
-        """Empty the log. After a queued change it goes on from the end of `remote`, if the disk has room.
-
-        Raises as `Log.begin_at_remote_end`.
-        """
-        if isinstance(self.role, LeaderRole):
-            violated("a leader never empties its log", replica=self, offset=remote.end_offset)
-        return self.log.begin_at_remote_end(
-            remote,
-            producers,
-            on_emptied=partial(self._after_emptying, remote.start_offset),  # lowers the checkpoints first
-            on_taken=partial(self._set_high_watermark, remote.end_offset),
-        )
+    def note_committed(self, offset: int) -> None:
+        """Raise the high watermark to an offset that an earlier leader has committed."""
+        self._set_high_watermark(max(offset, self.high_watermark))
 
     def delete_before(self, offset: int) -> None:
         """Raise the log start to an offset that an earlier leader has committed; see `Log.request_start`."""
-        self._set_high_watermark(max(offset, self.high_watermark))
+        self.note_committed(offset)
         self.log.request_start(offset)
 
-    def _keep_committed(self, offset: int) -> Busy | None:
+    def _set_committed_aside(self, offset: int) -> Busy | None:
         """As `set_aside`, if any of the records may have been committed.
 
         The high watermark lags, above all after a kill. So after an unclean election all records count.
         """
         committed_end = self.log.end_offset if self._follows_unclean_election else self.high_watermark
-        return self.set_aside(offset) if max(offset, self.log.local_start_offset) < committed_end else None
+        first_removed = max(offset, self.log.local_start_offset)
+        return self.set_aside(offset) if first_removed < committed_end else None
 
     def set_aside(self, offset: int) -> Busy | None:
-        """Have the records from `offset` on set aside. None means that the log may be truncated now."""
+        """Queue a copy of the records from `offset` on. None means that the log may be truncated now."""
         log = self.log
         offset = max(offset, log.local_start_offset)
-        is_kept = offset >= log.end_offset or self._kept == (offset, log.end_offset)
-        if not is_kept and not log.changes.blocks_appends:  # a queued append would move the end
+        is_set_aside = offset >= log.end_offset or self._range_set_aside == (offset, log.end_offset)
+        if not is_set_aside and not log.changes.blocks_appends:  # a queued append would move the end
             self.outbox.set_aside(self, offset)
-            self._kept = offset, log.end_offset
+            self._range_set_aside = offset, log.end_offset
         return log.busy()
 
     def _truncate(self, offset: int) -> Busy | None:
@@ -812,17 +829,18 @@ class LocalReplica:
     def _empty(self, offset: int) -> Busy | None:
         busy = self.log.reset_to(offset)
         if busy is None:
-            self._after_emptying(offset)
+            self.note_emptied(offset)
         return busy
 
-    def _after_emptying(self, offset: int) -> None:
+    def note_emptied(self, offset: int) -> None:
+        """Record that the log is empty now, and begins at `offset`."""
         self._set_high_watermark(offset)
         self._after_truncation()
 
     def _after_truncation(self) -> None:
         # Truncation removes whole batches, so the log may end below the requested offset.
         self._set_high_watermark(min(self.high_watermark, self.log.end_offset))
-        self.confirmed_start = self._kept = None
+        self.confirmed_start = self._range_set_aside = None
         if not self.log.integrity.damaged:
             self.health = ReplicaHealth.INTACT
         self.outbox.on_truncated(self)
@@ -842,11 +860,11 @@ class LocalReplica:
             if not self._syncs.has_deadline:
                 self.activity.note_idle_check(self)
             return
-        lag, hand_over_wait = self.settings.replica_lag_time_max, self.settings.hand_over_wait
-        if leader.proposes_to_remove(self.log.end_offset, now, lag, hand_over_wait):
+        lag = self.settings.replica_lag_time_max
+        if leader.proposes_to_remove(self.log.end_offset, now, lag, self.settings.hand_over_wait):
             self.outbox.want_isr_change(self)
         elif not isinstance(leader.isr, CommittedIsr) and now >= leader.retry_isr_at:
-            leader.retry_isr_at = now + RETRY_ISR_AFTER
+            leader.retry_isr_at = now + RETRY_ISR_AFTER  # the request or its reply may be lost
             self.outbox.want_isr_change(self)
         self.reconsider_isr(now)
 

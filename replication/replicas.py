@@ -201,9 +201,9 @@ class Replicas:
     def broker_epoch_if_eligible(self, broker_id: int) -> int | None:
         """The epoch of a broker that may join an ISR now, else None (see `BrokerEpochs`)."""
         broker = self._image.brokers.get(broker_id)
-        return (
-            broker.epoch if broker is not None and broker.active and broker_id not in self._absent else None
-        )
+        if broker is None or not broker.active or broker_id in self._absent:
+            return None
+        return broker.epoch
 
     def note_presence(self, follower: int, is_present: bool) -> None:
         """Note whether a follower has a link. Without a link it joins no ISR, however complete its logs."""
@@ -213,17 +213,19 @@ class Replicas:
             self._absent.add(follower)
 
     def refuses(self, partition: LocalReplica) -> bool:
-        """Whether this broker is cut off, and another broker can lead the partition."""
+        """Whether this broker is disconnected, and another broker can lead the partition."""
         role = partition.role
         return self.is_cut_off and (not isinstance(role, LeaderRole) or bool(role.followers))
 
     def set_cut_off(self, is_cut_off: bool) -> None:
-        """Refuse or serve the replicated partitions. Each call during a cut fails the writes that wait.
+        """Refuse or serve the replicated partitions. Each call with True fails the writes that wait.
 
         The roles stay: an ISR change that is under way must still limit the high watermark afterwards.
         """
         self.is_cut_off = is_cut_off
-        for partition in tuple(self.outbox.awake) if is_cut_off else ():
+        if not is_cut_off:
+            return
+        for partition in tuple(self.outbox.awake):
             if partition.purgatory and self.refuses(partition):
                 partition.purgatory.fail(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
@@ -238,7 +240,8 @@ class Replicas:
         is_full = self._is_full is not None and self._is_full(partition)
         may_report = allows(self._image, Level.SELF_MANAGEMENT)
         has_news = note_own_disk(partition, is_full=is_full, may_report=may_report)
-        if has_news and isinstance(role := partition.role, FollowerRole):
+        role = partition.role
+        if has_news and isinstance(role, FollowerRole):
             self.fetchers[role.leader_id].follow(partition)
             self._fetchers_changed[role.leader_id] = None
 
@@ -252,7 +255,8 @@ class Replicas:
 
     def fetch_again(self, partition: LocalReplica) -> None:
         """Have a follower report its state to the leader at once."""
-        if isinstance(role := partition.role, FollowerRole):
+        role = partition.role
+        if isinstance(role, FollowerRole):
             self.fetchers[role.leader_id].follow(partition)
             self._on_fetcher(self.fetchers[role.leader_id])
 
@@ -288,7 +292,8 @@ class Replicas:
             if key in self._by_key:
                 self._due.want(key, Urgency.GONE).gone = True
         has_new_level = allows(old, Level.BEST_COPY) != allows(image, Level.BEST_COPY)
-        if changes.broker_configs or has_new_level or old.bucket.url != image.bucket.url:
+        has_new_bucket = old.bucket.url != image.bucket.url
+        if changes.broker_configs or has_new_level or has_new_bucket:
             self._due.reconfigure_all(self._by_key)
         for partition in self._of_topics(changes.topic_configs):
             self._due.want(partition.key, self._urgency(partition)).configs = True
@@ -317,8 +322,9 @@ class Replicas:
 
     def take_offline(self, keys: Iterable[TopicIdPartition]) -> None:
         """Queue the end of replicas whose log directory has failed, for `change_roles`. Their files stay."""
-        for key in filter(self._by_key.__contains__, keys):
-            self._due.want(key, Urgency.IN_USE).offline = True
+        for key in keys:
+            if key in self._by_key:
+                self._due.want(key, Urgency.IN_USE).offline = True
 
     @property
     def has_unopened_logs(self) -> bool:
@@ -364,10 +370,13 @@ class Replicas:
             begun = tuple(islice(self._unopened.values(), OPENED_TOGETHER))
             logs = yield from together([self._open_if_possible(change) for change in begun])
             for change, opened in zip(begun, logs, strict=True):
-                if opened is not None and opened[0].failed is not None:  # its directory has failed since
+                if opened is None:
+                    continue
+                log, high_watermark = opened
+                if log.failed is None:
+                    self._add(change, log, high_watermark)
+                else:  # its directory has failed since
                     self._unopened.pop((change.topic_id.bytes, change.partition), None)
-                elif opened is not None:
-                    self._add(change, *opened)
             self._notify_fetchers()
             yield None
 
@@ -400,7 +409,8 @@ class Replicas:
             return None
 
     def _needs_backup(self, change: PartitionDelta) -> bool:
-        topic, is_counted_on = self._image.topics.by_id[change.topic_id], change.new.counts_on(self.local_id)
+        topic = self._image.topics.by_id[change.topic_id]
+        is_counted_on = change.new.counts_on(self.local_id)
         return topic.awaits_log(change.partition) and not self._host.has_log(
             change.topic, change.topic_id, change.partition, is_counted_on=is_counted_on
         )
@@ -410,7 +420,7 @@ class Replicas:
         topic = self._image.topics.get(name)
         if topic is None or topic.restored is None:
             return False
-        led = [index for index, each in enumerate(topic.partitions) if each.leader == self.local_id]
+        led = [index for index, image in enumerate(topic.partitions) if image.leader == self.local_id]
         return any(topic.awaits_log(index) for index in led if (name, index) not in self._by_ref)
 
     def resume_unbuilt(self, key: TopicIdPartition) -> None:
@@ -491,7 +501,8 @@ class Replicas:
         """Go on with whatever has waited for a queued change of a log. Raises StorageError."""
         if self.up_to_date(partition.key) is not partition or partition.log.failed is not None:
             return
-        if (image := partition.postponed_image) is not None:
+        image = partition.postponed_image
+        if image is not None:
             candidacy = self.candidates.get(partition)
             self._give_role(partition, image if candidacy is None else candidacy.image, self._now)
             self._on_late_role()
@@ -499,11 +510,13 @@ class Replicas:
         self.fetch_again(partition)
 
     def _note_candidacy(self, partition: LocalReplica, image: PartitionImage, now: float) -> bool:
+        """Whether the replica must compare its log with the bucket before it leads; see `best_copy`."""
         earlier = self.candidates.pop(partition, None)
         if not partition.log.config.remote_storage_enable or not is_candidate(partition, image):
             return False
         topic = self._image.topics.get(partition.topic)
-        if not self._image.bucket.url and (topic is None or topic.restored is None):
+        is_restored = topic is not None and topic.restored is not None
+        if not self._image.bucket.url and not is_restored:
             return False
         self.candidates[partition] = Candidacy(image, now if earlier is None else earlier.since)
         return True
@@ -511,9 +524,8 @@ class Replicas:
     def _give_role(self, partition: LocalReplica, image: PartitionImage, now: float) -> None:
         before = partition.role
         waits = self._note_candidacy(partition, image, now)
-        partition.update(
-            replace(image, leader=NO_LEADER) if waits else image, self.broker_epoch_if_eligible, now
-        )
+        image_to_apply = replace(image, leader=NO_LEADER) if waits else image
+        partition.update(image_to_apply, self.broker_epoch_if_eligible, now)
         self.leaderless.note(partition.key, partition, image, now)
         after = partition.role
         if before == after:
@@ -568,7 +580,8 @@ class Replicas:
         self._now = now
         awake = self.outbox.awake
         for partition in tuple(awake):
-            if awake.get(partition):
+            is_known_idle = awake.get(partition)
+            if is_known_idle:
                 partition.activity.note_idle_check(partition, weight)
             else:
                 partition.tick(now)

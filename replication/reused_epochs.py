@@ -1,7 +1,8 @@
 """Detects logs that differ although their leader epochs agree.
 
 Controllers that were restored from an older copy may assign an epoch a second time, while every broker that
-knows the epoch is down. Fetches compare only epochs and offsets, and would accept both histories.
+knows the epoch is down. Fetches compare only epochs and offsets, and would accept both histories. For
+example, broker 1 has written "a" at offset 7 in epoch 5, and broker 2 later writes "b" at 7 in epoch 5.
 
 1. A follower whose log is from an earlier process asks for the leader's checksum of that log's last batch.
 2. If the epochs disagree, the follower truncates as after a fetch, and asks again.
@@ -65,15 +66,16 @@ def leader_checksum(leader: LocalReplica | None, batch: ComparedBatch) -> int | 
 
 
 def truncate_if_different(follower: LocalReplica, batch: ComparedBatch, checksum: int | EpochEnd) -> bool:
-    """Apply the result of `leader_checksum`; return whether a reused epoch went. Raises StorageError."""
+    """Apply the result of `leader_checksum`; return whether a reused epoch was found. Raises StorageError."""
     if follower.log.busy() is not None:
         return False  # the follower asks again
     if isinstance(checksum, EpochEnd):
         follower.truncate_to_agreement(checksum)
         return False
     if checksum == ASK_AGAIN:
-        # The epoch may be corrupt too, and never come. Only a fetch gets such a log its new copy. A fetch
-        # with an epoch beyond the leader's acknowledges nothing.
+        # In a damaged batch the epoch itself may be wrong, say 9 under a leader of epoch 5. The follower
+        # would ask for ever, and only a fetch can get it a new copy. So it skips the comparison. That is
+        # safe, because a fetch with an epoch beyond the leader's acknowledges nothing.
         if follower.health == ReplicaHealth.BEYOND_REPAIR and batch.epoch > batch.leader_epoch:
             follower.needs_comparison = False
         return False
@@ -91,7 +93,8 @@ def load_for_comparison(follower: LocalReplica, batch: ComparedBatch) -> Load | 
 
 
 def _checksum(log: Log, offset: int) -> int:
-    if (known := log.known_checksum(offset)) is not None:
+    known = log.known_checksum(offset)
+    if known is not None:
         return known
     try:
         data = log.read(offset, 1, up_to=log.end_offset).bytes()

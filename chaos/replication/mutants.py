@@ -13,9 +13,10 @@ from kafkawire.errors import ErrorCode, KafkaError
 from logstore.epochs import EpochCache
 from logstore.log import EpochEnd
 from logstore.recovery import summary
+from logstore.steps import LogSteps
 from metadata.image import PartitionImage
 from replication.fetches.fetch_messages import FetchedPartition, ReplicaFetchReply
-from replication.fetches.fetcher import ApplySteps, ReplicaFetcher
+from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.sessions import _Fetching
 from replication.follower import FollowerRole
 from replication.isr import CommittedIsr, IsrChange, PendingExpand, PendingShrink
@@ -185,7 +186,7 @@ def _sent_is_acknowledged(self: _Fetching, entry: FetchedPartition) -> None:
 
 def _apply_anywhere(
     self: ReplicaFetcher, reply: ReplicaFetchReply, payload: memoryview, now: float
-) -> ApplySteps:
+) -> LogSteps[None]:
     entries = [replace(each, offset=-1, next_offset=-1) for each in reply.partitions]
     for each in entries:
         if each.key in self.partitions and each.key not in self._asked and not each.error:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from itertools import islice
 from math import inf
 from typing import TypeVar
@@ -15,6 +15,7 @@ from kafkawire.batches.header import BATCH_OVERHEAD, read_header, size_of_batche
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.disk.storage import StorageFullError
 from logstore.log import Busy, EpochEnd, OffsetsOutOfOrder, QueuedAppend
+from logstore.steps import LogSteps
 from replication.fetches.fetch_messages import (
     MAX_REPLIES,
     NEW_SESSION,
@@ -45,13 +46,14 @@ BATCHES_PER_STEP = 500
 _BYTES_FOR_ONE_STEP = BATCHES_PER_STEP * BATCH_OVERHEAD
 """So many bytes hold at most BATCHES_PER_STEP batches, however small the batches are."""
 LOCKSTEP_FOR = 2.0
-"""Seconds after a throttled replica's fetch in which a stream has one reply in flight. A pause would discard
-the other replies, whose bytes no budget has paid for."""
+"""Seconds after a throttled replica's fetch in which a stream has only one reply in flight.
+
+When a replica pauses, the replies in flight for it are discarded. Their bytes have crossed the network all
+the same, and no budget was charged for them. With many replies in flight, the real rate would exceed the
+throttle.
+"""
 
 _Fetch = TypeVar("_Fetch", bound=ReplicaFetch)
-
-ApplySteps = Iterator[Busy | None]
-"""The steps of a reply. The shell may wait briefly for a Busy log, and must then go on in any case."""
 
 
 class _Asked(msgspec.Struct):
@@ -65,6 +67,10 @@ class _Asked(msgspec.Struct):
     is_streamed: bool
     """Whether the leader goes on without another fetch offset."""
 
+    def streams_from(self, offset: int, leader_epoch: int) -> bool:
+        """Whether the leader sends the records from `offset` on without being asked."""
+        return self.is_streamed and self.offset == offset and self.leader_epoch == leader_epoch
+
 
 class ReplicaFetcher:
     """Builds fetch requests for `leader_id` and applies the replies.
@@ -72,8 +78,8 @@ class ReplicaFetcher:
     A session consists either of calls (`next_request`), with one call in flight, or of the fetches of one
     stream (`next_on_stream`). No request may be built while a reply is half applied.
 
-    A replica does not fetch while its log is busy for appends, or it withholds acknowledgements.
-    The shell calls `follow` later.
+    A replica does not fetch while its log is busy for appends, or while a `CommitHold` is placed on it, since
+    each fetch is an acknowledgement. The shell calls `follow` when the reason is gone.
     """
 
     def __init__(
@@ -114,7 +120,7 @@ class ReplicaFetcher:
     @property
     def may_fetch(self) -> bool:
         """Whether a stream takes another fetch. The second fetch needs the session id of the first reply."""
-        return self._session_id != NEW_SESSION or not self._session_epoch
+        return self._session_id != NEW_SESSION or self._session_epoch == 0
 
     def follow(self, partition: LocalReplica) -> None:
         """Start fetching a partition, or restart under a new leader epoch."""
@@ -144,7 +150,7 @@ class ReplicaFetcher:
 
     def reset(self) -> None:
         """Start a new session after a lost connection or session. Active partitions are listed first."""
-        if not self._session_epoch:
+        if self._session_epoch == 0:
             return  # no request was sent since the last reset
         self._session_id = NEW_SESSION
         self._session_epoch = self._applied = 0
@@ -220,8 +226,11 @@ class ReplicaFetcher:
                 self._give_up(key)
             elif partition.needs_comparison:  # once after a restart
                 self._to_compare[key] = None
-            elif partition.settings.follower_throttle is None or not self._pause_if_throttled(partition, now):
-                self._ask(partition, changed, now, on_stream)
+            else:
+                has_throttle = partition.settings.follower_throttle is not None
+                is_paused = has_throttle and self._pause_if_throttled(partition, now)
+                if not is_paused:
+                    self._ask(partition, changed, now, on_stream)
         if self._to_compare:
             self.uncompared = self._take_uncompared()
             for partition in self.uncompared:
@@ -236,15 +245,18 @@ class ReplicaFetcher:
         if self._changed or self._dropped or self._to_compare:  # more changes than one request takes
             return 0
         if self._retry_at:  # the fetch must be back for the next retry
-            return min(longest, max(1, round((min(self._retry_at.values()) - now) * 1000)))
+            until_retry_ms = round((min(self._retry_at.values()) - now) * 1000)
+            return min(longest, max(1, until_retry_ms))
         return longest
 
     def _take_uncompared(self) -> list[LocalReplica]:
         """The replicas to compare before the next request."""
-        taken, room = [], MAX_COMPARED * COMPARED_PER_READ
+        taken = []
+        room = MAX_COMPARED * COMPARED_PER_READ
         for key in self._to_compare:
             log = self.partitions[key].log
-            room -= COMPARED_PER_READ if log.known_checksum(log.end_offset - 1) is None else 1
+            needs_read = log.known_checksum(log.end_offset - 1) is None
+            room -= COMPARED_PER_READ if needs_read else 1
             if room < 0:
                 break
             taken.append(self.partitions[key])
@@ -282,7 +294,8 @@ class ReplicaFetcher:
             self._caught_up.add(partition.key)
         else:
             self._caught_up.discard(partition.key)
-        if size and (rate := self._throttled_rate(partition)) is not None:
+        rate = self._throttled_rate(partition) if size else None
+        if rate is not None:
             self._budget.spend(size, rate, now)
             self._has_overdrawn = self._budget.is_overdrawn(rate, now)
 
@@ -295,22 +308,21 @@ class ReplicaFetcher:
         if not isinstance(role, FollowerRole):
             return
         key, log = partition.key, partition.log
-        end, asked = log.end_offset, self._asked.get(key)
+        end = log.end_offset
+        asked = self._asked.get(key)
         full_disk = find_full_disk_hold(partition) if partition.holds.on_appends else None
         is_full = full_disk is not None and full_disk.is_own_disk
-        if not on_stream or settings.sync_before_acknowledging or is_full:
+        takes_one_reply = settings.sync_before_acknowledging or is_full
+        if not on_stream or takes_one_reply:
             mode = FetchMode.ONCE
-        elif (
-            asked is not None
-            and asked.is_streamed
-            and asked.offset == end
-            and asked.leader_epoch == role.epoch
-        ):
+        elif asked is not None and asked.streams_from(end, role.epoch):
             mode = FetchMode.GO_ON
         else:
             mode = FetchMode.START
         if mode != FetchMode.GO_ON:
-            self._asked[key] = _Asked(role.epoch, end, self._session_epoch, mode == FetchMode.START)
+            self._asked[key] = _Asked(
+                role.epoch, end, since=self._session_epoch, is_streamed=mode == FetchMode.START
+            )
         changed.append(
             FetchFrom(*key, role.epoch, end, log.latest_epoch, log.start_offset, mode | partition.health)
         )
@@ -334,10 +346,11 @@ class ReplicaFetcher:
         for _ in self.apply_steps(reply, payload, now):
             pass
 
-    def apply_steps(self, reply: ReplicaFetchReply, payload: memoryview, now: float) -> ApplySteps:
+    def apply_steps(self, reply: ReplicaFetchReply, payload: memoryview, now: float) -> LogSteps[None]:
         """Apply a reply like `apply`, and yield before slow work, so that the caller can let others run.
 
         `payload` has the records of all partitions, one after the other. A small reply never yields.
+        The caller may wait briefly for a `Busy` log, and must then go on in any case.
         """
         if reply.error:
             self.reset()
@@ -367,18 +380,22 @@ class ReplicaFetcher:
                 asked.offset = fetched.offset
             if fetched.size > _BYTES_FOR_ONE_STEP:
                 yield from self._apply_in_pieces(key, asked, fetched, records, now)
-            elif queued := self._apply_one(key, asked, fetched, records, now):
-                yield from self._await_append(key, asked, fetched, queued, now)
+            else:
+                queued = self._apply_one(key, asked, fetched, records, now)
+                if queued is not None:
+                    yield from self._await_append(key, asked, fetched, queued, now)
             asked.offset = max(fetched.next_offset, asked.offset)
 
     def _apply_in_pieces(
         self, key: TopicIdPartition, asked: _Asked, fetched: FetchedPartition, records: memoryview, now: float
-    ) -> ApplySteps:
+    ) -> LogSteps[None]:
         """Apply one partition's records in pieces of BATCHES_PER_STEP batches, with a step for each."""
         log = self.partitions[key].log
-        while (size := size_of_batches(records, BATCHES_PER_STEP)) < len(records):
+        size = size_of_batches(records, BATCHES_PER_STEP)
+        while size < len(records):
             end_before = log.end_offset
-            if queued := self._apply_one(key, asked, fetched, records[:size], now):
+            queued = self._apply_one(key, asked, fetched, records[:size], now)
+            if queued is not None:
                 yield from self._await_append(key, asked, fetched, queued, now)
             if log.end_offset <= end_before or key not in self._asked:
                 return  # the piece was ignored or has failed
@@ -390,7 +407,9 @@ class ReplicaFetcher:
             yield None
             if self._asked.get(key) is not asked:
                 return  # the partition was dropped meanwhile
-        if queued := self._apply_one(key, asked, fetched, records, now):
+            size = size_of_batches(records, BATCHES_PER_STEP)
+        queued = self._apply_one(key, asked, fetched, records, now)
+        if queued is not None:
             yield from self._await_append(key, asked, fetched, queued, now)
 
     def _await_append(
@@ -400,15 +419,13 @@ class ReplicaFetcher:
         fetched: FetchedPartition,
         queued: QueuedAppend,
         now: float,
-    ) -> ApplySteps:
+    ) -> LogSteps[None]:
         """Wait briefly for a large append or a roll. Giving up would discard all replies in flight."""
         partition = self.partitions[key]
         yield None  # the shell may drop the first step of a reply
         yield queued.busy
-        is_still_asked = self._asked.get(key) is asked and partition.follows(
-            self.leader_id, asked.leader_epoch
-        )
-        if not is_still_asked:
+        is_still_asked = self._asked.get(key) is asked
+        if not is_still_asked or not partition.follows(self.leader_id, asked.leader_epoch):
             return
         if not queued.busy.is_over:
             self._give_up(key)  # the append goes on, and `follow` is called after its end
@@ -442,9 +459,8 @@ class ReplicaFetcher:
                 self._recover_range(partition, fetched, now)
             else:
                 role = partition.role
-                if fetched.error == ErrorCode.OFFSET_MOVED_TO_TIERED_STORAGE and isinstance(
-                    role, FollowerRole
-                ):
+                has_moved = fetched.error == ErrorCode.OFFSET_MOVED_TO_TIERED_STORAGE
+                if has_moved and isinstance(role, FollowerRole):
                     partition.outbox.moved[partition] = role
                 self._retry_later(key, now)
         elif fetched.diverging_epoch >= 0:
@@ -523,7 +539,8 @@ class ReplicaFetcher:
         ):
             self._unsynced[partition.key] = None
             self._changed.pop(partition.key, None)  # an earlier piece of the reply may have been synced
-            if (asked := self._asked.get(partition.key)) is not None and asked.is_streamed:
+            asked = self._asked.get(partition.key)
+            if asked is not None and asked.is_streamed:
                 self._give_up(partition.key)  # the setting is new; further records would outrun every sync
         else:
             self._changed[partition.key] = None
@@ -537,13 +554,20 @@ class ReplicaFetcher:
         return self.has_changes
 
     def _recover_range(self, partition: LocalReplica, fetched: FetchedPartition, now: float) -> None:
+        """Act on OFFSET_OUT_OF_RANGE.
+
+        Suppose that the leader has the offsets 100 to 200. A log that ends at 50 is behind, and starts again
+        at 100. A log that ends at 250 is ahead, which only an unclean election brings about without a
+        diverging epoch. That log is truncated to 200, or starts again at 100 if it has nothing below 200.
+        """
         log, leader_end = partition.log, fetched.adjust_to
-        # Only an unclean election shortens the leader's log without a diverging epoch.
-        ahead = 0 <= leader_end < log.end_offset
-        if log.end_offset < fetched.log_start or (ahead and leader_end <= log.start_offset):
+        is_behind = log.end_offset < fetched.log_start
+        is_ahead = 0 <= leader_end < log.end_offset
+        is_wholly_ahead = is_ahead and leader_end <= log.start_offset
+        if is_behind or is_wholly_ahead:
             partition.restart_at(fetched.log_start)
             self._changed[partition.key] = None
-        elif ahead:
+        elif is_ahead:
             partition.truncate_to_agreement(EpochEnd(log.latest_epoch, leader_end))
             self._changed[partition.key] = None
         else:

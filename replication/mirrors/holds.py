@@ -19,7 +19,7 @@ class _Mirror(Hold[LocalReplica]):
     checks_appends = True
 
     def check_append(
-        self, replica: LocalReplica, leader: LeaderRole, origin: Origin | None, now: float, uses_reserve: bool
+        self, replica: LocalReplica, leader: LeaderRole, origin: Origin | None, now: float, is_urgent: bool
     ) -> None:
         mirrored = replica.settings.mirrored
         is_copy = origin is None

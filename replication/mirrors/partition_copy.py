@@ -364,7 +364,7 @@ class PartitionCopy:
     def _append(self, batches: bytearray, now: float) -> Iterator[Busy]:
         """Append all of `batches`. The caller of `take` waits for each Busy, or until the role changes."""
         self._check_current()
-        while isinstance(appended := self.replica.append_mirrored(batches, now), Busy):
+        while isinstance(appended := self.replica.append_with_offsets(batches, now), Busy):
             yield appended
             self._check_current()
         if isinstance(appended, QueuedAppend):

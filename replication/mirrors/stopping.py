@@ -62,7 +62,7 @@ def append_stop_markers(
         )
         stamp(markers, position, offset, replica.leader_epoch)
     if markers:
-        appended = replica.append_mirrored(markers, now, uses_reserve=True)
+        appended = replica.append_with_offsets(markers, now, is_urgent=True)
         if not isinstance(appended, LogAppendInfo):
             return appended
     return stop_offset

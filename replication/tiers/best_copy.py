@@ -15,6 +15,7 @@ from metadata.image import PartitionImage
 from replication.follower import OfflineRole
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
+from replication.tiers.heads import restart_at_remote_end
 
 BRIEF_WAIT: Final = 10.0
 """Seconds for which a candidate waits for a store that is not expected to be ahead."""
@@ -30,14 +31,19 @@ class Candidacy(NamedTuple):
 def is_candidate(replica: LocalReplica, image: PartitionImage) -> bool:
     """Whether a replica is elected, and no running replica vouches for its log.
 
-    A clean stop proves nothing: all machines may have gone back to old images.
+    A replica that has followed a running leader, or has other in-sync replicas, has all committed records. A
+    replica that is elected uncleanly, or returns as the only member of the ISR, may lack some. A clean stop
+    proves nothing: all machines may have been restored from old disk images.
     """
-    if image.leader != replica.local_id or isinstance(replica.role, LeaderRole) or not image.partition_epoch:
+    is_newly_elected = image.leader == replica.local_id and not isinstance(replica.role, LeaderRole)
+    is_new_partition = image.partition_epoch == 0
+    if not is_newly_elected or is_new_partition:
         return False
     earlier = replica.postponed_image
     if earlier is not None and (earlier.leader, earlier.leader_epoch) == (image.leader, image.leader_epoch):
         return False  # only a sync delays that election
-    return image.recovering or (isinstance(replica.role, OfflineRole) and len(image.isr) == 1)
+    returns_alone = isinstance(replica.role, OfflineRole) and len(image.isr) == 1
+    return image.recovering or returns_alone
 
 
 def last_epoch(remote: RemoteLog) -> int:
@@ -71,13 +77,14 @@ def needs_store(replica: LocalReplica, image: PartitionImage, remote: RemoteLog 
     """Whether a candidate waits beyond BRIEF_WAIT. `remote` is None while it is unknown."""
     if remote is not None:
         return is_ahead(remote, replica)
-    return image.recovering and replica.log.start_offset == replica.log.end_offset
+    is_empty = replica.log.start_offset == replica.log.end_offset
+    return image.recovering and is_empty
 
 
 def take_remote_log(replica: LocalReplica, remote: RemoteLog, producers: bytes) -> Busy | None:
-    """Set a candidate's diverged records aside, and replace its log; see `LocalReplica.restart_behind`."""
+    """Set a candidate's diverged records aside, and replace its log; see `restart_at_remote_end`."""
     busy = replica.set_aside(max(replica.log.agreed_end(remote), remote.start_offset))
-    return busy or replica.restart_behind(remote, producers)
+    return busy or restart_at_remote_end(replica, remote, producers)
 
 
 def take_remote_start(replica: LocalReplica, remote: RemoteLog) -> None:

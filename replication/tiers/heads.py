@@ -1,11 +1,11 @@
 """Lets a follower skip the records that the bucket has (KIP-405, KIP-1023).
 
 1. The leader refuses the follower's fetch with OFFSET_MOVED_TO_TIERED_STORAGE.
-2. The follower asks the leader for the `Head`.
+2. The follower asks the leader for the `Head`: the range to skip, with its leader epochs and producers.
 3. The follower empties its log, begins behind the head, and fetches again when its log is ready.
 
 Kafka's follower reads epochs and producers from the store. Here they come from the leader's own log. So they
-are of the leader's lineage after any election, and a follower gets in sync while the store is away.
+match the leader's history after any election, and a follower gets in sync while the store is unavailable.
 """
 
 from __future__ import annotations
@@ -15,7 +15,9 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
+from logstore.busy import Busy
 from logstore.epochs import EpochStart
+from logstore.invariants import violated
 from logstore.log import Log
 from logstore.producers.producers import ProducerStates
 from logstore.producers.snapshots import encode_snapshot
@@ -44,8 +46,10 @@ class Head(NamedTuple):
 def find_head(leader: LocalReplica, leader_epoch: int) -> LogSteps[Head]:
     """The head for a follower. Raises KafkaError, after which the follower fetches again; StorageError."""
     leader.check_epoch(leader_epoch)
-    role, log = leader.leads(), leader.log
-    view, end = log.view, tail_start(log, offloadable_end(leader))
+    role = leader.leads()
+    log = leader.log
+    view = log.view
+    end = tail_start(log, offloadable_end(leader))
     first = view.segment_at(end)
     replacements = view.replacements
 
@@ -57,14 +61,19 @@ def find_head(leader: LocalReplica, leader_epoch: int) -> LogSteps[Head]:
     if producers.incomplete:
         first.file.report_damage()
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a batch before offset {end} is damaged")
-    if end <= log.start_offset or (end > log.local_start_offset and not log.config.offloads):
+    must_copy_local_records = end > log.local_start_offset and not log.config.offloads
+    if end <= log.start_offset or must_copy_local_records:
         raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE, "the follower has nothing to skip")
-    epochs = tuple(each for each in view.epochs if each.start_offset < end)
+    epochs = tuple(epoch for epoch in view.epochs if epoch.start_offset < end)
     return Head(log.start_offset, end, epochs, view.compacted_to, view.purged_to, encode_snapshot(producers))
 
 
 def _producers_near(log: Log, end: int) -> LogSteps[tuple[int, ProducerStates]]:
-    """An offset up to `end`, and the producers' state there."""
+    """An offset up to `end`, and the producers' state there.
+
+    The state at `end` needs a replay from the last producer snapshot. If that replay takes too long, the
+    result is the snapshot itself, and the follower copies the records behind the snapshot.
+    """
     view = log.view
     load = partial(view.load_producers, end)
     start, states = yield from log.loads.in_steps(load)
@@ -89,8 +98,23 @@ def skip_head(follower: LocalReplica, role: FollowerRole, head: Head) -> bool:
         compacted_to=head.compacted_to,
         purged_to=head.purged_to,
     )
-    follower.restart_behind(remote, head.producers)  # after a full disk, the next fetch leads to step 1 again
+    restart_at_remote_end(follower, remote, head.producers)  # after a full disk, step 1 comes again
     return True
+
+
+def restart_at_remote_end(replica: LocalReplica, remote: RemoteLog, producers: bytes) -> Busy | None:
+    """Empty a log. After a queued change it goes on from the end of `remote`, if the disk has room.
+
+    Raises as `Log.begin_at_remote_end`.
+    """
+    if isinstance(replica.role, LeaderRole):
+        violated("a leader never empties its log", replica=replica, offset=remote.end_offset)
+    return replica.log.begin_at_remote_end(
+        remote,
+        producers,
+        on_emptied=partial(replica.note_emptied, remote.start_offset),  # lowers the checkpoints first
+        on_taken=partial(replica.note_committed, remote.end_offset),
+    )
 
 
 def adopt_start(replica: LocalReplica, remote: RemoteLog) -> None:

@@ -42,9 +42,11 @@ def covered_end(log: Log, high_watermark: int, *, is_mirrored: bool) -> int:
     if remote is None or not log.config.offloads or remote.start_offset > log.start_offset:
         return 0
     end = min(intact_end(log, log.agreed_end(remote)), high_watermark)
-    gap, undecided = log.producers.gap, remote.undecided_from
-    if gap is not None and undecided is not None and undecided < gap.end:
-        end = min(end, gap.start)  # with the damaged segment, the log would forget that transaction
+    # Damage may hide some batches from the producer state. If the bucket knows of a transaction that is open
+    # before the end of that gap, the damaged segment stays: without it the log would forget the transaction.
+    gap, open_from = log.producers.gap, remote.undecided_from
+    if gap is not None and open_from is not None and open_from < gap.end:
+        end = min(end, gap.start)
     if is_mirrored and end == log.end_offset:
         end = log.view.segment_at(end - 1).base_offset
     return end if end >= log.compaction.purged_to else 0  # a follower below the purges is copied anew
@@ -52,7 +54,8 @@ def covered_end(log: Log, high_watermark: int, *, is_mirrored: bool) -> int:
 
 def tail_start(log: Log, covered: int) -> int:
     """The offset from which an empty follower copies the leader's `log`, given its `covered_end`."""
-    if covered <= log.local_start_offset or log.producers.incomplete or log.integrity.damaged:
+    is_damaged = log.producers.incomplete or log.integrity.damaged
+    if covered <= log.local_start_offset or is_damaged:
         return log.local_start_offset
     is_small = not log.has_remote_head and log.size <= min(SMALL_LOG, log.config.segment_bytes)
     return log.local_start_offset if is_small else covered
@@ -61,7 +64,7 @@ def tail_start(log: Log, covered: int) -> int:
 class _Backup(Hold[LocalReplica]):
     """Keeps records until they are uploaded.
 
-    Records below the log start are exempt, so that DeleteRecords frees space even while the store is away.
+    Records below the log start are exempt, so that DeleteRecords frees space even while the store is down.
     """
 
     def deletable_end(self, replica: LocalReplica) -> int:

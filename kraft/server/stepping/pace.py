@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from typing import Final, TypeVar
 
 from kraft.process.clock import Clock
@@ -46,14 +46,10 @@ async def in_turns(items: Iterable[T], clock: Clock) -> AsyncIterator[T]:
         yield item
 
 
-async def apply_in_turns(
-    steps: Iterable[T | None], clock: Clock, wait_for: Callable[[T], Awaitable[None]] | None = None
-) -> None:
-    """Take steps as `in_turns` does, at a lower cost for each step. `wait_for` gets all but None."""
+async def apply_in_turns(work: Iterable[object], clock: Clock) -> None:
+    """Exhaust a lazy iterable as `in_turns` does, at a lower cost for each item."""
     turn_ends = clock.monotonic() + BACKGROUND_TURN
-    for step in steps:
-        if step is not None and wait_for is not None:
-            await wait_for(step)
+    for _ in work:
         if clock.monotonic() >= turn_ends:
             await asyncio.sleep(0)
             turn_ends = clock.monotonic() + BACKGROUND_TURN

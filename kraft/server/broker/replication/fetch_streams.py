@@ -16,14 +16,15 @@ import msgspec
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
 from kraft.server.broker.disks.disk_waits import DiskWaits
-from kraft.server.stepping.log_waits import until_ready
-from kraft.server.stepping.pace import apply_in_turns
+from kraft.server.stepping.budgets import BACKGROUND_TURN
+from kraft.server.stepping.runner import StepPolicy, run_steps
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerTimeout, ProtocolError
 from kraft.server.transport.server.channel import ServedChannel
 from kraft.server.transport.server.link import Link
 from logstore.busy import Busy
 from logstore.disk.storage import StorageError
+from logstore.steps import LogSteps
 from replication.fetches.fetch_messages import (
     MAX_REPLIES,
     ReplicaFetchReply,
@@ -33,11 +34,13 @@ from replication.fetches.fetch_messages import (
     encode_fetch,
     encode_reply,
 )
-from replication.fetches.fetcher import ApplySteps, ReplicaFetcher
+from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.streams import ReplyStream
 
 STREAM = "replica.stream"
 
+_APPLIED = object()
+"""Stands for the end of a reply's steps. `advance` would cost each small reply an exception."""
 _SHORTEST_TIMER = 0.001
 """Seconds. uvloop rounds timers to milliseconds, and would run a shorter timer in every pass."""
 BRIEF_WAIT = 0.05
@@ -88,7 +91,8 @@ class StreamSender:
             raise KafkaError(ErrorCode.INVALID_REQUEST, "a replica fetch in another node's name")
         now = self._monotonic()
         self._admit(self._channel.link, now)
-        was_scheduled, self._is_scheduled = self._is_scheduled, True  # `_reply` follows anyway
+        was_scheduled = self._is_scheduled
+        self._is_scheduled = True  # no wake-up is needed, since `_reply` follows anyway
         try:
             self._stream.receive(request, now).wake = self._wake
         finally:
@@ -130,7 +134,8 @@ class StreamSender:
         try:
             collected = stream.next_reply(now)
             if collected is not None:
-                channel.send(encode_reply(collected[0]), collected[1])
+                reply, slices = collected
+                channel.send(encode_reply(reply), slices)
         except StorageError as error:
             self._on_storage_failure(error)
             raise
@@ -175,7 +180,7 @@ class StreamReceiver:
         self._compare = compare
         self._is_idle = False
         """Whether the task has nothing to do. Otherwise replies queue, and so keep their order."""
-        self._replies: deque[tuple[ReplicaFetchReply, ApplySteps]] = deque()
+        self._replies: deque[tuple[ReplicaFetchReply, LogSteps[None]]] = deque()
         self._uncompared: StreamFetch | None = None
         self._failure: Exception | None = None
         self._unanswered_since = inf
@@ -192,7 +197,7 @@ class StreamReceiver:
                 elif self._replies:
                     reply, steps = self._replies.popleft()
                     await self._wait_for_disks(reply)
-                    await apply_in_turns(steps, self._clock, _wait_briefly)
+                    await run_steps(steps, _Applying(self._clock))
                     self._fetch(self._clock.monotonic())
                     if self._replies:
                         await asyncio.sleep(0)
@@ -207,9 +212,10 @@ class StreamReceiver:
             self._channel.close()
 
     async def _wait_for_disks(self, reply: ReplicaFetchReply) -> None:
-        """Wait for a disk that is behind."""
-        size = sum(each.size for each in reply.partitions) if self._behind else 0
-        if size and (wait := self._waits.charge(self, size)) is not None:
+        """Slow down while a disk writes back more slowly than records arrive."""
+        size = sum(fetched.size for fetched in reply.partitions) if self._behind else 0
+        wait = self._waits.charge(self, size) if size else None
+        if wait is not None:
             await wait
 
     async def _sleep(self, timeout: float) -> None:
@@ -221,7 +227,8 @@ class StreamReceiver:
             self._unanswered_since = now
         self._wake.clear()
         self._is_idle = True
-        left = max(min(self._unanswered_since, now) + timeout - now, _SHORTEST_TIMER)
+        times_out_at = min(self._unanswered_since, now) + timeout
+        left = max(times_out_at - now, _SHORTEST_TIMER)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(left if self._fetcher.partitions else None):
                 await self._wake.wait()
@@ -233,11 +240,14 @@ class StreamReceiver:
         try:
             reply, records = decode_reply(data)
             steps = self._fetcher.apply_steps(reply, records, now)
-            if self._is_idle and not self._behind and next(steps, steps) is steps:  # no slow work
+            # A reply without slow work takes no step, and is then applied here. Otherwise the first step is
+            # only a pause, and the task takes the others.
+            may_apply_here = self._is_idle and not self._behind
+            if may_apply_here and next(steps, _APPLIED) is _APPLIED:
                 self._fetch(now)
             elif len(self._replies) < MAX_REPLIES:
                 self._replies.append((reply, steps))
-                self._hand_over()
+                self._wake_task()
             else:
                 self._failed(ProtocolError(f"more than {MAX_REPLIES} replies in flight"))
         except Exception as error:  # noqa: BLE001 - `run` raises it
@@ -245,9 +255,9 @@ class StreamReceiver:
 
     def _failed(self, error: Exception) -> None:
         self._failure = self._failure or error
-        self._hand_over()
+        self._wake_task()
 
-    def _hand_over(self) -> None:
+    def _wake_task(self) -> None:
         self._is_idle = False
         self._wake.set()
 
@@ -258,7 +268,7 @@ class StreamReceiver:
         request = self._next_fetch(now)
         if fetcher.uncompared:  # only logs of an earlier process
             self._uncompared = request
-            self._hand_over()
+            self._wake_task()
         else:
             self._send(request, now)
 
@@ -267,7 +277,20 @@ class StreamReceiver:
         self._unanswered_since = min(self._unanswered_since, now)
 
 
-async def _wait_briefly(busy: Busy) -> None:
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(BRIEF_WAIT):
-            await until_ready(busy)
+class _Applying(StepPolicy):
+    """Applies one reply, for one BACKGROUND_TURN in each pass. Waits only briefly for a busy log."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._now = clock.monotonic
+        self._turn_ends = self._now() + BACKGROUND_TURN
+
+    async def pause(self) -> None:
+        if self._now() >= self._turn_ends:
+            await super().pause()
+            self._turn_ends = self._now() + BACKGROUND_TURN
+
+    async def wait_for_log(self, step: Busy) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(BRIEF_WAIT):
+                await super().wait_for_log(step)
+        await self.pause()

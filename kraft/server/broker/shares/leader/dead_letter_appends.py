@@ -96,7 +96,7 @@ async def _append(
         _check_reserve(context, replica, len(batch), shortage)
     now, now_ms = context.clock.monotonic(), context.clock.wall_ms()
     try:
-        appended = replica.append(batch, _ACKS_ALL, now, now_ms, origin, uses_reserve=bool(shortage))
+        appended = replica.append(batch, _ACKS_ALL, now, now_ms, origin, is_urgent=bool(shortage))
         if isinstance(appended, QueuedAppend):
             await until_ready(appended.busy, replica)
             if replica.role is not leader:
