@@ -145,7 +145,7 @@ def _decompress_gzip(data: Buffer, limit: int) -> bytes:
         if room < 0:
             raise too_large(limit)
         if not member.eof:
-            raise corrupt("the gzip data is cut off")
+            raise corrupt("the gzip data is incomplete")
         parts.append(part)
         rest = member.unused_data
     if not parts:
@@ -183,11 +183,11 @@ def snappy_blocks(view: memoryview) -> Iterator[memoryview]:
         yield view
         return
     if len(view) < len(_XERIAL_HEADER):
-        raise corrupt("the snappy header is cut off")
+        raise corrupt("the snappy header is incomplete")
     position = len(_XERIAL_HEADER)
     while position < len(view):
         if len(view) - position < 4:
-            raise corrupt("a snappy block is cut off")
+            raise corrupt("a snappy block is incomplete")
         (length,) = _XERIAL_LENGTH.unpack_from(view, position)
         position += 4
         if not 0 < length <= len(view) - position:

@@ -66,7 +66,7 @@ def parse_request_header(frame: memoryview) -> RequestHeader:
             try:
                 position = skip_tags(frame, position)
             except IndexError:
-                raise invalid("the request header is cut off") from None
+                raise invalid("the request header is incomplete") from None
     return tuple.__new__(RequestHeader, (key, version, correlation_id, client_id, position))
 
 

@@ -116,7 +116,7 @@ def decode_response(key: int, version: int, payload: Buffer) -> Any:
     try:
         body = view[skip_tags(view, 4) if _has_header_tags(key, version) else 4 :]
     except IndexError:
-        raise invalid("the response header is cut off") from None
+        raise invalid("the response header is incomplete") from None
     if key == ApiKey.API_VERSIONS and body[:2] == _UNSUPPORTED_VERSION:
         version = 0  # this error is sent in the version that every client can read (KIP-511)
     response = decode(_layout(key, "Response", version), body, MAX_RESPONSE_ITEMS)

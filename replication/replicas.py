@@ -102,8 +102,8 @@ class Replicas:
         self.outbox = outbox
         self.fetchers: dict[int, ReplicaFetcher] = {}
         self.leaderless = LeaderlessReplicas()
-        self.is_cut_off = False
-        """Whether other brokers have probably taken over the replicated partitions; see `set_cut_off`."""
+        self.is_disconnected = False
+        """Whether other brokers have probably taken over the replicated partitions."""
         self._absent: set[int] = set()
         self._is_full: Callable[[LocalReplica], bool] | None = None
         self._follower_budget = ByteBudget()
@@ -184,7 +184,9 @@ class Replicas:
         # Changes are pending only just after new metadata. Otherwise the plain lookup saves a call.
         partition = self.get(topic, index) if self._pending_changes else self._by_ref.get((topic, index))
         if partition is not None:
-            may_be_deposed = self.is_cut_off and self.refuses(partition)  # this broker has lost the cluster
+            may_be_deposed = self.is_disconnected and self.refuses(
+                partition
+            )  # this broker has lost the cluster
             if not may_be_deposed:
                 return partition
 
@@ -215,15 +217,15 @@ class Replicas:
     def refuses(self, partition: LocalReplica) -> bool:
         """Whether this broker is disconnected, and another broker can lead the partition."""
         role = partition.role
-        return self.is_cut_off and (not isinstance(role, LeaderRole) or bool(role.followers))
+        return self.is_disconnected and (not isinstance(role, LeaderRole) or bool(role.followers))
 
-    def set_cut_off(self, is_cut_off: bool) -> None:
+    def set_disconnected(self, is_disconnected: bool) -> None:
         """Refuse or serve the replicated partitions. Each call with True fails the writes that wait.
 
         The roles stay: an ISR change that is under way must still limit the high watermark afterwards.
         """
-        self.is_cut_off = is_cut_off
-        if not is_cut_off:
+        self.is_disconnected = is_disconnected
+        if not is_disconnected:
             return
         for partition in tuple(self.outbox.awake):
             if partition.purgatory and self.refuses(partition):

@@ -68,7 +68,7 @@ class OwnHandler:
     `verification` asks a coordinator whether a partition is part of a transaction.
     """
 
-    is_cut_off = False
+    is_disconnected = False
 
     def __init__(
         self, *partitions: LocalReplica, verification: TransactionVerification | None = None

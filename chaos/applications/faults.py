@@ -239,11 +239,13 @@ class ApplicationFaults(Faults):
         super()._end_all(victims, power_lost=power_lost)
         return ", ".join(f"{self._name(machine.node_id)} is killed" for machine in victims)
 
-    def _cut_for_a_while(self, directions: Sequence[tuple[int, int]]) -> str:
-        super()._cut_for_a_while(directions)
+    def _disconnect_for_a_while(self, directions: Sequence[tuple[int, int]]) -> str:
+        super()._disconnect_for_a_while(directions)
         first = directions[0][0]
         others = ", ".join(self._name(receiver) for sender, receiver in directions if sender == first)
-        return f"{self._name(first)} {'is cut off from' if directions[1:] else 'cannot send to'} {others}"
+        return (
+            f"{self._name(first)} {'is disconnected from' if directions[1:] else 'cannot send to'} {others}"
+        )
 
     def revive(self, machine: Machine) -> None:
         """See `Faults`."""

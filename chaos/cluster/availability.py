@@ -1,7 +1,7 @@
-"""Checks that a partition with a healthy majority takes writes within ten seconds of a cut.
+"""Checks that a partition with a healthy majority takes writes within ten seconds of a disconnect.
 
-The trial begins in a converged cluster, and the cut of one node is its only fault. The cut lasts until the
-trial ends. A partition has a *healthy majority* if the other nodes include
+The trial begins in a converged cluster, and the disconnect of one node is its only fault. The disconnect
+lasts until the trial ends. A partition has a *healthy majority* if the other nodes include
 
 - most of its replicas, and at least `min.insync.replicas` of them, and
 - most of the controllers.
@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from chaos.cluster.clients.clients import ClientContext, Writer
-from chaos.cluster.machines.cuts import CONTROLLER_CUTS, NodeCut
+from chaos.cluster.machines.disconnects import CONTROLLER_DISCONNECTS, Disconnect
 from kraft.client.cluster import ClusterClient
 from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import ProducerOptions
@@ -26,15 +26,15 @@ from metadata.image import PartitionImage
 WRITE_BOUND = 10.0
 """Virtual seconds within which each record must be acknowledged."""
 SECOND_ROUND = 3.0
-"""Seconds after the cut. A cut may leave the first records alone, and do its harm at a timeout."""
+"""Seconds after the disconnect. The first records may pass, and the harm may come at a timeout."""
 
 
-class CutTrial(NamedTuple):
-    """A cut of `node`, and the numbers of the partitions that must take writes."""
+class DisconnectTrial(NamedTuple):
+    """A disconnect of `node`, and the numbers of the partitions that must take writes."""
 
     node: int
     role: str
-    cut: NodeCut
+    disconnect: Disconnect
     partitions: tuple[int, ...]
 
 
@@ -43,24 +43,27 @@ def draw_trial(
     partitions: Sequence[PartitionImage],
     min_isr: int,
     active_controller: int | None,
-    cuts: Sequence[NodeCut],
-) -> CutTrial:
-    """Choose a cut, mostly of a leader. `active_controller` is None if the quorum cannot spare a node."""
-    cut, aim, target = rng.choice(cuts), rng.random(), rng.choice(partitions)
-    if aim < 0.3 and active_controller is not None and cut in CONTROLLER_CUTS:
+    disconnects: Sequence[Disconnect],
+) -> DisconnectTrial:
+    """Choose a fault, mostly of a leader. `active_controller` is None if the quorum cannot spare a node."""
+    disconnect, aim, target = rng.choice(disconnects), rng.random(), rng.choice(partitions)
+    if aim < 0.3 and active_controller is not None and disconnect in CONTROLLER_DISCONNECTS:
         node, role = active_controller, "controller"
-    elif aim > 0.8 or cut is NodeCut.CLIENTS:
+    elif aim > 0.8 or disconnect is Disconnect.CLIENTS:
         node, role = rng.choice([each for each in target.replicas if each != target.leader]), "follower"
     else:
         node, role = target.leader, "leader"
 
     def must_take_writes(partition: PartitionImage) -> bool:
         healthy = len(set(partition.isr) - {node})
-        is_hidden = cut is NodeCut.CLIENTS and node in (partition.leader, partition.preferred_leader)
+        is_hidden = disconnect is Disconnect.CLIENTS and node in (
+            partition.leader,
+            partition.preferred_leader,
+        )
         return healthy >= min_isr and 2 * healthy > len(partition.replicas) and not is_hidden
 
     probed = tuple(number for number, each in enumerate(partitions) if must_take_writes(each))
-    return CutTrial(node, role, cut, probed)
+    return DisconnectTrial(node, role, disconnect, probed)
 
 
 class Prober(Writer):

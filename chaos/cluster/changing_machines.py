@@ -31,7 +31,7 @@ REST = 2.5
 
 
 def autopilot_settings(shape: ClusterShape, every: Mapping[str, float]) -> dict[str, str]:
-    """The nodes' settings for these faults. Most pauses and cuts are shorter than a loss, but not all."""
+    """The nodes' settings for these faults. Most pauses and disconnects are shorter than a loss."""
     if every.keys().isdisjoint(AUTOPILOT_KINDS):
         return {}
     return {

@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
-from chaos.cluster.machines.cuts import NodeCut
+from chaos.cluster.machines.disconnects import Disconnect
 
 CALM = 0.25
 """Fraction of histories without faults."""
@@ -85,13 +85,13 @@ WITH_COMPACTION: Mapping[str, tuple[float, float, float]] = {
 GENTLE = 0.4
 """Fraction of histories with key writers in which elections replace `FAULTS`. The cleaner then does more."""
 
-CUT_TRIALS = 0.5
-"""Fraction of histories that end with a cut under which partitions must take writes."""
+DISCONNECT_TRIALS = 0.5
+"""Fraction of histories that end with a disconnect under which partitions must take writes."""
 PATIENT_LAG = 7.0
-"""Seconds of `replica.lag.time.max.ms` for such a cut with `min.insync.replicas` 1.
+"""Seconds of `replica.lag.time.max.ms` for such a disconnect with `min.insync.replicas` 1.
 
-Like the default, the value exceeds the time in which a cut is noticed. Otherwise a leader would drop its
-followers first, and no other replica could be elected safely.
+Like the default, the value exceeds the time in which a disconnect is noticed. Otherwise a leader would drop
+its followers first, and no other replica could be elected safely.
 """
 
 RARE_CLIENTS: Mapping[str, float] = {
@@ -138,8 +138,8 @@ class ClusterShape:
     """Bytes of log between two entries of its indexes."""
     rare_clients: tuple[str, ...] = ()
     """Keys of `RARE_CLIENTS`, and kinds that only other layers draw."""
-    trial_cuts: tuple[NodeCut, ...] = ()
-    """The cuts that the trial of `availability` chooses from. Empty in a history without the trial."""
+    trial_disconnects: tuple[Disconnect, ...] = ()
+    """The disconnects that the trial of `availability` chooses from. Empty in a history without the trial."""
     further_brokers: int = 0
     """How many of the `brokers` are second processes. The last brokers share the machines of the first."""
     scrub: float | None = None
@@ -207,7 +207,7 @@ class FaultRates:
     down: float
     """Mean downtime of a dead process."""
     lasting: float
-    """Mean duration of cuts, pauses and similar faults."""
+    """Mean duration of disconnects, pauses and similar faults."""
     rotting: tuple[str, ...] = ()
     """The kinds of files that `bit_flips` damages. Empty stands for all kinds."""
     harms: tuple[str, ...] = ()
@@ -247,9 +247,11 @@ def with_rare_clients(shape: ClusterShape, chance: Callable[[str], random.Random
 
 def with_trial(shape: ClusterShape, rng: random.Random) -> ClusterShape:
     """The shape with or without a trial of its availability."""
-    if rng.random() >= CUT_TRIALS:
+    if rng.random() >= DISCONNECT_TRIALS:
         return shape
-    return replace(shape, trial_cuts=tuple(NodeCut), lag=PATIENT_LAG if shape.min_isr == 1 else shape.lag)
+    return replace(
+        shape, trial_disconnects=tuple(Disconnect), lag=PATIENT_LAG if shape.min_isr == 1 else shape.lag
+    )
 
 
 def draw_rates(rng: random.Random) -> FaultRates:

@@ -13,7 +13,7 @@ from chaos.cluster.clients.consumer_protocol_members import GROUP as MODERN_GROU
 from chaos.cluster.clients.new_topic_writers import NEW_TOPICS_ID
 from chaos.cluster.conditions import ClusterShape, FaultRates
 from chaos.cluster.loss_budget import LossBudget
-from chaos.cluster.machines.cuts import CONTROLLER_CUTS, NodeCut, cut_off
+from chaos.cluster.machines.disconnects import CONTROLLER_DISCONNECTS, Disconnect, disconnect_node
 from chaos.cluster.machines.loops import ProcessLoop
 from chaos.cluster.machines.nodes import Machine, NodeProcess, justifies_exit
 from chaos.cluster.machines.streams import Streams
@@ -25,9 +25,15 @@ from metadata.image import CONSUMER_OFFSETS, TRANSACTION_STATE, MetadataImage, P
 
 CLIENT_PAUSES = (0.5, 3.0, 4.0, 8.0)
 """Seconds, both below and above the session and transaction timeouts."""
-LONG_CUT = (2.0, 9.0)
-"""Seconds. Most cuts outlast the session timeout and `replica.lag.time.max.ms`."""
-PEER_CUTS = (NodeCut.PEERS, NodeCut.TO_PEERS, NodeCut.FROM_PEERS, NodeCut.BROKERS, NodeCut.CONTROLLERS)
+LONG_DISCONNECT = (2.0, 9.0)
+"""Seconds. Most disconnects outlast the session timeout and `replica.lag.time.max.ms`."""
+PEER_DISCONNECTS = (
+    Disconnect.PEERS,
+    Disconnect.TO_PEERS,
+    Disconnect.FROM_PEERS,
+    Disconnect.BROKERS,
+    Disconnect.CONTROLLERS,
+)
 METADATA_DELAYS = (0.5, 2.0, 6.0)
 SHORT_DELAY = 0.4
 """Seconds."""
@@ -76,17 +82,17 @@ class Faults:
         return {
             "kill": self._kill,
             "kill-controller": self._kill_controller,
-            "power-cut": self._power_cut,
-            "power-cut-all": self._power_cut_all,
+            "power-cut": self._power_loss,
+            "power-cut-all": self._power_loss_all,
             "pause": self._pause,
             "leave": self._leave,
-            "cut": self._cut,
-            "one-way-cut": self._one_way_cut,
-            "partial-cut": self._partial_cut,
-            "cut-clients": partial(self._cut_partly, NodeCut.CLIENTS),
-            "cut-peers": partial(self._cut_partly, *PEER_CUTS),
-            "cut-port": partial(self._cut_partly, NodeCut.NODE_PORT),
-            "cut-follower": self._cut_follower,
+            "cut": self._disconnect,
+            "one-way-cut": self._one_way_disconnect,
+            "partial-cut": self._partial_disconnect,
+            "cut-clients": partial(self._disconnect_partly, Disconnect.CLIENTS),
+            "cut-peers": partial(self._disconnect_partly, *PEER_DISCONNECTS),
+            "cut-port": partial(self._disconnect_partly, Disconnect.NODE_PORT),
+            "cut-follower": self._disconnect_follower,
             "lose-isr-answer": self._lose_isr_answer,
             "isolate": self._isolate,
             "delay": self._delay,
@@ -233,7 +239,7 @@ class Faults:
         victims = up if self._rng.random() < 0.1 else [self._rng.choice(up)]
         return self._end_all(victims, power_lost=self._rng.random() < 0.5)
 
-    def _power_cut(self) -> str | None:
+    def _power_loss(self) -> str | None:
         up = self._brokers()
         if not up or self._loss_budget.is_spent():
             return None
@@ -244,8 +250,8 @@ class Faults:
             self._spend_loss_budget()
         return self._end_all([victim], power_lost=True)
 
-    def _power_cut_all(self) -> str | None:
-        """Cut all power.
+    def _power_loss_all(self) -> str | None:
+        """Let all machines lose power.
 
         Records survive only if they are synced before the acknowledgement and the last leader has no bit rot.
         That leader's recovery would truncate the log at the damage.
@@ -330,9 +336,9 @@ class Faults:
         clients = {end.machine for end in self._streams.open_ends}
         return sorted(clients | set(self._machines))
 
-    def _cut_for_a_while(self, directions: Sequence[tuple[int, int]]) -> str:
+    def _disconnect_for_a_while(self, directions: Sequence[tuple[int, int]]) -> str:
         for sender, receiver in directions:
-            self._streams.cut(sender, receiver)
+            self._streams.disconnect(sender, receiver)
 
         def heal() -> None:
             for sender, receiver in directions:
@@ -341,32 +347,32 @@ class Faults:
         self._lasting(heal)
         return str(list(directions))
 
-    def _cut(self) -> str:
+    def _disconnect(self) -> str:
         one, other = self._rng.sample(self._everybody(), 2)
-        return self._cut_for_a_while([(one, other), (other, one)])
+        return self._disconnect_for_a_while([(one, other), (other, one)])
 
-    def _one_way_cut(self) -> str:
+    def _one_way_disconnect(self) -> str:
         one, other = self._rng.sample(self._everybody(), 2)
-        return self._cut_for_a_while([(one, other)])
+        return self._disconnect_for_a_while([(one, other)])
 
-    def _partial_cut(self) -> str:
-        """Cut some links of a node, in any direction."""
+    def _partial_disconnect(self) -> str:
+        """Disconnect some links of a node, in any direction."""
         node = self._rng.choice(list(self._machines))
         others = [each for each in self._everybody() if each != node]
-        cut = [each for each in others if self._rng.random() < 0.5]
-        return self._cut_for_a_while(
-            [direction for each in cut for direction in ((node, each), (each, node))]
+        peers = [each for each in others if self._rng.random() < 0.5]
+        return self._disconnect_for_a_while(
+            [direction for each in peers for direction in ((node, each), (each, node))]
         )
 
-    def _cut_partly(self, *cuts: NodeCut) -> str:
-        cut, machines = self._rng.choice(cuts), self._machines.values()
+    def _disconnect_partly(self, *disconnects: Disconnect) -> str:
+        disconnect, machines = self._rng.choice(disconnects), self._machines.values()
         victim = self._rng.choice(
-            [each for each in machines if cut in CONTROLLER_CUTS or not each.is_controller]
+            [each for each in machines if disconnect in CONTROLLER_DISCONNECTS or not each.is_controller]
         )
-        seconds = self._rng.uniform(*LONG_CUT)
-        heal = cut_off(self._streams, machines, victim.node_id, cut)
+        seconds = self._rng.uniform(*LONG_DISCONNECT)
+        heal = disconnect_node(self._streams, machines, victim.node_id, disconnect)
         self._after(seconds, lambda: self._healed or heal())
-        return f"{victim.node_id} {cut.value} {seconds:.1f}"
+        return f"{victim.node_id} {disconnect.value} {seconds:.1f}"
 
     def _some_partition(self) -> PartitionImage | None:
         """A partition of the writers' topic that has a leader."""
@@ -374,8 +380,8 @@ class Faults:
         partition = None if topic is None else self._rng.choice(list(topic.partitions))
         return partition if partition is not None and partition.has_leader else None
 
-    def _cut_follower(self, partition: PartitionImage | None = None) -> str | None:
-        """Cut an in-sync follower from its leader for so long that the leader drops the follower."""
+    def _disconnect_follower(self, partition: PartitionImage | None = None) -> str | None:
+        """Disconnect an in-sync follower from its leader for so long that the leader drops the follower."""
         partition = partition or self._some_partition()
         if partition is None or len(partition.isr) < 2:
             return None
@@ -383,7 +389,7 @@ class Faults:
         follower = self._rng.choice([each for each in partition.isr if each != leader])
         seconds = self._shape.lag + self._rng.uniform(0.5, 1.5)
         for direction in ((leader, follower), (follower, leader)):
-            self._streams.cut(*direction)
+            self._streams.disconnect(*direction)
             self._after(seconds, self._streams.heal, *direction)
         return f"{follower} from {leader} {seconds:.1f}"
 
@@ -405,7 +411,7 @@ class Faults:
                 self._hold_back(self._machines[partition.leader], 3 * SHORT_DELAY)
                 for controller in self._controllers():
                     link = controller.node_id, partition.leader
-                    self._streams.cut(*link)
+                    self._streams.disconnect(*link)
                     self._after(SHORT_DELAY / 4, self._streams.reset, *link)
                     self._after(SHORT_DELAY / 2, self._streams.heal, *link)
                 return
@@ -415,7 +421,7 @@ class Faults:
         node = self._rng.choice(list(self._machines))
         whole = self._rng.random() < 0.5
         others = [each for each in (self._everybody() if whole else sorted(self._machines)) if each != node]
-        return self._cut_for_a_while(
+        return self._disconnect_for_a_while(
             [direction for each in others for direction in ((node, each), (each, node))]
         )
 
@@ -472,7 +478,7 @@ class Faults:
 
     def _lose_all_power(self) -> None:
         if not self._healed:
-            self._power_cut_all()
+            self._power_loss_all()
 
     def _bit_flip(self) -> str | None:
         """Corrupt the disk of a killed or cleanly stopped broker.

@@ -311,7 +311,7 @@ MUTANTS: Mapping[str, Mutant] = {
     "unclean-stop-keeps-isr": Mutant(
         "a broker that restarts without its log tail stays eligible",
         ((brokers, "stopped_cleanly", _anybody_is_eligible),),
-        scenarios.POWER_CUTS,
+        scenarios.POWER_LOSSES,
     ),
     "read-past-high-watermark": Mutant(
         "consumers read beyond the high watermark",
@@ -453,7 +453,7 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "cut-off-leader-goes-on": Mutant(
         "a broker that reaches only its clients goes on as a leader",
-        ((Isolation, "cut_off_because", _note_nothing),),
+        ((Isolation, "disconnected_because", _note_nothing),),
         scenarios.LEADERS_WITHOUT_PEERS,
     ),
     "unreachable-leader-stays": Mutant(

@@ -129,15 +129,15 @@ class OperatorFaults(Faults):
     def _change_min_isr(self) -> str | None:
         """Change min.insync.replicas. Often a leader then loses a follower, and may hear of the change late.
 
-        The history must begin with a minimum of 1. Otherwise the loss that a power cut may cause would depend
-        on when each broker saw the change.
+        The history must begin with a minimum of 1. Otherwise the loss that a power loss may cause would
+        depend on when each broker saw the change.
         """
         partition, rng = self._some_partition(), self._rng
         if partition is None or self._shape.min_isr > 1:
             return None
         value = str(rng.randint(1, self._shape.replicas))
         if rng.random() < 0.5:
-            self._cut_follower(partition)
+            self._disconnect_follower(partition)
             if rng.random() < 0.5:
                 self._hold_back(self._machines[partition.leader], self._shape.lag + 1.5)
         changes = {(TOPIC_RESOURCE, TOPIC): {"min.insync.replicas": value}}

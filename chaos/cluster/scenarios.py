@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from chaos.cluster.machines.cuts import NodeCut
+from chaos.cluster.machines.disconnects import Disconnect
 from chaos.simulation.scenario import Scenario
 from logstore.checkpoints import LOG_STARTS
 
@@ -19,7 +19,7 @@ _SMALL = {
     "members": 0,
     "copiers": 0,
     "rare_clients": (),
-    "trial_cuts": (),
+    "trial_disconnects": (),
 }
 _SINGLE_COPIES = {"flush": True, "replicas": 1, "partitions": 3}
 """No other replica hides what a broker loses."""
@@ -41,7 +41,7 @@ ISOLATED_COORDINATORS = small_cluster({"isolate": 2.0, "kill-coordinators": 4.0}
 PAUSED_CLIENTS = small_cluster({"pause-client": 1.5}, producers=2, partitions=3, copiers=3, latency=0.03)
 ZOMBIES = small_cluster({}, copiers=1, rare_clients=("zombies",), partitions=2, producers=2)
 TORN_SEGMENTS = small_cluster({"bit-flip": 1.0, "power-cut": 1.0}, producers=3, roll=1.0)
-POWER_CUTS = small_cluster({"power-cut": 0.5, "isolate": 1.5}, min_isr=3, roll=None)
+POWER_LOSSES = small_cluster({"power-cut": 0.5, "isolate": 1.5}, min_isr=3, roll=None)
 ROT = small_cluster({"bit-flip": 1.0, "elect": 1.0}, producers=2, readers=1)
 FAILED_SYNCS = small_cluster({"failed-sync": 0.7, "power-cut-all": 6.0}, producers=3, **_SINGLE_COPIES)
 FULL_DISKS = small_cluster({"no-space": 2.0, "kill": 4.0, "leave": 6.0}, producers=2, copiers=1, roll=1.0)
@@ -73,8 +73,8 @@ MOVING_LOGS = small_cluster(
     {"move-logs": 0.5, "slow-disk": 3.0, "kill": 4.0}, producers=3, readers=1, roll=1.0
 )
 SWITCHED_FEATURES = small_cluster({"switch-features": 1.0, "kill": 1.0, "isolate": 3.0}, copiers=1)
-LEADERS_WITHOUT_PEERS = small_cluster({}, producers=0, trial_cuts=(NodeCut.PEERS,))
-LEADERS_WITHOUT_PORT = small_cluster({}, producers=0, trial_cuts=(NodeCut.NODE_PORT,), lag=7.0)
+LEADERS_WITHOUT_PEERS = small_cluster({}, producers=0, trial_disconnects=(Disconnect.PEERS,))
+LEADERS_WITHOUT_PORT = small_cluster({}, producers=0, trial_disconnects=(Disconnect.NODE_PORT,), lag=7.0)
 QUEUES = small_cluster({}, producers=0, rare_clients=("queues",))
 QUEUE_FAILOVERS = small_cluster(
     {"kill": 2.0, "isolate": 4.0, "elect": 2.0}, producers=0, rare_clients=("queues",), latency=0.03

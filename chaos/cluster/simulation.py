@@ -4,7 +4,7 @@ Controllers, brokers and clients run the production code.
 
 1. Clients work while machines and links suffer the seed's faults. Invariants are checked after every event.
 2. All faults are healed, and the cluster must converge. All replicas are compared.
-3. One node may be cut off, and partitions must take writes (see `availability`). Step 2 repeats.
+3. One node may be disconnected, and partitions must take writes (see `availability`). Step 2 repeats.
 4. All records are read back and the history is judged.
 """
 
@@ -55,7 +55,7 @@ from chaos.cluster.clients.workers import LastReaderOfTasks, LastWorker, QueueCr
 from chaos.cluster.conditions import draw_rates, draw_shape, with_rare_clients, with_rare_faults, with_trial
 from chaos.cluster.directories import FailingDirectories, has_several_disks
 from chaos.cluster.faults import Faults
-from chaos.cluster.machines.cuts import cut_off
+from chaos.cluster.machines.disconnects import disconnect_node
 from chaos.cluster.machines.loops import Simulator
 from chaos.cluster.machines.nodes import Machine, NodeProcess, Site
 from chaos.cluster.machines.shortcuts import longer_pauses, shared_images
@@ -66,7 +66,7 @@ from chaos.cluster.plan import TOPIC, Plan
 from chaos.cluster.voter_changes import SPARE_CONTROLLERS, VoterChanges
 from chaos.judge.anomalies import Judgement, check
 from chaos.judge.history import Committed, Ending, OffsetFetched, Outcome, Polled, Sent, Settled
-from chaos.simulation.disk import CuttableStorage, DiskConditions
+from chaos.simulation.disk import DiskConditions, PowerLossStorage
 from chaos.simulation.network import NetworkConditions
 from chaos.simulation.page_cache import ForgetfulCache
 from chaos.simulation.scenario import RANDOM, Scenario, override
@@ -140,7 +140,7 @@ class ClusterHistory:
     """Runs one plan, and serves as the `CheckedCluster` of its invariants."""
 
     faults_class: type[Faults] = AllFaults
-    storage_class: type[CuttableStorage] = CuttableStorage
+    storage_class: type[PowerLossStorage] = PowerLossStorage
     has_windows_rules = False
 
     def __init__(self, plan: Plan, *, printed: bool = False) -> None:
@@ -263,8 +263,8 @@ class ClusterHistory:
         del broker_id  # no two processes share an incarnation
         return incarnation in self._faults.lossy
 
-    def _started_after_power_cut(self, partition: LocalReplica) -> bool | None:
-        """Whether the partition's process started after a power cut; None if the process is gone."""
+    def _started_after_power_loss(self, partition: LocalReplica) -> bool | None:
+        """Whether the partition's process started after a power loss; None if the process is gone."""
         machine = self._machines[partition.local_id]
         if self.replica(partition.local_id, partition.key) is not partition:
             return None
@@ -275,7 +275,7 @@ class ClusterHistory:
     def run(self) -> Judgement:
         """Run the history. Raises ViolationError or any unhandled exception."""
         served = TOPIC if "steady-clients" in self._shape.rare_clients else None
-        watch = Watch(self.simulator.checks, self.invariants, self._started_after_power_cut, served)
+        watch = Watch(self.simulator.checks, self.invariants, self._started_after_power_loss, served)
         with watch.watching(), longer_pauses(), shared_images(), thread_races(self.plan):
             for machine in self._machines.values():
                 machine.start()
@@ -447,16 +447,16 @@ class ClusterHistory:
             raise ViolationError(f"there was no fault, but {len(given_up)} records were not acknowledged")
 
     def _run_trial(self) -> None:
-        if self._shape.trial_cuts and self.plan.has(TRIAL):
-            self._try_a_cut()
+        if self._shape.trial_disconnects and self.plan.has(TRIAL):
+            self._try_a_disconnect()
 
-    def _try_a_cut(self) -> None:
-        """Cut a node off, and check that each partition with a healthy majority takes writes."""
+    def _try_a_disconnect(self) -> None:
+        """Disconnect a node, and check that each partition with a healthy majority takes writes."""
         topic = self.image.topics.get(TOPIC)
         assert topic is not None
         shape, rng = self._shape, self.plan.chance(TRIAL)
         spare = self._active_controller()
-        trial = draw_trial(rng, list(topic.partitions), shape.min_isr, spare, shape.trial_cuts)
+        trial = draw_trial(rng, list(topic.partitions), shape.min_isr, spare, shape.trial_disconnects)
         if not trial.partitions:
             return
         prober = Prober(self._context, PROBER, trial.partitions)
@@ -466,16 +466,17 @@ class ClusterHistory:
         self._await("a healed cluster does not accept a record", 30.0, prober.is_answered)
         self.trace.note("trial", trial)
         self._faults.happened.append(f"{TRIAL}#0")
-        heal = cut_off(self._streams, self._machines.values(), trial.node, trial.cut)
+        heal = disconnect_node(self._streams, self._machines.values(), trial.node, trial.disconnect)
         began = self.simulator.now
         for when in (began, began + SECOND_ROUND):
             self._run_for(max(0.0, when - self.simulator.now))
             prober.probe()
             complaint = (
-                f"{trial.role} {trial.node} is cut ({trial.cut.value}), and a healthy majority takes no write"
+                f"{trial.role} {trial.node} is disconnected ({trial.disconnect.value}), "
+                "and a healthy majority takes no write"
             )
             self._await(complaint, WRITE_BOUND, prober.is_answered)
-        self._faults.exercised[f"writes under a cut of a {trial.role}: {trial.cut.value}"] += 1
+        self._faults.exercised[f"writes under a disconnect of a {trial.role}: {trial.disconnect.value}"] += 1
         heal()
         prober.stop()
         self._await("a client does not finish", 60.0, lambda: prober.done)

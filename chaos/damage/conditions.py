@@ -74,7 +74,7 @@ def draw_scenario(plan: Plan) -> Scenario:
         "members": rng.choice((0, 0, 1)),
         "copiers": rng.choice((0, 1)),
         "rare_clients": tuple(kind for kind, share in CLIENTS.items() if rng.random() < share),
-        "trial_cuts": (),
+        "trial_disconnects": (),
     }
     every = {}
     for kind, (low, high, missing) in {**DAMAGES, **COMPANIONS}.items():

@@ -60,7 +60,7 @@ class DamageFaults(AllFaults):
             "clone": self._clone,
             "wrong-clock": self._wrong_clock,
             "clock-jump": self._clock_jump,
-            "cut-power": self._cut_power,
+            "cut-power": self._lose_power,
             "empty-machine": self._empty_machine,
             "kill-machine": self._kill_machine,
         }
@@ -183,7 +183,7 @@ class DamageFaults(AllFaults):
         up = [each for each in self._some_machine() if each.process]
         return self._end_all(up, power_lost=False) if up else None
 
-    def _cut_power(self) -> str | None:
+    def _lose_power(self) -> str | None:
         brokers, rng = self._some_machine(), self._rng
 
         def lose_unsynced() -> None:

@@ -1,4 +1,4 @@
-"""Removes, cuts or flips one file, and tells from the bytes alone whether a log is whole."""
+"""Removes, shortens or flips one file, and tells from the bytes alone whether a log is whole."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import check_crc
 from logstore.disk.files import LEFTOVERS, LOG, offset_in_name
 
-REMOVE, CUT, FLIP = HARMS = ("remove", "cut", "flip")
+REMOVE, SHORTEN, FLIP = HARMS = ("remove", "cut", "flip")
 SEGMENT_SHARE = 0.5
 """The share of the damage that hits segments. All other kinds of files share the rest evenly."""
 _UNCHECKED = frozenset((*range(8), *range(12, 16)))
@@ -45,16 +45,16 @@ def directory_of(path: str) -> str:
 
 
 def damage_file(storage: DamageableStorage, path: str, harm: str, rng: random.Random) -> str:
-    """Do the harm, and return its description. Half of the cuts of a segment leave whole batches."""
+    """Do the harm, and return its description. Half of the shortened segments end in whole batches."""
     content = storage.content(path)
     starts = [start for start, _ in _batches(content)] if path.endswith(LOG) else []
     storage.damaged.append(path)
     if harm == REMOVE:
         storage.remove(path)
         return f"{harm} {path}"
-    if harm == CUT:
+    if harm == SHORTEN:
         size = rng.choice(starts or [0]) if rng.random() < 0.5 else rng.randrange(len(content))
-        storage.cut(path, size)
+        storage.shorten(path, size)
         return f"{harm} {path} from {len(content)} to {size}"
     unchecked = {start + each for start in starts for each in _UNCHECKED}
     while (byte := rng.randrange(len(content))) in unchecked:

@@ -121,7 +121,7 @@ class DamageHistory(ClusterHistory):
         candidates = (self._machines[replica.local_id], *self._faults.clones)
         return next((each for each in candidates if _replica_on(each, replica.key) is replica), None)
 
-    def _started_after_power_cut(self, partition: LocalReplica) -> bool | None:
+    def _started_after_power_loss(self, partition: LocalReplica) -> bool | None:
         machine = self._machine_of(partition)
         return None if machine is None else machine.power_was_lost
 

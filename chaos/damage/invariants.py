@@ -33,7 +33,7 @@ class DamageInvariants(ReplicationInvariants):
         super().__init__(view, trace, cleaner_runs=cleaner_runs)
         self._cluster = view
 
-    def observe(self, partitions: Iterable[LocalReplica], *, after_power_cut: bool) -> None:
+    def observe(self, partitions: Iterable[LocalReplica], *, after_power_loss: bool) -> None:
         """See `ReplicationInvariants`. No intact copy may lose its first records."""
         partitions = list(partitions)
         for each in partitions:
@@ -41,7 +41,7 @@ class DamageInvariants(ReplicationInvariants):
             self._cluster.storage(each).forget_appended(directory, each.log.end_offset)
             if each.log.start_offset and each.topic != SHARE_GROUP_STATE and not self._is_harmed(each):
                 raise ViolationError(f"an intact copy has deleted up to {each.log.start_offset}: {each!r}")
-        super().observe(partitions, after_power_cut=after_power_cut)
+        super().observe(partitions, after_power_loss=after_power_loss)
 
     def _is_harmed(self, replica: LocalReplica) -> bool:
         return self._cluster.is_harmed(replica.local_id, replica.key)

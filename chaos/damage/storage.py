@@ -1,4 +1,4 @@
-"""A disk whose files can be cut from outside, and of which images can be taken."""
+"""A disk whose files can be shortened from outside, and of which images can be taken."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import contextlib
 from copy import deepcopy
 from typing import Any, NamedTuple
 
-from chaos.simulation.disk import CuttableStorage
+from chaos.simulation.disk import PowerLossStorage
 from chaos.simulation.virtual_time import Randomness
 from kafkawire.batches.header import headers
 from kafkawire.errors import KafkaError
@@ -25,14 +25,14 @@ class DiskImage(NamedTuple):
     damaged: list[str]
 
 
-class DamageableStorage(CuttableStorage):
+class DamageableStorage(PowerLossStorage):
     """`appended` has the batches as they were written, so that no check has to read a damaged file."""
 
     def __init__(self, rng: Randomness) -> None:
         super().__init__(rng)
         self.appended: Appended = {}
         self.damaged: list[str] = []
-        """The paths of the files that were removed, cut or flipped."""
+        """The paths of the files that were removed, shortened or flipped."""
 
     def replace(self) -> None:
         super().replace()
@@ -67,7 +67,7 @@ class DamageableStorage(CuttableStorage):
         self._files[path].sync()
         self.flip_bit(path, bit)
 
-    def cut(self, path: str, size: int) -> None:
+    def shorten(self, path: str, size: int) -> None:
         """Shorten a file for good."""
         inode = self._files[path]
         inode.truncate(size)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from chaos.cluster.machines.loops import ProcessLoop
-from chaos.simulation.disk import CuttableStorage
+from chaos.simulation.disk import PowerLossStorage
 from chaos.simulation.virtual_time import Randomness
 from logstore.disk.dirty_pages import DirtyPages
 from logstore.disk.files import LOG
@@ -16,7 +16,7 @@ THROTTLE: Final = 64 * 1024
 """Dirty bytes from which a kernel would put the event loop to sleep."""
 
 
-class CachedStorage(CuttableStorage):
+class CachedStorage(PowerLossStorage):
     """Counts the dirty bytes of segments. `most_dirty` is their highest sum so far."""
 
     def __init__(self, rng: Randomness) -> None:

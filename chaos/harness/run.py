@@ -24,7 +24,7 @@ from chaos.harness.nemeses.behind import SNAPSHOT_BYTES, ControllerBehind
 from chaos.harness.nemeses.clocks import ClockSkew
 from chaos.harness.nemeses.directories import FailedDirectory
 from chaos.harness.nemeses.disks import NoSpace
-from chaos.harness.nemeses.power import PowerCut
+from chaos.harness.nemeses.power import PowerLoss
 from chaos.harness.options import HarnessOptions, Workload
 from chaos.harness.picture import Scene, describe, failovers, picture, status_line
 from chaos.harness.power.disks import Disks
@@ -192,7 +192,7 @@ class Run:
     @contextlib.asynccontextmanager
     async def _disks(self, plan: ClusterPlan) -> AsyncIterator[Disks | SmallDisks | None]:
         """Provide disks that lose unsynced data or fill up, if a nemesis needs such disks."""
-        if PowerCut.name in self.options.nemeses:
+        if PowerLoss.name in self.options.nemeses:
             async with Disks(plan, self.directory / "volume") as disks:
                 yield disks
         elif NoSpace.name in self.options.nemeses:
@@ -203,7 +203,7 @@ class Run:
 
     def _settings(self) -> dict[str, str]:
         factor, in_sync = str(self.options.replication_factor), str(self.options.min_insync_replicas)
-        flushed = {"log.flush.interval.messages": "1"} if PowerCut.name in self.options.nemeses else {}
+        flushed = {"log.flush.interval.messages": "1"} if PowerLoss.name in self.options.nemeses else {}
         between = {"metadata.log.max.record.bytes.between.snapshots": str(SNAPSHOT_BYTES)}
         return {
             **SETTINGS,

@@ -84,11 +84,11 @@ class Stage:
             if path.stat().st_size
         )
 
-    async def cut_power(self, node_id: int, seed: str) -> int:
-        """Apply a power cut to a dead node's disk; return the number of lost changes."""
+    async def lose_power(self, node_id: int, seed: str) -> int:
+        """Apply a power loss to a dead node's disk; return the number of lost changes."""
         if not isinstance(self.disks, Disks):
-            raise TypeError("these disks do not support power cuts")
-        return await self.disks.cut_power(node_id, seed)
+            raise TypeError("these disks do not support power losses")
+        return await self.disks.lose_power(node_id, seed)
 
     async def a_leader(self, rng: Random) -> int:
         """The leader of a random partition of a random topic."""

@@ -134,7 +134,7 @@ class LossHistory(ApplicationHistory):
             machine.crash(power_lost=False)
         if self._loss == LOST_END:
             for storage, position in _batches_at(brokers, offset):
-                storage.cut(_SEGMENT, position)
+                storage.shorten(_SEGMENT, position)
             self._excuse(range(offset, max(self._owed.values()) + 1))
         elif self._loss == LOST_STATE:
             for storage in map(storage_of, brokers):

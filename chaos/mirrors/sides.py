@@ -64,7 +64,7 @@ class SideFaults(full_disks.FullDisks):
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
-        self._actions["cut-sides"] = lambda: self._cut_for_a_while(self._links_between())
+        self._actions["cut-sides"] = lambda: self._disconnect_for_a_while(self._links_between())
 
     def _links_between(self) -> list[tuple[int, int]]:
         others = [each for each in range(2 * IDS) if each not in self._machines]
@@ -73,7 +73,7 @@ class SideFaults(full_disks.FullDisks):
     def cut_other_side(self) -> None:
         """Let nothing reach the other cluster's brokers, until `heal`."""
         for link in self._links_between():
-            self._streams.cut(*link)
+            self._streams.disconnect(*link)
 
     def keep_down(self, *brokers: int) -> None:
         """Kill these brokers, and let all others run."""

@@ -46,7 +46,7 @@ class LostMajority:
         by_id = {node.node_id: node for node in self._nodes}
         network.on_send = lambda sender, *rest: by_id[sender].context.invariants.sent(sender, *rest)
         for other in others:
-            network.cut(own.node_id, other.node_id)
+            network.disconnect(own.node_id, other.node_id)
         survivor.start()
         self._run_until(lambda: False, _APART)
         network.heal_all()

@@ -67,11 +67,19 @@ def _leave_commit_index(message: RaftMessage, _committed: int) -> RaftMessage:
 
 LAGGING_FOLLOWERS = Scenario(
     {"voters": 3, "dead_after": 3.0, "latency": 0.03},
-    {"cut": 0.5, "cut_for": 0.4, "stall": 0.5, "crash": None, "propose": 0.01, "length": 4.0},
+    {"disconnect": 0.5, "disconnect_for": 0.4, "stall": 0.5, "crash": None, "propose": 0.01, "length": 4.0},
 )
 DEPOSED_LEADERS = Scenario(
     {"voters": 3, "dead_after": 0.5, "latency": 0.005},
-    {"cut": 0.5, "cut_for": 1.0, "crash": None, "pause": None, "stall": None, "propose": 0.02, "length": 4.0},
+    {
+        "disconnect": 0.5,
+        "disconnect_for": 1.0,
+        "crash": None,
+        "pause": None,
+        "stall": None,
+        "propose": 0.02,
+        "length": 4.0,
+    },
 )
 MISTAKES = Scenario(rates={"mistake": True, "length": 0.5})
 DYNAMIC = {"dynamic": True, "seesaw": False, "mistake": False}

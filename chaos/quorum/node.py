@@ -14,7 +14,7 @@ import cbor2
 from msgspec.structs import replace
 
 from chaos.quorum.invariants import QuorumInvariants
-from chaos.simulation.disk import CuttableStorage, DiskConditions, SimulatedDisk
+from chaos.simulation.disk import DiskConditions, PowerLossStorage, SimulatedDisk
 from chaos.simulation.network import SimulatedNetwork
 from chaos.simulation.virtual_time import Scheduler, Timer
 from kraft.server.quorum.config import QuorumConfig
@@ -97,7 +97,7 @@ class SimulatedNode:
         """The repair at the last start."""
         self.is_superseded = False
         """Whether the node has stopped because its quorum was recovered without it."""
-        self.storage = CuttableStorage(context.rng)
+        self.storage = PowerLossStorage(context.rng)
         self.disk = SimulatedDisk(context.scheduler, context.rng, self.storage, disk)
         self.driver: QuorumDriver | None = None
         self.paused = False

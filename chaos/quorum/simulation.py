@@ -34,7 +34,7 @@ CONVERGENCE_TIMEOUT = 5.0
 MAX_EVENTS = 200_000
 """Event limit per history. A typical history has a few thousand."""
 SEESAW = {
-    **dict.fromkeys(("crash", "reset", "cut", "pause", "stall", "resign")),
+    **dict.fromkeys(("crash", "reset", "disconnect", "pause", "stall", "resign")),
     "seesaw": True,
     "length": 3.5,
     "propose": 0.02,
@@ -52,15 +52,15 @@ class QuorumFaultRates:
     """Fraction of crashes that lose unsynced bytes."""
     down: float
     reset: float | None
-    cut: float | None
-    cut_for: float
+    disconnect: float | None
+    disconnect_for: float
     pause: float | None
     pause_for: float
     stall: float | None
     stall_for: float
     resign: float | None
     seesaw: bool
-    """Whether the only fault is one carefully timed sequence of cuts."""
+    """Whether the only fault is one carefully timed sequence of disconnects."""
     propose: float
     stale: float
     """Fraction of proposals that are stale."""
@@ -88,8 +88,8 @@ def draw_rates(rng: random.Random) -> QuorumFaultRates:
         power=rng.random(),
         down=rng.uniform(0.05, 1.0),
         reset=every(0.1, 2.0, 0.4),
-        cut=every(0.1, 2.0, 0.2),
-        cut_for=rng.uniform(0.05, 2.0),
+        disconnect=every(0.1, 2.0, 0.2),
+        disconnect_for=rng.uniform(0.05, 2.0),
         pause=every(0.3, 3.0, 0.5),
         pause_for=rng.uniform(0.05, 1.5),
         stall=every(0.3, 3.0, 0.5),
@@ -212,7 +212,7 @@ class QuorumHistory:
             self._chances.repeat(rates.move, end, changing.move)
         self._chances.repeat(rates.crash, end, self._crash)
         self._chances.repeat(rates.reset, end, self._reset)
-        self._chances.repeat(rates.cut, end, self._cut)
+        self._chances.repeat(rates.disconnect, end, self._disconnect)
         self._chances.repeat(rates.pause, end, self._pause)
         self._chances.repeat(rates.stall, end, self._stall)
         self._chances.repeat(rates.resign, end, self._resign)
@@ -290,24 +290,24 @@ class QuorumHistory:
         if pair := self._two():
             self._network.reset(*pair)
 
-    def _cut(self) -> None:
+    def _disconnect(self) -> None:
         pair = self._two()
         if pair is None:
             return
         a, b = pair
         match self._rng.randrange(4):
             case 0:
-                cuts = [(a, b)]
+                disconnects = [(a, b)]
             case 1:
-                cuts = [(a, b), (b, a)]
+                disconnects = [(a, b), (b, a)]
             case 2:
-                cuts = [(a, other.node_id) for other in self.nodes if other.node_id != a]
+                disconnects = [(a, other.node_id) for other in self.nodes if other.node_id != a]
             case _:
                 others = [other.node_id for other in self.nodes if other.node_id != a]
-                cuts = [(a, other) for other in others] + [(other, a) for other in others]
-        for sender, receiver in cuts:
-            self._network.cut(sender, receiver)
-            self._chances.after(self._rates.cut_for, self._network.heal, sender, receiver)
+                disconnects = [(a, other) for other in others] + [(other, a) for other in others]
+        for sender, receiver in disconnects:
+            self._network.disconnect(sender, receiver)
+            self._chances.after(self._rates.disconnect_for, self._network.heal, sender, receiver)
 
     def _pause(self) -> None:
         up = self._up()
@@ -342,12 +342,12 @@ class QuorumHistory:
         follower = self._rng.choice([node.node_id for node in self.nodes if node.node_id != leader])
         others = [node.node_id for node in self.nodes if node.node_id not in (leader, follower)]
         between = [(a, b) for a in (leader, follower) for b in others]
-        self._cut_for(self._rng.uniform(0.9, 1.3), between + [pair[::-1] for pair in between])
-        self._cut_for(self._rng.uniform(1.7, 2.5), [(follower, leader)])
+        self._disconnect_for(self._rng.uniform(0.9, 1.3), between + [pair[::-1] for pair in between])
+        self._disconnect_for(self._rng.uniform(1.7, 2.5), [(follower, leader)])
         now = self._queue.time()
         self._clients_reach = {leader}
         self._queue.call_at(now + 1.8, self._end_seesaw)
-        self._queue.call_at(now + 1.4, self._cut_for, 1.5, [(leader, follower)])
+        self._queue.call_at(now + 1.4, self._disconnect_for, 1.5, [(leader, follower)])
         for delay in (1.41, 1.45, 1.5, 1.55):
             self._queue.call_at(now + delay, self._resign)
 
@@ -359,9 +359,9 @@ class QuorumHistory:
             node for node in self.nodes if node.driver is not None and node.driver.leading_term is not None
         ]
 
-    def _cut_for(self, seconds: float, directions: Sequence[tuple[int, int]]) -> None:
+    def _disconnect_for(self, seconds: float, directions: Sequence[tuple[int, int]]) -> None:
         for sender, receiver in directions:
-            self._network.cut(sender, receiver)
+            self._network.disconnect(sender, receiver)
             self._queue.call_at(self._queue.time() + seconds, self._network.heal, sender, receiver)
 
     def _propose(self) -> None:

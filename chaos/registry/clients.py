@@ -91,7 +91,7 @@ class SchemaWriter(RegistryClient):
 
 
 class SchemaReader(RegistryClient):
-    """Keeps to one broker, even if that broker is cut off or behind."""
+    """Keeps to one broker, even if that broker is disconnected or behind."""
 
     def broker(self) -> int:
         """See `RegistryClient`."""

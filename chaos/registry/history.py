@@ -51,7 +51,7 @@ def draw_scenario(plan: Plan) -> Scenario:
         "min_isr": 2,
         "roll": 0.5,
         "rare_clients": (),
-        "trial_cuts": (),
+        "trial_disconnects": (),
     }
     rates = {"every": every, "down": rng.uniform(0.05, 1.5), "lasting": rng.uniform(0.3, 2.0)}
     return Scenario({**shape, **plan.scenario.shape}, {**rates, **plan.scenario.rates})
@@ -74,7 +74,7 @@ class RegistryFaults(AllFaults):
         if (victim := self._coordinator(SCHEMAS, "")) is None:
             return None
         self._streams.reset(victim.node_id, FIRST_CONTROLLER)
-        self._streams.cut(FIRST_CONTROLLER, victim.node_id)
+        self._streams.disconnect(FIRST_CONTROLLER, victim.node_id)
         self._lasting(lambda: self._streams.heal(FIRST_CONTROLLER, victim.node_id))
         return str(victim.node_id)
 

@@ -61,7 +61,7 @@ def draw_scenario(plan: Plan) -> Scenario:
         "members": 0,
         "copiers": 0,
         "rare_clients": tuple(kind for kind, share in CLIENTS.items() if rng.random() < share),
-        "trial_cuts": (),
+        "trial_disconnects": (),
     }
     rates = {"every": every, "down": rng.uniform(0.05, 1.0), "lasting": rng.uniform(0.1, 2.0)}
     return Scenario({**shape, **plan.scenario.shape}, {**rates, **plan.scenario.rates})

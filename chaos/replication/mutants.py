@@ -203,7 +203,7 @@ def _steady(faults: Mapping[str, float], **shape: object) -> Scenario:
 
 
 ELECTIONS = _steady({"kill": 1.5, "elect": 0.5}, partitions=2)
-CUT_FOLLOWERS = _steady({"cut-follower": 1.0})
+DISCONNECTED_FOLLOWERS = _steady({"cut-follower": 1.0})
 SHORT_ISR = _steady({"cut-follower": 1.0}, min_isr=3)
 SLOW_COPIES = _steady({"replace-disk": 1.0}, fetch_bytes=100)
 ISOLATED_LEADERS = _steady({"isolate": 1.5}, partitions=3)
@@ -226,12 +226,12 @@ MUTANTS: Mapping[str, Mutant] = {
             (PendingExpand, "maximal", property(_only_committed)),
             (PendingExpand, "proposed", property(_with_the_new)),
         ),
-        CUT_FOLLOWERS,
+        DISCONNECTED_FOLLOWERS,
     ),
     "shrink-counts-at-once": Mutant(
         "members whose removal is only proposed no longer count (KIP-497)",
         ((PendingShrink, "maximal", property(_only_remaining)),),
-        CUT_FOLLOWERS,
+        DISCONNECTED_FOLLOWERS,
     ),
     "lost-answer-is-a-refusal": Mutant(
         "a leader falls back to the committed ISR after any error (KIP-497)",
@@ -288,7 +288,7 @@ MUTANTS: Mapping[str, Mutant] = {
     "sent-counts-as-acknowledged": Mutant(
         "a leader counts the records that a stream has in flight",
         ((_Fetching, "note_sent", _sent_is_acknowledged),),
-        CUT_FOLLOWERS,
+        DISCONNECTED_FOLLOWERS,
     ),
     "stale-replies-are-applied": Mutant(
         "a follower appends the replies that were in flight when its log or leader epoch changed",

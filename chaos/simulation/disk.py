@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any
 
 from chaos.simulation.paused_jobs import PAUSABLE_SHARE, JobPauses, PausableJob
-from chaos.simulation.paused_jobs import PowerCutError as PowerCutError  # noqa: PLC0414
+from chaos.simulation.paused_jobs import PowerLossError as PowerLossError  # noqa: PLC0414
 from chaos.simulation.virtual_time import Randomness, Scheduler
 from kraft.server.quorum.storage.disk import DiskJob
 from logstore.disk.memory import MemoryStorage
@@ -19,15 +19,15 @@ from logstore.disk.storage import StorageError
 Done = Callable[[StorageError | None], None]
 
 
-class CuttableStorage(MemoryStorage):
+class PowerLossStorage(MemoryStorage):
     """A MemoryStorage that can lose power after a given number of operations."""
 
     def __init__(self, rng: Randomness) -> None:
         super().__init__(rng)
         self._operations_left: int | None = None
 
-    def cut_power_after(self, operations: int) -> None:
-        """Allow `operations` more operations, then raise PowerCutError."""
+    def lose_power_after(self, operations: int) -> None:
+        """Allow `operations` more operations, then raise PowerLossError."""
         self._operations_left = operations
 
     def crash(self) -> None:
@@ -72,7 +72,7 @@ class CuttableStorage(MemoryStorage):
         if self._operations_left is not None:
             self._operations_left -= 1
             if self._operations_left < 0:
-                raise PowerCutError
+                raise PowerLossError
 
     def contents(self, directory: str = "") -> dict[str, bytes]:
         """A backup of every file, by path."""
@@ -125,7 +125,7 @@ class SimulatedDisk:
     pauses: JobPauses | None = None
 
     def __init__(
-        self, scheduler: Scheduler, rng: Randomness, storage: CuttableStorage, conditions: DiskConditions
+        self, scheduler: Scheduler, rng: Randomness, storage: PowerLossStorage, conditions: DiskConditions
     ) -> None:
         self._scheduler = scheduler
         self._rng = rng
@@ -143,7 +143,7 @@ class SimulatedDisk:
     def crash(self, *, power_lost: bool) -> None:
         """Drop queued work. Work in progress may complete partially.
 
-        A power cut also discards unsynced bytes.
+        A power loss also discards unsynced bytes.
         """
         self._lifetime += 1
         job = self._jobs[0] if self._jobs else None
@@ -151,9 +151,9 @@ class SimulatedDisk:
         if job is not None and job.thread is not None and job.thread.is_paused:
             job.thread.kill()
         elif job is not None and not job.begun:
-            self.storage.cut_power_after(self._rng.randrange(0, 12))
+            self.storage.lose_power_after(self._rng.randrange(0, 12))
             # The process is dead and cannot receive the disk error.
-            with contextlib.suppress(PowerCutError, StorageError):
+            with contextlib.suppress(PowerLossError, StorageError):
                 job.work()
         if power_lost:
             self.storage.crash()

@@ -1,8 +1,9 @@
 """An in-memory network whose links delay, stall, break and recover.
 
 As in the real transport, each node dials every other node and sends on the link that it dialled. A link
-preserves order, and loses in-flight messages when it closes. A cut link buffers messages until it is healed.
-After `dead_after` a cut link closes, as with a keep-alive. Only the sender is notified of a link's state.
+preserves order, and loses in-flight messages when it closes. A disconnected link buffers messages until it is
+healed. After `dead_after` a disconnected link closes, as with a keep-alive. Only the sender is notified of a
+link's state.
 """
 
 from __future__ import annotations
@@ -47,11 +48,11 @@ class _Link:
     last_arrival: float = 0.0
     """Arrival time of the newest message; later messages cannot arrive earlier."""
     held: list[Any] = field(default_factory=list)
-    """Messages buffered until the cut is healed."""
+    """Messages buffered until the disconnect is healed."""
 
 
 class SimulatedNetwork:
-    """A full mesh of the joined nodes, except for cut links."""
+    """A full mesh of the joined nodes, except for disconnected links."""
 
     def __init__(self, scheduler: Scheduler, rng: Randomness, conditions: NetworkConditions) -> None:
         self._scheduler = scheduler
@@ -59,7 +60,7 @@ class SimulatedNetwork:
         self.conditions = conditions
         self._endpoints: dict[int, NetworkNode] = {}
         self._links: dict[NodePair, _Link] = {}
-        self._cut: set[NodePair] = set()
+        self._disconnected: set[NodePair] = set()
         self.on_send: Callable[[int, int, Any], None] = lambda *_: None
 
     def join(self, node: int, endpoint: NetworkNode) -> None:
@@ -83,7 +84,7 @@ class SimulatedNetwork:
         if link is None or not link.usable:
             return False
         self.on_send(sender, receiver, payload)
-        if (sender, receiver) in self._cut:
+        if (sender, receiver) in self._disconnected:
             link.held.append(payload)
         else:
             self._dispatch(link, (sender, receiver), payload)
@@ -93,19 +94,19 @@ class SimulatedNetwork:
         """The peers that `node` can send to, as far as it knows."""
         return {to for (sender, to), link in self._links.items() if sender == node and link.usable}
 
-    def cut(self, sender: int, receiver: int) -> None:
+    def disconnect(self, sender: int, receiver: int) -> None:
         """Block traffic from `sender` to `receiver`."""
         direction = (sender, receiver)
-        self._cut.add(direction)
+        self._disconnected.add(direction)
         link = self._links.get(direction)
         if link is not None:
             when = self._scheduler.time() + self.conditions.dead_after
             self._scheduler.call_at(when, self._give_up, direction, link)
 
     def heal(self, sender: int, receiver: int) -> None:
-        """Heal the cut and deliver the buffered messages."""
+        """Heal the disconnect and deliver the buffered messages."""
         direction = (sender, receiver)
-        self._cut.discard(direction)
+        self._disconnected.discard(direction)
         link = self._links.get(direction)
         if link is not None:
             held, link.held = link.held, []
@@ -113,8 +114,8 @@ class SimulatedNetwork:
                 self._dispatch(link, direction, payload)
 
     def heal_all(self) -> None:
-        """Heal every cut."""
-        for direction in sorted(self._cut):
+        """Heal every disconnect."""
+        for direction in sorted(self._disconnected):
             self.heal(*direction)
 
     def reset(self, sender: int, receiver: int) -> None:
@@ -133,7 +134,7 @@ class SimulatedNetwork:
         sender, receiver = direction
         if direction in self._links or sender not in self._endpoints or receiver not in self._endpoints:
             return
-        if direction in self._cut or (receiver, sender) in self._cut:
+        if direction in self._disconnected or (receiver, sender) in self._disconnected:
             self._dial_later(direction)  # a handshake needs both directions
             return
         link = self._links[direction] = _Link()
@@ -159,7 +160,7 @@ class SimulatedNetwork:
             endpoint.disconnected(receiver)
 
     def _give_up(self, direction: NodePair, link: _Link) -> None:
-        if direction in self._cut and self._links.get(direction) is link:
+        if direction in self._disconnected and self._links.get(direction) is link:
             self._close(direction)
 
     def _dispatch(self, link: _Link, direction: NodePair, payload: Any) -> None:
@@ -170,7 +171,7 @@ class SimulatedNetwork:
     def _arrive(self, link: _Link, direction: NodePair, payload: Any) -> None:
         if link.closed:
             return
-        if direction in self._cut:
+        if direction in self._disconnected:
             link.held.append(payload)
             return
         sender, receiver = direction

@@ -24,7 +24,7 @@ _LONG_PAUSE: Final = 0.1
 _LONG_SHARE: Final = 0.03
 
 
-class PowerCutError(Exception):
+class PowerLossError(Exception):
     """The machine lost power. Only the simulation catches this error."""
 
 
@@ -104,7 +104,7 @@ class PausableJob(threading.Thread):
             self._simulation_may_run.release()
             self._job_may_run.acquire()
         if self._is_killed:
-            raise PowerCutError
+            raise PowerLossError
         self._is_within_operation = True
         try:
             return operation()

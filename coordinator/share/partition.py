@@ -59,8 +59,8 @@ REPAIR_PAUSE: Final = 1.0
 CLAIM_GRACE: Final = 5.0
 """Seconds in which the members can claim their locks from a new leader."""
 
-LOCK_EXPIRED: Final = "The task's lock has expired: its worker has died, hangs, or was cut off."
-WORKER_LOST: Final = "The connection to the task's worker was lost: the worker has died, or was cut off."
+LOCK_EXPIRED: Final = "The task's lock has expired: its worker has died, hangs, or was disconnected."
+WORKER_LOST: Final = "The connection to the task's worker was lost: the worker has died, or was disconnected."
 WORKER_LEFT: Final = "The task's worker has left without an outcome."
 UNREADABLE: Final = "The broker cannot read the task's record."
 """The errors of the deliveries that the broker ends."""

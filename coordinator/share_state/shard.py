@@ -4,7 +4,7 @@ The topic is not compacted. A share partition is its last snapshot and the updat
 the log may lose everything before the oldest of these snapshots. A round of pruning therefore has two steps:
 
 1. Write the snapshots again that hold the log back.
-2. Reply with the offset of the oldest snapshot. The shell cuts the log there after the commit.
+2. Reply with the offset of the oldest snapshot. The shell truncates the log there after the commit.
 
 Kafka's counterpart is `ShareCoordinatorShard`.
 """

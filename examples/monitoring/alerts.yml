@@ -87,7 +87,7 @@ groups:
         expr: sum by (job) (increase(kraft_partition_unclean_elections_total{reason="last_leader_returned"}[15m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Leaders returned after an unclean stop. Only a power cut loses records. See partition.unclean_election in the controllers' logs."
+          summary: "Leaders returned after an unclean stop. Only a power loss loses records. See partition.unclean_election in the controllers' logs."
 
       - alert: KafkaLogDirectoryOffline
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0

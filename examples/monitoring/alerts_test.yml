@@ -173,7 +173,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kafka}
             exp_annotations:
-              summary: "Leaders returned after an unclean stop. Only a power cut loses records. See partition.unclean_election in the controllers' logs."
+              summary: "Leaders returned after an unclean stop. Only a power loss loses records. See partition.unclean_election in the controllers' logs."
 
   - interval: 1m
     input_series:

@@ -99,8 +99,8 @@ func (m *member) leave() {
 	<-m.ended
 }
 
-// vanish cuts the client's network, so the broker receives nothing more.
+// vanish disconnects the client's network, so the broker receives nothing more.
 func (m *member) vanish() {
-	m.cut()
+	m.disconnect()
 	go m.client.Close()
 }

@@ -112,9 +112,9 @@ func (m *member) leave() {
 	<-m.ended
 }
 
-// vanish cuts the member's network, so the broker receives nothing more.
+// vanish disconnects the member's network, so the broker receives nothing more.
 func (m *member) vanish() {
-	m.cut()
+	m.disconnect()
 	m.stop()
 	go m.group.Close()
 }

@@ -126,7 +126,7 @@ func until(ctx context.Context, what string, condition func() (bool, error)) err
 	}
 }
 
-// network dials for one client. After a cut, the broker receives nothing more from the client.
+// network dials for one client. After a disconnect, the broker receives nothing more from the client.
 type network struct {
 	mutex       sync.Mutex
 	connections []net.Conn
@@ -137,7 +137,7 @@ func (n *network) dial(ctx context.Context, kind, address string) (net.Conn, err
 	n.mutex.Lock()
 	defer n.mutex.Unlock()
 	if n.isCut {
-		return nil, errors.New("the network is cut")
+		return nil, errors.New("the network is disconnected")
 	}
 	connection, err := (&net.Dialer{}).DialContext(ctx, kind, address)
 	if err == nil {
@@ -146,7 +146,7 @@ func (n *network) dial(ctx context.Context, kind, address string) (net.Conn, err
 	return connection, err
 }
 
-func (n *network) cut() {
+func (n *network) disconnect() {
 	n.mutex.Lock()
 	defer n.mutex.Unlock()
 	n.isCut = true

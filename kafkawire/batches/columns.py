@@ -1,6 +1,6 @@
 """Decodes the records of a batch in bulk, into one list for each field.
 
-1. Records of equal size are cut out as a table (`uniform_runs`).
+1. Records of equal size are extracted as a table (`uniform_runs`).
 2. Other records take one loop, which inlines the common varints and checks each record's length.
 3. `reader.parse_records` decodes a compacted batch, and names the fault of a batch that fails a check.
 """
@@ -44,10 +44,10 @@ class Columns(NamedTuple):
     values: Sequence[bytes | None]
     headers: Sequence[RecordHeaders]
 
-    def part(self, cut: slice) -> Columns:
+    def part(self, wanted: slice) -> Columns:
         """The same range of records from each field."""
         offsets, timestamps, keys, values, headers = self
-        return Columns(offsets[cut], timestamps[cut], keys[cut], values[cut], headers[cut])
+        return Columns(offsets[wanted], timestamps[wanted], keys[wanted], values[wanted], headers[wanted])
 
 
 def has_every_offset(header: BatchHeader) -> bool:

@@ -125,7 +125,7 @@ def _message(entry: memoryview) -> _Message:
         key, position = _field(entry, position + magic * _TIMESTAMP.size)
         value, position = _field(entry, position)
     except struct_error:
-        raise _corrupt("the message is cut off") from None
+        raise _corrupt("the message is incomplete") from None
     if position != len(entry):
         raise _corrupt("the lengths of the message do not add up")
     return _Message(offset, max(timestamp, _NO_TIMESTAMP), key, value, magic, attributes)

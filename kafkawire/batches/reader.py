@@ -57,7 +57,7 @@ def records_section(
     Raises KafkaError: CORRUPT_MESSAGE, UNSUPPORTED_COMPRESSION_TYPE, MESSAGE_TOO_LARGE.
     """
     if position + header.size > len(buffer):
-        raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "the batch is cut off")
+        raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "the batch is incomplete")
     section = memoryview(buffer)[position + BATCH_OVERHEAD : position + header.size]
     return decompress(header.compression, section, limit)
 
@@ -85,7 +85,7 @@ def parse_records(payload: bytes, header: BatchHeader) -> Iterator[DecodedRecord
             else:
                 position = read_headers(payload, position, end, record_headers)
         except IndexError:
-            raise _invalid("a record is cut off") from None
+            raise _invalid("a record is incomplete") from None
         if position != end:
             raise _invalid(f"a record of {length} bytes has {position - end + length}")
         timestamp = base_timestamp + timestamp_delta if append_time is None else append_time

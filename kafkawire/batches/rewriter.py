@@ -79,7 +79,7 @@ def raw_records(header: BatchHeader, payload: bytes | memoryview) -> Iterator[Ra
                 position += key_length
             value_length, position = read_varint(payload, position)
         except IndexError:
-            raise _invalid("a record is cut off") from None
+            raise _invalid("a record is incomplete") from None
         after = position + value_length if value_length > 0 else position  # the number of headers
         if key_length < -1 or not after < end <= size or (payload[after] == 0 and after + 1 != end):
             raise _invalid(f"a record of {length} bytes")

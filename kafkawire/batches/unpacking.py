@@ -86,7 +86,7 @@ def _gunzip(data: memoryview, output: memoryview) -> int:
         output[size : size + len(piece)] = piece
         size += len(piece)
     if not member.eof:
-        raise corrupt("the gzip data is cut off")
+        raise corrupt("the gzip data is incomplete")
     return size
 
 

@@ -99,7 +99,7 @@ def _read_tagged_fields(source: FunctionSource) -> None:
         source.line(f"tag, at = {varint}(data, at)")
         source.line(f"size, at = {varint}(data, at)")
         source.line("end = at + size")
-        source.line(f"if end > len(data): raise {error}('a tagged field is cut off')")
+        source.line(f"if end > len(data): raise {error}('a tagged field is incomplete')")
         for tag, (name, kind) in source.layout.tagged.items():
             with source.block(f"if tag == {tag}"):
                 _read(source, kind, f"message.{name}")

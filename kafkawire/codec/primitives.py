@@ -40,7 +40,7 @@ def invalid(reason: str) -> KafkaError:
 def malformed(error: Exception) -> KafkaError:
     """The error for a message whose reader raised one of MALFORMED."""
     is_text = isinstance(error, UnicodeDecodeError)
-    return invalid("a string is not UTF-8" if is_text else "the message is cut off")
+    return invalid("a string is not UTF-8" if is_text else "the message is incomplete")
 
 
 class _Encodings(dict[str, bytes]):

@@ -76,7 +76,7 @@ def _decode(version: int, body: bytes) -> BrokerVersions:
     try:
         return _read(version, body)
     except (IndexError, struct_error):
-        raise invalid("the ApiVersions response is cut off") from None
+        raise invalid("the ApiVersions response is incomplete") from None
     except UnicodeDecodeError:
         raise invalid("a string in the ApiVersions response is not UTF-8") from None
 

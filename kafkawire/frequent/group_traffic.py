@@ -142,7 +142,7 @@ def _decode(api: Api, version: int, body: memoryview, read: Callable[[int, Field
     try:
         return read(version, FieldReader(body, compact=api.is_flexible(version)))
     except (IndexError, struct_error):
-        raise invalid(f"the {api.name} request is cut off") from None
+        raise invalid(f"the {api.name} request is incomplete") from None
     except UnicodeDecodeError:
         raise invalid(f"a string in the {api.name} request is not UTF-8") from None
 

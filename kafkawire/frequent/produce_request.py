@@ -188,7 +188,7 @@ def _read_flexible(
             end = position + length - 1
             records = body[position:end]
             position = end
-        # Reading the tags also finds records that are cut off.
+        # Reading the tags also finds records that are incomplete.
         position = skip_tags(body, position) if body[position] else position + 1
         into.append(tuple.__new__(ProducePartition, (topic, index, records)))
     return position

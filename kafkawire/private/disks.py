@@ -29,15 +29,15 @@ class DamagedLog(msgspec.Struct, frozen=True):
     lacking: tuple[int, ...] = ()
 
 
-class CutLog(msgspec.Struct, frozen=True):
-    """A stray log with committed records that a truncation has cut, by its directory's absolute path."""
+class TruncatedLog(msgspec.Struct, frozen=True):
+    """A stray log with committed records that a truncation has removed, by its directory's absolute path."""
 
     path: str
     topic: str
     partition: int
     size: int
     is_ordered: bool = False
-    """Whether an operator has ordered the cut, for a mirror."""
+    """Whether an operator has ordered the truncation, for a mirror."""
 
 
 class DirectorySpace(msgspec.Struct, frozen=True):
@@ -50,7 +50,7 @@ class DirectorySpace(msgspec.Struct, frozen=True):
     stray_size: int
     damaged: tuple[DamagedLog, ...] = ()
     """At most MAX_LISTED_DAMAGE of the broker's damaged replicas."""
-    cuts: tuple[CutLog, ...] = ()
+    cuts: tuple[TruncatedLog, ...] = ()
     """They count among the `strays` too."""
 
 

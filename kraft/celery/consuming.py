@@ -266,7 +266,9 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
         if attempt > delivery.count and attempt > source.attempts:  # the brokers count only a copy's attempts
             if worker is not None:
                 worker.mark_as_failed(message, _NO_ATTEMPT_LEFT)
-            delivery.error = "The task has used all its attempts, and its workers have died or were cut off."
+            delivery.error = (
+                "The task has used all its attempts, and its workers have died or were disconnected."
+            )
             source.settle(delivery, Outcome.REJECT)
             return None
         if source is self._intake and self._moves(message, delivery):

@@ -45,7 +45,7 @@ class Voter(msgspec.Struct, frozen=True):
 
 
 class RegisteredBroker(msgspec.Struct, frozen=True):
-    """A broker that the controllers know. A fenced broker is down, starting, or cut off from them."""
+    """A broker that the controllers know. A fenced broker is down, starting, or disconnected from them."""
 
     node_id: int
     host: str

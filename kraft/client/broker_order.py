@@ -1,7 +1,8 @@
 """Chooses the broker for requests that any broker can answer.
 
-A client stays with one broker, so that its metadata do not go back in time. A broker that is cut from its
-cluster keeps naming old leaders and coordinators. The other brokers omit such a broker once it is fenced.
+A client stays with one broker, so that its metadata do not go back in time. A broker that is disconnected
+from its cluster keeps naming old leaders and coordinators. The other brokers omit such a broker once it is
+fenced.
 """
 
 from __future__ import annotations

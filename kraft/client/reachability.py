@@ -38,13 +38,13 @@ class Reachability:
         self._ids: Mapping[Address, int] = {}
         self._missed: deque[int] = deque(maxlen=_MAX_LOST)
         """The ids of the brokers that have left the metadata."""
-        self._cut_off_at: float | None = None
+        self._disconnected_at: float | None = None
         self._warned_at = -math.inf
 
     @property
-    def is_cut_off(self) -> bool:
+    def is_disconnected(self) -> bool:
         """Whether the client has lost every broker that it knew."""
-        return self._cut_off_at is not None
+        return self._disconnected_at is not None
 
     @property
     def has_known_brokers(self) -> bool:
@@ -88,21 +88,21 @@ class Reachability:
         level = logging.WARNING if is_news else logging.DEBUG
         self._log(level, "cannot connect to broker %s: %s", _named([address], self._ids), reason)
         if self._ids and not self.reachable_brokers:
-            self._cut_off(now)
+            self._note_disconnect(now)
 
-    def _cut_off(self, now: float) -> None:
-        if self._cut_off_at is None:
-            self._cut_off_at = self._warned_at = now
+    def _note_disconnect(self, now: float) -> None:
+        if self._disconnected_at is None:
+            self._disconnected_at = self._warned_at = now
             self._log(logging.WARNING, "no broker is reachable; the client keeps trying")
         elif now >= self._warned_at + _REMINDER:
             self._warned_at = now
-            self._log(logging.WARNING, "no broker has been reachable for %.0f s", now - self._cut_off_at)
+            self._log(logging.WARNING, "no broker has been reachable for %.0f s", now - self._disconnected_at)
 
     def connected(self, address: Address, now: float) -> None:
         """Record a new connection."""
         loss = self.lost.pop(address, None)
-        if self.is_cut_off:  # the outage is over, and its long pauses must not delay the next failover
-            self._cut_off_at = None
+        if self.is_disconnected:  # the outage is over, and its long pauses must not delay the next failover
+            self._disconnected_at = None
             for other in self.lost.values():
                 other.backoff.reset()
         name = _named([address], self._ids)

@@ -172,7 +172,7 @@ SEGMENTS: Final = (
         "flush.messages",
         _LONG,
         LONG_MAX,
-        "Records between syncs to disk. With 1, acknowledged records survive a power cut of all replicas. "
+        "Records between syncs to disk. With 1, acknowledged records survive a power loss of all replicas. "
         "The default relies on replication and the operating system.",
         Between(1, LONG_MAX),
         synonyms=(Synonym("log.flush.interval.messages"),),

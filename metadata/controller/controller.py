@@ -340,7 +340,9 @@ class Controller:
             return decision
         for reporter in () if decision.records else reporters:
             view = yield from route_around(view, reporter)
-        sources = tuple(each for each in sorted(view.image.brokers) if view.is_cut(each, broker.broker_id))
+        sources = tuple(
+            each for each in sorted(view.image.brokers) if view.is_disconnected(each, broker.broker_id)
+        )
         return Decision(decision.records, replace(decision.reply, unreachable_from=sources))
 
     def _note_stall(

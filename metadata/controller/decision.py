@@ -192,7 +192,7 @@ class View:
         broker = self.image.brokers.get(broker_id)
         return broker is not None and self.stalled.get(broker_id) == broker.epoch
 
-    def is_cut(self, source: int, target: int) -> bool:
+    def is_disconnected(self, source: int, target: int) -> bool:
         """Whether the active broker `source` has reported that it cannot reach the broker `target`."""
         brokers = self.image.brokers
         if target not in brokers or not self.is_active(source):

@@ -1,7 +1,7 @@
 """Decides for which partitions the brokers' notes are from one moment.
 
 Every effect of a record passes through the high watermark: acks=all, reads, and the replies of coordinators.
-So the high watermarks of one moment are a state that a power cut could have left.
+So the high watermarks of one moment are a state that a power loss could have left.
 
 1. Each other broker holds its high watermarks, and notes them with its metadata offset.
 2. The backup coordinator waits for the highest of these offsets, and takes its own notes and its image.

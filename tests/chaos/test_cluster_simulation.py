@@ -18,7 +18,7 @@ from chaos.__main__ import app
 from chaos.cluster import scenarios
 from chaos.cluster.clients import limit_writers
 from chaos.cluster.conditions import AUTOPILOT_KINDS, ClusterShape, draw_rates
-from chaos.cluster.machines.cuts import NodeCut
+from chaos.cluster.machines.disconnects import Disconnect
 from chaos.cluster.machines.nodes import NodeProcess
 from chaos.cluster.plan import TOPIC, Plan
 from chaos.cluster.simulation import ClusterHistory, ClusterResult, run_plan
@@ -164,14 +164,14 @@ def test_no_task_runs_twice_during_maintenance() -> None:
     assert in_a_child(queue_figures, "QUEUE_MAINTENANCE")["deliveries"] > 0
 
 
-@pytest.mark.parametrize("cut", NodeCut)
-def test_a_healthy_majority_takes_writes_under_each_cut(cut: NodeCut) -> None:
-    scenario = scenarios.small_cluster({}, producers=0, trial_cuts=(cut,))
+@pytest.mark.parametrize("disconnect", Disconnect)
+def test_a_healthy_majority_takes_writes_under_each_disconnect(disconnect: Disconnect) -> None:
+    scenario = scenarios.small_cluster({}, producers=0, trial_disconnects=(disconnect,))
     (outcome,) = run_seeds("cluster", 0, 1, jobs=1, scenario=scenario)
     assert isinstance(outcome, ClusterResult)
     assert outcome.problem is None
-    role = "follower" if cut is NodeCut.CLIENTS else "leader"
-    assert f"writes under a cut of a {role}: {cut.value}" in dict(outcome.exercised)
+    role = "follower" if disconnect is Disconnect.CLIENTS else "leader"
+    assert f"writes under a disconnect of a {role}: {disconnect.value}" in dict(outcome.exercised)
 
 
 def test_coverage_counts_faults_and_checks() -> None:
@@ -239,17 +239,17 @@ def fencings_by_pauses(controllers: int) -> int:
     return fencings
 
 
-def records_missed_behind_a_controller_that_is_cut_off() -> int:
+def records_missed_behind_a_controller_that_is_disconnected() -> int:
     """Count the metadata records that a connected broker misses while a controller has lost its peers."""
     history = idle(controllers=3)
     active = active_controller(history).node_id
     missed = 0
-    for cut_off in sorted({101, 102, 103} - {active}):
+    for disconnected in sorted({101, 102, 103} - {active}):
         history._streams.reset(1, active)  # the broker may pick any other controller
         history._run_for(2.0)
-        for other in sorted({101, 102, 103} - {cut_off}):
-            history._streams.cut(cut_off, other)
-            history._streams.cut(other, cut_off)
+        for other in sorted({101, 102, 103} - {disconnected}):
+            history._streams.disconnect(disconnected, other)
+            history._streams.disconnect(other, disconnected)
         history._run_for(2.0)
         history._machines[2].process.loop.pause()  # type: ignore[union-attr]
         history._run_for(6.0)
@@ -267,7 +267,7 @@ def records_missed_behind_a_controller_that_is_cut_off() -> int:
         fencings_after_resets,
         fencings_while_the_controller_is_paused,
         fencings_while_one_of_three_controllers_is_paused,
-        records_missed_behind_a_controller_that_is_cut_off,
+        records_missed_behind_a_controller_that_is_disconnected,
     ],
 )
 def test_little_is_lost_of_a_controller(harm: Callable[[], int]) -> None:

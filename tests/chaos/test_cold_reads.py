@@ -33,7 +33,7 @@ MAY_WAIT = {
     "Log.from_summary",
     "Log.close_with_summary",
     "Log.truncate_to",
-    "CutRecords._keep",
+    "TruncatedRecords._keep",
     "LogMoves._end",
 }
 """Atomic changes of a log, which docs/storage.md names."""

@@ -51,7 +51,7 @@ class Latecomer(Worker):
         late = fetch(0.5)
         # The fetch must not wait behind the news of the successor.
         for other in self.machines.keys() - {leader}:
-            self.context.streams.cut(other, leader)
+            self.context.streams.disconnect(other, leader)
         await self.sleep_until(self.now + 0.1)
         process.loop.resume()
         with contextlib.suppress(OSError):

@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from chaos.cluster.machines.loops import Simulator
-from chaos.simulation.disk import CuttableStorage, DiskConditions, SimulatedDisk
+from chaos.simulation.disk import DiskConditions, PowerLossStorage, SimulatedDisk
 from chaos.simulation.paused_jobs import JobPauses
 from logstore.disk.files import write_whole
 
@@ -18,7 +18,7 @@ NAMES = ("a", "b", "c")
 def names_seen_beside_a_job(seed: int, *, crashes: bool) -> list[tuple[str, ...]]:
     """The files that an event loop finds while a job creates three, and at last after the job."""
     simulator, rng = Simulator(), random.Random(seed)
-    storage = CuttableStorage(rng)
+    storage = PowerLossStorage(rng)
     storage.make_directory("data/t-0")
     disk = SimulatedDisk(simulator, rng, storage, DiskConditions())
     disk.pauses = JobPauses(rng)

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.cluster
 @pytest.mark.parametrize(
     ("scenario", "fault"),
     [
-        ("CUT_FOLLOWERS", "cut-follower"),
+        ("DISCONNECTED_FOLLOWERS", "cut-follower"),
         ("MIN_ISR_CHANGES", "min-isr"),
         ("LOST_ANSWERS", "a leader missed a change of its ISR"),
         ("SLOW_COPIES", "replace-disk"),

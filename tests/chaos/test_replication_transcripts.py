@@ -55,8 +55,8 @@ class ScriptedHistory(ClusterHistory):
         self._run_for(0.5)
 
     def stop_fetches_of(self, follower: int) -> None:
-        self._streams.cut(self._ids[follower], self._ids[1])
-        self._streams.cut(self._ids[1], self._ids[follower])
+        self._streams.disconnect(self._ids[follower], self._ids[1])
+        self._streams.disconnect(self._ids[1], self._ids[follower])
 
     def resume_fetches_of(self, follower: int) -> None:
         self._streams.heal(self._ids[follower], self._ids[1])

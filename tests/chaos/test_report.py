@@ -42,7 +42,7 @@ KINDS = (
     "full disk",
     "clock skew",
     "bit flip",
-    "power cut",
+    "power loss",
     "x" * 40,
 )
 

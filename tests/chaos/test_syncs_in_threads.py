@@ -10,7 +10,7 @@ from itertools import count
 import pytest
 
 from chaos.cluster.clients.clients import SimulatedClient
-from chaos.cluster.machines.cuts import NodeCut, cut_off
+from chaos.cluster.machines.disconnects import Disconnect, disconnect_node
 from chaos.cluster.plan import Plan
 from chaos.cluster.scenarios import MOVING_LOGS
 from chaos.cluster.simulation import ClusterHistory
@@ -98,7 +98,7 @@ class Site(ClusterHistory):
     def diverge(self, batches: int) -> None:
         """Depose a leader that has two batches of its own, and give the next leader other batches."""
         old = self.leader
-        heal = cut_off(self._streams, self._machines.values(), old, NodeCut.PEERS)
+        heal = disconnect_node(self._streams, self._machines.values(), old, Disconnect.PEERS)
         self.append(2)
         self._await("no failover", 30.0, lambda: self.leader not in (old, -1))
         self.append(batches)
@@ -118,7 +118,7 @@ class Site(ClusterHistory):
         end = self.replica_on(self.leader).log.end_offset
         self.all_logs("the emptied log is not copied", lambda log: log.end_offset == end)
 
-    def cut_power(self) -> None:
+    def lose_power(self) -> None:
         self.check_loops()
         for each in BROKERS:
             self._machines[each].crash(power_lost=True)
@@ -155,7 +155,7 @@ def live_through_a_topics_life() -> None:
     site.append(4)
     site.all_logs("no roll", lambda log: (log.first_segment_offset, log.end_offset) == (4, 16))
     site.operate(partial(delete_records, site.leader, 7))
-    site.cut_power()
+    site.lose_power()
     assert {site.replica_on(each).log.start_offset for each in BROKERS} == {7}
 
 
@@ -168,7 +168,7 @@ def test_failovers_deletions_and_a_new_topic_sync_in_threads() -> None:
     ("layer", "seed", "scenario"),
     [("cluster", 3, MOVING_LOGS), ("mirrors", 1, RANDOM), ("damage", 1, RANDOM), ("damage", 5, RANDOM)],
 )
-def test_moves_cuts_and_repairs_sync_in_threads(layer: str, seed: int, scenario: Scenario) -> None:
+def test_moves_truncations_and_repairs_sync_in_threads(layer: str, seed: int, scenario: Scenario) -> None:
     assert in_a_child(syncs_while_serving, layer, seed, scenario) == []
 
 

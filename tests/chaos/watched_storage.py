@@ -6,7 +6,7 @@ import traceback
 from typing import Any
 
 from chaos.cluster.machines.failing_disks import FailingStorage
-from chaos.simulation.disk import CuttableStorage, SimulatedDisk
+from chaos.simulation.disk import PowerLossStorage, SimulatedDisk
 from chaos.simulation.layers import LAYERS
 from chaos.simulation.scenario import Scenario
 from logstore.disk.memory import MemoryStorage
@@ -19,7 +19,7 @@ _STARTS_AND_STOPS = {
 }
 
 
-class WatchedStorage(CuttableStorage):
+class WatchedStorage(PowerLossStorage):
     """Notes the callers of each sync outside the disk's thread."""
 
     on_loop: tuple[str, ...] = ()

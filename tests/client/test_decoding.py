@@ -94,11 +94,11 @@ def test_records_before_a_corrupt_batch_come_first() -> None:
         decode(data, 1, None, committed_only=False)
 
 
-@given(position=st.integers(0, 6), cut=st.slices(6))
-def test_lazy_records_are_a_sequence(position: int, cut: slice) -> None:
+@given(position=st.integers(0, 6), wanted=st.slices(6))
+def test_lazy_records_are_a_sequence(position: int, wanted: slice) -> None:
     data = memoryview(batch(0, b"a", b"b", b"c") + batch(3, b"d") + batch(4, b"e", b"f"))
-    lazy = split_batches(data, position, None, committed_only=False, lazy=True).records[cut]
-    assert [each.offset for each in lazy] == list(range(position, 6))[cut]
+    lazy = split_batches(data, position, None, committed_only=False, lazy=True).records[wanted]
+    assert [each.offset for each in lazy] == list(range(position, 6))[wanted]
     assert [lazy[index] for index in range(len(lazy))] == list(lazy)
 
 

@@ -31,10 +31,10 @@ def read(data: bytes, position: int = 0) -> list[tuple]:
 
 
 @pytest.mark.parametrize(("magic", "timestamp"), [(0, -1), (1, 5)])
-def test_short_messages_gaps_and_a_cut_end(magic: int, timestamp: int) -> None:
+def test_short_messages_gaps_and_an_incomplete_end(magic: int, timestamp: int) -> None:
     assert read(entry(magic, 0, b"a")) == [(0, timestamp, b"a")]
     data = (
-        entry(magic, 3, b"a") + entry(magic, 4, None) + entry(magic, 9, b"") + entry(magic, 10, b"cut")[:-1]
+        entry(magic, 3, b"a") + entry(magic, 4, None) + entry(magic, 9, b"") + entry(magic, 10, b"end")[:-1]
     )
     assert read(data, 4) == [(4, timestamp, None), (9, timestamp, b"")]
 
@@ -79,7 +79,7 @@ def test_a_change_of_format_is_left_to_the_next_fetch() -> None:
         struct.pack(">qiIb", 1, -12, 0, 1),
         struct.pack(">qiI", 1, 6, crc32(b"\1\0")) + b"\1\0",
     ],
-    ids=["checksum", "codec", "empty", "cut", "size", "short"],
+    ids=["checksum", "codec", "empty", "shortened", "size", "short"],
 )
 def test_a_corrupt_message_is_raised_after_the_good_messages(bad: bytes) -> None:
     assert read(entry(1, 0, b"good") + bad) == [(0, 5, b"good")]

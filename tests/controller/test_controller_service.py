@@ -151,8 +151,8 @@ class Quorum:
     def isolate(self, node: ControllerNode) -> None:
         for other in self.nodes:
             if other is not node:
-                self.network.cut(node.node_id, other.node_id)
-                self.network.cut(other.node_id, node.node_id)
+                self.network.disconnect(node.node_id, other.node_id)
+                self.network.disconnect(other.node_id, node.node_id)
 
 
 def registration(broker_id: int = 1) -> RegisterBroker:

@@ -193,7 +193,7 @@ class Silent:
 
 
 async def test_a_broker_leaves_a_controller_for_the_active_one() -> None:
-    """The current controller may be cut off from the quorum and never get updates."""
+    """The current controller may be disconnected from the quorum and never get updates."""
     standby, active = Silent(1), Silent(2)
     feed = MetadataFeed({1: standby, 2: active}, Follower(), on_leader=lambda leader_id: None)  # type: ignore[dict-item]
     following = asyncio.create_task(feed.run())

@@ -30,19 +30,19 @@ async def test_what_is_left_in_a_link_after_its_peer_dialled_anew_is_dropped() -
     driver = Driver()
     TransportLinks(lambda: driver).register(handlers)
     received = driver.received
-    cut: list[str] = []
+    closed: list[str] = []
 
     def link(name: str) -> Link:
-        return Link(PeerSession(name.encode(), b"", Identity(2, "a-cluster")), lambda: cut.append(name))
+        return Link(PeerSession(name.encode(), b"", Identity(2, "a-cluster")), lambda: closed.append(name))
 
     old, new = link("old"), link("new")
     for number, each in enumerate((old, new, old, new)):
         handlers.notifications[RAFT](each, {"number": number})
     assert [message["number"] for message in received] == [0, 1, 3]
-    assert cut == ["old"]
+    assert closed == ["old"]
     await old.ended()
     handlers.notifications[RAFT](new, {"number": 4})
-    assert cut == ["old"]
+    assert closed == ["old"]
 
 
 async def test_a_second_process_with_the_same_vote_is_ignored_while_the_first_is_there() -> None:
@@ -50,17 +50,17 @@ async def test_a_second_process_with_the_same_vote_is_ignored_while_the_first_is
     driver = Driver()
     TransportLinks(lambda: driver).register(handlers)
     received = driver.received
-    cut: list[str] = []
+    closed: list[str] = []
 
     def link(name: str) -> Link:
         identity = Identity(2, "a-cluster", "controller", name)
-        return Link(PeerSession(name.encode(), b"", identity), lambda: cut.append(name))
+        return Link(PeerSession(name.encode(), b"", identity), lambda: closed.append(name))
 
     original, copy = link("original"), link("copy")
     for number, each in enumerate((original, copy, original, copy)):
         handlers.notifications[RAFT](each, {"number": number})
     assert [message["number"] for message in received] == [0, 2]
-    assert cut == ["copy"]
+    assert closed == ["copy"]
     await copy.ended()
     await original.ended()
     handlers.notifications[RAFT](link("successor"), {"number": 4})

@@ -110,7 +110,7 @@ def with_ids() -> Callable[[bool, Any], Any]:
 
 @pytest.fixture(scope="session")
 def mutations() -> Callable[[bytes], st.SearchStrategy[bytes]]:
-    """Damaged forms of well-formed bytes: flipped bits, overwritten runs, cut off, made longer."""
+    """Damaged forms of well-formed bytes: flipped bits, overwritten runs, incomplete, made longer."""
 
     def damaged(original: bytes) -> st.SearchStrategy[bytes]:
         positions = st.integers(0, max(0, len(original) - 1))

@@ -340,7 +340,7 @@ def test_a_broker_that_knows_no_such_version_answers_in_version_0() -> None:
 
 
 @versions(*OWN_TYPES)
-def test_what_is_cut_off_is_refused(key: ApiKey, version: int) -> None:
+def test_what_is_incomplete_is_refused(key: ApiKey, version: int) -> None:
     full = payload(key, version, filled(key, version))
     decode_client_response(key, version, full)
     for end in range(4, len(full)):

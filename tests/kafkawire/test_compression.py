@@ -203,7 +203,7 @@ def test_damage_is_an_error_or_goes_unnoticed(
 
 
 @COMPRESSED
-def test_cut_off_anywhere_is_corrupt(kind: Compression) -> None:
+def test_incomplete_anywhere_is_corrupt(kind: Compression) -> None:
     compressed = compress(kind, b"0123456789" * 50)
     whole_blocks = {16} if kind is Compression.SNAPPY else set()  # snappy-java's form has no end mark
     for end in set(range(len(compressed))) - whole_blocks:

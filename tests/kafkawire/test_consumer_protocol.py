@@ -59,7 +59,7 @@ def test_the_bytes_are_those_of_other_clients() -> None:
 
 
 @pytest.mark.parametrize("version", range(4))
-def test_what_is_cut_off_is_refused(version: int) -> None:
+def test_what_is_incomplete_is_refused(version: int) -> None:
     full = write_subscription(Subscription(version, ("t",), (("t", (1,)),), "r", 5))
     for end in range(len(full)):
         with pytest.raises(MalformedProtocolError):

@@ -332,7 +332,7 @@ def test_malformed_request_is_an_invalid_request(
 @every_version
 @settings(max_examples=scaled(5), deadline=None)
 @given(request=REQUESTS, results=st.lists(RESULTS, max_size=3))
-def test_cut_off_anywhere_is_refused(
+def test_incomplete_anywhere_is_refused(
     by_ids: Any, with_ids: Any, version: int, request: FetchRequest, results: list[FetchResult]
 ) -> None:
     body = body_of(version, by_ids(version, request))

@@ -140,7 +140,7 @@ def test_malformed_request_is_an_invalid_request(
 @pytest.mark.parametrize(("key", "version"), EVERY_VERSION)
 @settings(max_examples=scaled(3), deadline=None)
 @given(data=st.data())
-def test_request_cut_off_anywhere_is_refused(
+def test_request_incomplete_anywhere_is_refused(
     kio_oracle: Any, key: int, version: int, data: st.DataObject
 ) -> None:
     body = kio_oracle.encode(data.draw(kio_oracle.requests(key, version)))

@@ -227,7 +227,7 @@ def refusal(version: int, body: bytes) -> ErrorCode | None:
 @every_version
 @settings(max_examples=scaled(5), deadline=None)
 @given(request=REQUESTS, results=st.lists(RESULTS, max_size=3))
-def test_cut_off_anywhere_is_refused(
+def test_incomplete_anywhere_is_refused(
     with_ids: Any, version: int, request: ProduceRequest, results: list[ProduceResult]
 ) -> None:
     request = request._replace(partitions=with_ids(version >= 13, request.partitions))

@@ -74,7 +74,7 @@ def test_epochs_are_cut(open_log: OpenLog, memory: MemoryStorage) -> None:
 
 @pytest.mark.parametrize("seed", range(20))
 @pytest.mark.parametrize("grows", [False, True])
-def test_epochs_that_were_cut_are_not_back_after_a_power_cut(seed: int, grows: bool) -> None:
+def test_epochs_that_were_cut_are_not_back_after_a_power_loss(seed: int, grows: bool) -> None:
     memory = MemoryStorage(random.Random(seed))
     config = LogConfig(segment_bytes=250)
     log = Log.open(memory, DIRECTORY, config, now_ms=NOW_MS)

@@ -76,7 +76,7 @@ class ServedLog:
                 assert self.storage.syncs == before
             self.let_thread_run()
 
-    def after_power_cut(self, recovery_point: int) -> Log:
+    def after_power_loss(self, recovery_point: int) -> Log:
         self.storage.crash()
         return Log.open(self.storage, "t-0", CONFIG, now_ms=0, recovery_point=recovery_point)
 
@@ -92,7 +92,7 @@ def test_an_unfinished_truncation_leaves_a_prefix_of_the_old_log() -> None:
         when_ready(served.log, partial(served.log.truncate_to, end))
         served.let_thread_run()
         longest = 10 if served.log.busy() is not None else end
-        log = served.after_power_cut(10)
+        log = served.after_power_loss(10)
         assert end <= log.end_offset <= longest
         assert batches(log) == old[: log.end_offset]
         assert log.latest_epoch == log.end_offset - 1
@@ -107,7 +107,7 @@ def test_an_append_that_overtakes_the_thread_never_meets_old_batches() -> None:
         served.append(20)
         served.let_thread_run()
         new = batches(served.log)
-        assert batches(served.after_power_cut(end)) in (new, new[:-1])
+        assert batches(served.after_power_loss(end)) in (new, new[:-1])
 
 
 def test_a_log_start_that_has_shown_survives() -> None:
@@ -123,7 +123,7 @@ def test_a_log_start_that_has_shown_survives() -> None:
                 case _:
                     served.append(20)
             served.let_thread_run()
-        found = served.after_power_cut(10)
+        found = served.after_power_loss(10)
         assert log.start_offset <= found.start_offset <= log.requested_start
         assert found.end_offset >= 10
         assert not found.integrity.damaged
@@ -165,7 +165,7 @@ def test_a_start_inside_the_first_copied_batch_survives(is_blank: bool) -> None:
         is_synced = served.log.end_offset > start and seed % 2
         if is_synced:
             sync(served.log)
-        found = served.after_power_cut(0)
+        found = served.after_power_loss(0)
         assert found.end_offset == start + 1 or not is_synced
         assert found.start_offset == start or found.end_offset <= start
         assert not found.integrity.damaged
@@ -180,7 +180,7 @@ def test_a_truncation_keeps_a_start_inside_a_segment() -> None:
         served.log.request_start(1)
         finish_changes(served.log)
         served.attempt(partial(served.log.truncate_to, 3), partial(has_end, served.log, 3))
-        found = served.after_power_cut(0)
+        found = served.after_power_loss(0)
         assert (found.start_offset, found.recovered, found.integrity.damaged) == (1, None, {})
         ends.add(found.end_offset)
     assert ends >= {3, 10}

@@ -143,8 +143,8 @@ class Cluster:
     def isolate(self, node_id: int) -> None:
         for other in self.nodes:
             if other.node_id != node_id:
-                self.network.cut(node_id, other.node_id)
-                self.network.cut(other.node_id, node_id)
+                self.network.disconnect(node_id, other.node_id)
+                self.network.disconnect(other.node_id, node_id)
 
 
 MakeCluster = Callable[..., Cluster]

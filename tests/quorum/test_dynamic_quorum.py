@@ -9,7 +9,7 @@ import cbor2
 import pytest
 
 from chaos.quorum.node import DIRECTORY
-from chaos.simulation.disk import PowerCutError
+from chaos.simulation.disk import PowerLossError
 from kafkawire.errors import ErrorCode
 from kraft.server.quorum import change_rules
 from kraft.server.quorum.identity import SENDER, STAMP, RevertedError
@@ -252,7 +252,7 @@ def test_an_empty_disk_does_not_elect_a_voter_that_is_behind(dynamic):
 
 
 def shorten(node, ending, size=None):
-    """Remove the journal's files with this ending, or cut them to `size` bytes."""
+    """Remove the journal's files with this ending, or shorten them to `size` bytes."""
     for path in node.storage.contents(JOURNAL):
         if path.endswith(ending):
             node.storage.remove(path) if size is None else node.storage.open(path).truncate(size)
@@ -347,7 +347,7 @@ def test_the_only_voter_keeps_its_damaged_journal_until_a_recovery(dynamic):
     assert cluster.leader().records == RECORDS[:-1]
 
 
-def test_a_repair_survives_a_power_cut_at_every_step(dynamic):
+def test_a_repair_survives_a_power_loss_at_every_step(dynamic):
     cluster = dynamic(3, snapshot_interval_records=4)
     node = cluster.node(1)
     old = node.log.own
@@ -356,11 +356,11 @@ def test_a_repair_survives_a_power_cut_at_every_step(dynamic):
     files = node.storage.contents()
     for operations in range(1000):
         node.storage.put_back(files)
-        node.storage.cut_power_after(operations)
+        node.storage.lose_power_after(operations)
         try:
             node.start()
             break
-        except PowerCutError:
+        except PowerLossError:
             node.storage.crash()
         node.start()
         assert node.log.own.directory_id != old.directory_id

@@ -134,7 +134,7 @@ def test_every_node_learns_who_leads(make_cluster, size):
     assert all(node.leaderships[-1] == expected for node in cluster.nodes)
 
 
-def test_everything_survives_a_power_cut_of_all_nodes(make_cluster, size):
+def test_everything_survives_a_power_loss_of_all_nodes(make_cluster, size):
     cluster = make_cluster(size)
     for number in range(5):
         cluster.commit([b"%d" % number])

@@ -21,7 +21,7 @@ def test_a_batch_comes_back(batch):
 
 
 @given(batches, st.data())
-def test_a_batch_that_was_cut_is_none(batch, data):
+def test_a_batch_that_was_shortened_is_none(batch, data):
     encoded = encode_batch(batch.term, batch.expected_offset, batch.records)
     assert decode_batch(encoded[: data.draw(st.integers(0, len(encoded) - 1))]) is None
 

@@ -51,7 +51,7 @@ def test_nobody_is_said_to_lead_while_nobody_can(make_cluster):
     cluster.until(lambda: left.log.status().leader_id is None, bound=1.0)
 
 
-def test_a_leader_that_was_cut_off_steps_down_before_another_can_lead(make_cluster):
+def test_a_leader_that_was_disconnected_steps_down_before_another_can_lead(make_cluster):
     cluster = make_cluster(3)
     cluster.commit([b"a"])
     old = cluster.leader()
@@ -61,7 +61,7 @@ def test_a_leader_that_was_cut_off_steps_down_before_another_can_lead(make_clust
     assert not any(cluster._leads(node) for node in cluster.others(old))
 
 
-def test_a_node_that_was_cut_off_does_not_disturb_when_it_returns(make_cluster):
+def test_a_node_that_was_disconnected_does_not_disturb_when_it_returns(make_cluster):
     cluster = make_cluster(3)
     cluster.commit([b"a"])
     leader = cluster.leader()
@@ -82,8 +82,8 @@ def test_a_node_that_sees_only_some_peers_does_not_flap_the_quorum(make_cluster)
     leader = cluster.leader()
     term = leader.log.leadership.term
     apart = cluster.others(leader)[0]
-    cluster.network.cut(leader.node_id, apart.node_id)
-    cluster.network.cut(apart.node_id, leader.node_id)
+    cluster.network.disconnect(leader.node_id, apart.node_id)
+    cluster.network.disconnect(apart.node_id, leader.node_id)
     cluster.run(10.0)
     assert cluster.leader() is leader
     assert leader.log.leadership.term == term

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from chaos.simulation.disk import CuttableStorage, PowerCutError
+from chaos.simulation.disk import PowerLossError, PowerLossStorage
 from kafkawire.records import headers, records
 from kraft.server.quorum.storage.journal import Journal, Vote
 from kraft.server.quorum.storage.snapshots import CorruptMetadataSnapshotError, Snapshot, decode, encode
@@ -43,7 +43,7 @@ def filled(storage, terms=(1, 1, 2)):
 
 @pytest.fixture
 def storage():
-    return CuttableStorage(random.Random(1))
+    return PowerLossStorage(random.Random(1))
 
 
 class RecordingStorage(LocalStorage):
@@ -70,7 +70,7 @@ def test_an_empty_disk_holds_nothing(storage):
     assert (store.entries, store.vote, store.snapshot) == ([], Vote(0, None), None)
 
 
-def test_entries_and_vote_survive_a_power_cut(storage):
+def test_entries_and_vote_survive_a_power_loss(storage):
     _, journal = filled(storage)
     storage.crash()
     store = open_store(storage)
@@ -103,8 +103,8 @@ def test_truncated_entries_are_gone_and_others_in_their_place(storage):
 def test_bytes_that_a_killed_process_left_unsynced_are_synced_before_they_are_believed(storage):
     store, journal = filled(storage)
     journal.add(b"\x00late", 4, 2)
-    storage.cut_power_after(1)
-    with pytest.raises(PowerCutError):
+    storage.lose_power_after(1)
+    with pytest.raises(PowerLossError):
         store.apply(journal.take())
     storage.kill()
     found = open_store(storage).entries
@@ -157,8 +157,8 @@ def test_two_snapshots_are_kept(storage):
 
 def test_half_a_snapshot_is_removed(storage):
     store, journal = filled(storage)
-    storage.cut_power_after(2)
-    with pytest.raises(PowerCutError):
+    storage.lose_power_after(2)
+    with pytest.raises(PowerLossError):
         store.publish(Snapshot((journal.entry(2), journal.entry(3)), 3, b"state" * 100))
     storage.crash()
     assert open_store(storage).snapshot is None
@@ -201,9 +201,9 @@ steps = st.lists(
 
 
 @given(steps, steps, st.integers(0, 30), st.integers(0, 2**32))
-def test_after_a_power_cut_there_is_what_was_synced_and_a_part_of_the_rest(synced, lost, operations, seed):
+def test_after_a_power_loss_there_is_what_was_synced_and_a_part_of_the_rest(synced, lost, operations, seed):
     """Every recovered entry was written at its index, and all completed writes survive."""
-    storage = CuttableStorage(random.Random(seed))
+    storage = PowerLossStorage(random.Random(seed))
     store = open_store(storage)
     journal = Journal(store.entries, store.vote)
     journal.add(b"\x01", 1, 0)
@@ -211,8 +211,8 @@ def test_after_a_power_cut_there_is_what_was_synced_and_a_part_of_the_rest(synce
     write(store, journal)
     before, vote_before = journal[:], Vote(journal.getCurrentTerm(), journal.getVotedForNodeId())
     _take_steps(journal, lost, term)
-    storage.cut_power_after(operations)
-    with contextlib.suppress(PowerCutError):
+    storage.lose_power_after(operations)
+    with contextlib.suppress(PowerLossError):
         store.apply(journal.take())
     storage.crash()
     found = open_store(storage)

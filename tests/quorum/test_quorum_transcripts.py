@@ -27,7 +27,7 @@ def successor_reaches_nobody(cluster):
     leader = cluster.leader()
     for follower in cluster.others(leader):
         for peer in cluster.others(follower):
-            cluster.network.cut(follower.node_id, peer.node_id)
+            cluster.network.disconnect(follower.node_id, peer.node_id)
             cluster.network.reset(follower.node_id, peer.node_id)
     cluster.run(0.02)
     assert leader.log.resign()
@@ -38,7 +38,7 @@ def successor_reaches_nobody(cluster):
     cluster.commit([b"b"])
 
 
-def power_cut_keeps_entries_and_loses_their_term(cluster):
+def power_loss_keeps_entries_and_loses_their_term(cluster):
     """The term has its own file. The follower must answer the leader in the term of its last entry."""
     cluster.commit([b"a"])
     cluster.run(1.0)
@@ -61,7 +61,7 @@ def power_cut_keeps_entries_and_loses_their_term(cluster):
     assert outcomes == [ProposalOutcome.COMMITTED], "the follower is not counted"
 
 
-def power_cut_follows_a_failed_sync(cluster):
+def power_loss_follows_a_failed_sync(cluster):
     """The kernel marks pages clean when their sync fails. They stay readable, and later syncs skip them."""
     (node,) = cluster.nodes
     for _ in range(10):  # a power loss may spare unsynced bytes
@@ -92,11 +92,11 @@ def start_without_storing_the_term(self, *args, start=Raft.__init__):
 
 TRANSCRIPTS = {
     successor_reaches_nobody: (3, Mutant("a voter spins", ((Elections, "before_tick", stand_at_any_price),))),
-    power_cut_keeps_entries_and_loses_their_term: (
+    power_loss_keeps_entries_and_loses_their_term: (
         3,
         Mutant("the follower is not counted", ((Raft, "__init__", start_without_storing_the_term),)),
     ),
-    power_cut_follows_a_failed_sync: (
+    power_loss_follows_a_failed_sync: (
         1,
         Mutant("committed records are lost", ((LogLoader, "_write_again", lambda *_: None),)),
     ),

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from chaos.simulation.disk import CuttableStorage, DiskConditions, PowerCutError, SimulatedDisk
+from chaos.simulation.disk import DiskConditions, PowerLossError, PowerLossStorage, SimulatedDisk
 from chaos.simulation.network import NetworkConditions, SimulatedNetwork
 from chaos.simulation.virtual_time import EventQueue
 from logstore.disk.storage import StorageError
@@ -96,8 +96,8 @@ def test_messages_arrive_in_order(queue, net, ends):
     assert ends[1].seen == [(number, 1) for number in range(20)]
 
 
-def test_a_cut_holds_messages_until_it_is_healed(queue, net, ends):
-    net.cut(1, 2)
+def test_a_disconnect_holds_messages_until_it_is_healed(queue, net, ends):
+    net.disconnect(1, 2)
     assert net.send(1, 2, "held")
     assert net.send(2, 1, "the other way")
     drain(queue, 0.5)
@@ -108,15 +108,15 @@ def test_a_cut_holds_messages_until_it_is_healed(queue, net, ends):
     assert ends[1].seen == [("held", 1)]
 
 
-def test_a_message_under_way_is_caught_by_a_cut(queue, net, ends):
+def test_a_message_under_way_is_caught_by_a_disconnect(queue, net, ends):
     net.send(1, 2, "under way")
-    net.cut(1, 2)
+    net.disconnect(1, 2)
     drain(queue, 0.5)
     assert ends[1].seen == []
 
 
-def test_a_long_cut_closes_the_link_and_loses_what_it_held(queue, net, ends):
-    net.cut(1, 2)
+def test_a_long_disconnect_closes_the_link_and_loses_what_it_held(queue, net, ends):
+    net.disconnect(1, 2)
     net.send(1, 2, "lost")
     drain(queue, 2.0)
     assert ends[0].seen == [("disconnected", 2)]
@@ -146,7 +146,7 @@ def test_only_the_peer_of_a_node_that_leaves_is_notified(queue, net, ends):
 
 @pytest.fixture
 def storage():
-    storage = CuttableStorage(random.Random(1))
+    storage = PowerLossStorage(random.Random(1))
     storage.make_directory("d")
     return storage
 
@@ -183,7 +183,7 @@ def test_a_disk_reports_its_failures(queue, storage):
 def test_work_that_was_under_way_in_a_crash_is_not_reported_and_may_be_done_in_part(queue):
     outcomes = set()
     for seed in range(200):
-        storage = CuttableStorage(random.Random(seed))
+        storage = PowerLossStorage(random.Random(seed))
         storage.make_directory("d")
         disk, seen = SimulatedDisk(queue, random.Random(seed), storage, DiskConditions()), []
         for name in "ab":
@@ -200,7 +200,7 @@ def test_what_fails_in_a_crash_is_nobodys_failure(queue):
     """The disk refuses the sync that a dying process had just asked for."""
     refused = 0
     for seed in range(50):
-        storage = CuttableStorage(random.Random(seed))
+        storage = PowerLossStorage(random.Random(seed))
         storage.make_directory("d")
         storage.fail_syncs()
         disk, seen = SimulatedDisk(queue, random.Random(seed), storage, DiskConditions()), []
@@ -214,9 +214,9 @@ def test_what_fails_in_a_crash_is_nobodys_failure(queue):
     assert refused
 
 
-def test_power_is_cut_after_so_many_operations(storage):
-    storage.cut_power_after(1)
-    with pytest.raises(PowerCutError):
+def test_power_is_lost_after_so_many_operations(storage):
+    storage.lose_power_after(1)
+    with pytest.raises(PowerLossError):
         write_and_sync(storage, "a")
     storage.kill()
     write_and_sync(storage, "b")

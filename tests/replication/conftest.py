@@ -164,17 +164,17 @@ class Broker:
     replicas: Replicas = field(init=False)
     sessions: ReplicaSessions = field(init=False)
     fetchers_told: list[ReplicaFetcher] = field(init=False)
-    cuts: list[LocalReplica] = field(init=False)
+    truncated: list[LocalReplica] = field(init=False)
     kept: list[range] = field(init=False)
     """The offsets that were to be set aside before each truncation."""
 
     def __post_init__(self) -> None:
         self.fetchers_told = []
-        self.cuts = []
+        self.truncated = []
         self.kept = []
         outbox: PendingWork[LocalReplica] = PendingWork(
             lambda: None,
-            self.cuts.append,
+            self.truncated.append,
             lambda replica, offset: self.kept.append(range(offset, replica.log.end_offset)),
         )
         settings = Settings(self.broker_id, self.static)

@@ -66,7 +66,7 @@ def rot(bench: Any, number: int, offset: int, *, is_noticed: bool = True) -> Non
 
 
 def is_emptied(bench: Any, number: int) -> bool:
-    return bool(bench.brokers[number].cuts)
+    return bool(bench.brokers[number].truncated)
 
 
 @pytest.mark.parametrize(("replicas", "min_isr"), [(3, 2), (3, 3), (2, 1), (2, 2)])

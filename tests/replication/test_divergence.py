@@ -140,11 +140,11 @@ def _batch() -> bytes:
     return build_batch([(1_700_000_000_000, None, b"v")])
 
 
-def test_every_cut_is_told_at_once(bench: Any) -> None:
+def test_every_truncation_is_told_at_once(bench: Any) -> None:
     bench.produce(1, b"a")
     fail_over(bench, 2)
     bench.fetch(1, 2)
-    assert bench.brokers[1].cuts == [bench.partition(1)]
+    assert bench.brokers[1].truncated == [bench.partition(1)]
 
 
 def test_a_follower_behind_the_leaders_log_start_begins_anew(bench: Any) -> None:

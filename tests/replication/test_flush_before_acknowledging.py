@@ -140,7 +140,7 @@ def test_a_truncated_log_holds_what_is_left(make_bench: Callable[..., Any]) -> N
     assert bench.partition(1).durable_end() == bench.partition(1).log.end_offset == 1
 
 
-def test_acknowledged_records_survive_a_power_cut_of_everybody(durable: Any) -> None:
+def test_acknowledged_records_survive_a_power_loss_of_everybody(durable: Any) -> None:
     """Every replica loses power at once; what was acknowledged is there."""
     waiter = durable.awaiting(1, durable.produce(1, b"acknowledged"))
     durable.sync(1)

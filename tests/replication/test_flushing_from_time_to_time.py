@@ -56,7 +56,7 @@ def test_what_was_synced_for_another_reason_does_not_count(make_bench: Callable[
     assert asked_for(bench, 1)
 
 
-def test_what_is_appended_in_the_place_of_what_was_cut_counts(make_bench: Callable[..., Any]) -> None:
+def test_what_is_appended_in_the_place_of_what_was_truncated_counts(make_bench: Callable[..., Any]) -> None:
     bench = make_bench(1)
     bench.create((1,), flush_messages=3)
     bench.produce(1, b"a", b"b", b"c")

@@ -115,7 +115,7 @@ def test_a_copy_begins_at_a_far_start_inside_a_batch():
 @pytest.mark.parametrize(("policy", "offsets"), [("delete", [0, 1, 5]), ("compact", [0, 5])])
 def test_only_a_compacted_copy_has_gaps(policy, offsets):
     bench = Mirrored(cleanup_policy=policy)
-    bench.answer(batch(0, b"a") + batch(5, b"b") + batch(6, b"cut off")[:-1], end=7)
+    bench.answer(batch(0, b"a") + batch(5, b"b") + batch(6, b"incomplete")[:-1], end=7)
     bench.restart(1)
     assert bench.offsets(1) == offsets
 

@@ -116,7 +116,7 @@ def test_a_replica_that_missed_only_a_compaction_keeps_its_log(away):
     run(cleaning(away, 1, days=2))
     come_back(away, 3)
     catch_up(away, 3, 1)
-    assert (table(away, 3), away.brokers[3].cuts) == (CURRENT, [])
+    assert (table(away, 3), away.brokers[3].truncated) == (CURRENT, [])
 
 
 def test_a_leader_purges_nothing_that_a_live_follower_lacks(away):
@@ -126,7 +126,7 @@ def test_a_leader_purges_nothing_that_a_live_follower_lacks(away):
     purge(away, 1)
     away.lose_connection(3, 1)
     catch_up(away, 3, 1)
-    assert (table(away, 3), away.brokers[3].cuts) == (CURRENT, [])
+    assert (table(away, 3), away.brokers[3].truncated) == (CURRENT, [])
     purge(away, 1)
     assert away.partition(1).log.compaction.purged_to == 3
 
@@ -154,7 +154,7 @@ def test_a_copy_continues_while_the_leader_cleans(away):
         away.now += 1
         away.fetch(3, 1, max_bytes=1)
         purge(away, 1)
-    assert (table(away, 3), len(away.brokers[3].cuts)) == (CURRENT, 1)
+    assert (table(away, 3), len(away.brokers[3].truncated)) == (CURRENT, 1)
 
 
 @pytest.mark.parametrize("power_lost", [False, True])
@@ -200,7 +200,7 @@ def test_an_electable_replica_is_never_emptied():
     bench.leader(1).followers[2].purges = -1
     bench.lose_connection(2, 1)
     catch_up(bench, 2, 1)
-    assert (compaction.purged_to, table(bench, 2), bench.brokers[2].cuts) == (2, CURRENT, [])
+    assert (compaction.purged_to, table(bench, 2), bench.brokers[2].truncated) == (2, CURRENT, [])
 
 
 def test_a_replica_whose_compacted_records_are_truncated_is_copied_anew():

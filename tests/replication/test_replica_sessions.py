@@ -326,7 +326,7 @@ def test_a_reply_that_is_shorter_than_it_says_is_corrupt(many: Any) -> None:
 
 
 def test_a_short_read_gives_no_partition_the_records_of_another(many: Any) -> None:
-    """The leader's file of partition 0 was cut, so all later bytes of the reply come too early."""
+    """The leader's file of partition 0 was truncated, so all later bytes of the reply come too early."""
     many.fetch(2, 1)
     for index in (0, 0, 1, 1, 2, 2):
         many.produce(1, index=index)

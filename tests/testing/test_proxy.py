@@ -1,4 +1,4 @@
-"""The proxy: forwarding, cuts, delays and caller identification."""
+"""The proxy: forwarding, disconnects, delays and caller identification."""
 
 from __future__ import annotations
 
@@ -93,16 +93,16 @@ async def test_bytes_go_through_and_so_does_the_end(network: Network) -> None:
 
 
 @pytest.mark.parametrize("way", [(OUTSIDE, 7), (7, OUTSIDE)])
-async def test_a_way_that_is_cut_holds_back_until_it_is_healed(
+async def test_a_way_that_is_disconnected_holds_back_until_it_is_healed(
     network: Network, way: tuple[int | str, int | str]
 ) -> None:
     async with connected(network.port) as (reader, writer):
         writer.write(LINE)
         assert await reader.readline() == LINE
-        await network.cut([way])
+        await network.disconnect([way])
         writer.write(LINE)
         await nothing_comes(reader)
-        # A cut in either direction prevents new connections.
+        # A disconnect in either direction prevents new connections.
         async with connected(network.port) as (late_reader, late):
             late.write(LINE)
             await nothing_comes(late_reader)
@@ -111,11 +111,11 @@ async def test_a_way_that_is_cut_holds_back_until_it_is_healed(
             assert await late_reader.readline() == LINE
 
 
-async def test_the_end_of_a_connection_is_not_heard_through_a_cut(network: Network) -> None:
+async def test_the_end_of_a_connection_is_not_heard_through_a_disconnect(network: Network) -> None:
     async with connected(network.port) as (reader, writer):
         writer.write(LINE)
         assert await reader.readline() == LINE
-        await network.cut([(7, OUTSIDE)])
+        await network.disconnect([(7, OUTSIDE)])
         writer.write_eof()
         await nothing_comes(reader)
         await network.heal()
@@ -135,7 +135,7 @@ async def test_a_slow_way_delivers_everything_late_and_in_order(network: Network
 
 
 async def test_rules_of_others_do_not_concern_us(network: Network) -> None:
-    await network.cut([*both_ways([7], [CLIENT, 8])])
+    await network.disconnect([*both_ways([7], [CLIENT, 8])])
     assert network.broken == 4
     async with connected(network.port) as (reader, writer):
         writer.write(LINE)

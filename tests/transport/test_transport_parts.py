@@ -20,7 +20,7 @@ SMALL = Limits(max_header=1000, max_payload=1000, whole=100, part=40)
 
 
 class CountedFile:
-    """A file of zeros that counts how often it is read; the last `missing` bytes were cut off."""
+    """A file of zeros that counts how often it is read; the last `missing` bytes were removed."""
 
     def __init__(self, size: int, missing: int = 0) -> None:
         self.position, self.size = 0, size

@@ -122,20 +122,20 @@ class ReplicationInvariants:
             return
         raise ViolationError(f"offset {position} was read and is gone from {partition!r}")
 
-    def observe(self, partitions: Iterable[LocalReplica], *, after_power_cut: bool) -> None:
-        """Check the partitions that a process has changed. The process may have started after a power cut."""
+    def observe(self, partitions: Iterable[LocalReplica], *, after_power_loss: bool) -> None:
+        """Check the partitions that a process has changed. It may have started after a power loss."""
         for partition in partitions:
             if _is_pruned(partition):
                 truth = self._truth(partition.key)
                 truth.pruned_to = max(truth.pruned_to, partition.log.start_offset)
             shadow = self._shadows.get((partition.local_id, partition.key))
             if shadow is None or shadow.differs(partition):
-                self._check_replica(partition, shadow, after_power_cut=after_power_cut)
+                self._check_replica(partition, shadow, after_power_loss=after_power_loss)
 
     # Replica changes.
 
     def _check_replica(
-        self, partition: LocalReplica, shadow: Shadow | None, *, after_power_cut: bool
+        self, partition: LocalReplica, shadow: Shadow | None, *, after_power_loss: bool
     ) -> None:
         broker_id, key = partition.local_id, partition.key
         if shadow is None or shadow.partition is not partition:
@@ -152,8 +152,8 @@ class ReplicationInvariants:
             if partition.high_watermark > truth.end:
                 self._commit(partition, shadow, truth)
             self._check_leader(broker_id, partition, shadow, truth)
-        if shadow.high_watermark >= 0 or not after_power_cut:
-            # A power cut may undo a truncation, so that the log is older than the checkpoint beside it.
+        if shadow.high_watermark >= 0 or not after_power_loss:
+            # A power loss may undo a truncation, so that the log is older than the checkpoint beside it.
             self._check_high_watermark(broker_id, partition, shadow, truth)
         role = partition.role
         shadow.role = role
@@ -171,8 +171,8 @@ class ReplicationInvariants:
             shadow.begin_with(truth.batches[: truth.holding(start)])
         if end < shadow.end:
             replica = partition.topic, partition.index, broker_id
-            self._trace.detail("cut {}-{} at={} {}->{}", *replica, shadow.end, end)
-            shadow.cut(end)
+            self._trace.detail("truncate {}-{} at={} {}->{}", *replica, shadow.end, end)
+            shadow.truncate(end)
             self._check_complete(key)
         while shadow.end < end:
             seen = shadow.end

@@ -85,7 +85,7 @@ class Shadow:
     def has(self, batch: KnownBatch) -> bool:
         return self.epochs.get(batch.base) == batch.epoch
 
-    def cut(self, end: int) -> None:
+    def truncate(self, end: int) -> None:
         """Drop the batches that the log lost."""
         while self.batches and self.batches[-1].next_offset > end:
             del self.epochs[self.batches.pop().base]

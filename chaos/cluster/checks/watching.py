@@ -70,13 +70,13 @@ class Watch:
         self,
         checks: list[Callable[[], None]],
         invariants: ReplicationInvariants,
-        started_after_power_cut: Callable[[LocalReplica], bool | None],
+        started_after_power_loss: Callable[[LocalReplica], bool | None],
         served: str | None = None,
     ) -> None:
         self._served = served
         self._checks = checks
         self._invariants = invariants
-        self._started_after_power_cut = started_after_power_cut
+        self._started_after_power_loss = started_after_power_loss
         self._changed: dict[LocalReplica, None] = {}
 
     @contextmanager
@@ -104,9 +104,9 @@ class Watch:
     def _check_changed(self) -> None:
         changed, self._changed = self._changed, {}
         for partition in changed:
-            after_power_cut = self._started_after_power_cut(partition)
-            if after_power_cut is not None:
-                self._invariants.observe((partition,), after_power_cut=after_power_cut)
+            after_power_loss = self._started_after_power_loss(partition)
+            if after_power_loss is not None:
+                self._invariants.observe((partition,), after_power_loss=after_power_loss)
 
     def _note(self, partition: LocalReplica) -> None:
         if not self._changed:

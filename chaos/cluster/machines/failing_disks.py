@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from chaos.simulation.disk import CuttableStorage
+from chaos.simulation.disk import PowerLossStorage
 from chaos.simulation.virtual_time import Randomness
 from logstore.disk.memory import MemoryFile
 from logstore.disk.storage import StorageError
@@ -14,7 +14,7 @@ DISKS = ("disk-1", "disk-2")
 """The log directories of a broker with several disks."""
 
 
-class FailingStorage(CuttableStorage):
+class FailingStorage(PowerLossStorage):
     """A storage in which a top-level directory can fail, and return with its content.
 
     Existing files stay readable, as from the page cache. The checks of a history read them.

@@ -22,7 +22,7 @@ from chaos.cluster.machines.links import ProvenIdentity, SimulatedPeer, Simulate
 from chaos.cluster.machines.loops import ProcessLoop, Simulator
 from chaos.cluster.machines.streams import StreamEnd, Streams, StreamTransport
 from chaos.simulation.batches import BatchOnDisk, stored_batches
-from chaos.simulation.disk import CuttableStorage, DiskConditions, PowerCutError, SimulatedDisk
+from chaos.simulation.disk import DiskConditions, PowerLossError, PowerLossStorage, SimulatedDisk
 from chaos.simulation.virtual_time import SimulatedClock
 from chaos.simulation.windows_disk import WindowsDisk
 from kraft.server.broker.broker import BrokerNetwork, BrokerServer
@@ -119,7 +119,7 @@ class Site:
     """Whether the brokers keep their logs in `DISKS`. `LOG_DIR` is then their metadata directory."""
     process_of: Mapping[int, int] = field(default_factory=dict)
     """The node of each broker that is a further process, as with `--processes`."""
-    storage_class: type[CuttableStorage] = CuttableStorage
+    storage_class: type[PowerLossStorage] = PowerLossStorage
     cluster_id: str = CLUSTER_ID
     open_store: Callable[[int, str, Mapping[str, str]], Awaitable[ObjectStore]] = _refuse_store
     """Like `OpenStore`, with the node's id as the first argument."""
@@ -155,7 +155,7 @@ class Machine:
         self.clock = SimulatedClock(site.simulator)
         self.process: NodeProcess | None = None
         self.power_was_lost = False
-        """Whether the last process died in a power cut."""
+        """Whether the last process died in a power loss."""
         self.disks = 1
         """Number of disks that this machine has had."""
 
@@ -178,7 +178,7 @@ class Machine:
         return process
 
     def crash(self, *, power_lost: bool) -> None:
-        """Kill the process. A power cut also discards unsynced bytes."""
+        """Kill the process. A power loss also discards unsynced bytes."""
         process, self.process = self.process, None
         if process is not None:
             process.loop.kill()
@@ -258,7 +258,7 @@ class NodeProcess:
         def run() -> None:
             try:
                 outcome[0] = work()
-            except PowerCutError:
+            except PowerLossError:
                 raise
             except BaseException as error:  # noqa: BLE001 - the caller gets the exception
                 outcome[1] = error

@@ -1,7 +1,8 @@
-"""TCP-like connections between simulated processes: ordered, with delays, cuts and resets.
+"""TCP-like connections between simulated processes: ordered, with delays, disconnects and resets.
 
-Data sent in a cut direction is buffered. A cut that lasts `dead_after` closes both sides, as keep-alives and
-heartbeats would. The connections of a dead process are reset, but a machine without power sends no reset.
+Data sent in a disconnected direction is buffered. A disconnect that lasts `dead_after` closes both sides, as
+keep-alives and heartbeats would. The connections of a dead process are reset, but a machine without power
+sends no reset.
 """
 
 from __future__ import annotations
@@ -66,9 +67,9 @@ class StreamEnd:
         self.arrival = 0.0
         """Arrival time of the last data sent."""
         self._stuck: list[bytes | None] = []
-        """Data that was in flight when the direction was cut."""
+        """Data that was in flight when the direction was disconnected."""
         self._held: list[bytes | None] = []
-        """Data sent since the cut."""
+        """Data sent since the disconnect."""
         self._early: list[bytes] = []
 
     def receive(self, on_data: Callable[[bytes], None], on_lost: Callable[[], None]) -> None:
@@ -97,7 +98,7 @@ class StreamEnd:
         if self.closed:
             return
         network = self._network
-        if network.is_cut(self.other):
+        if network.is_disconnected(self.other):
             self.other._stuck.append(data)
         elif data is None:
             self.lose()
@@ -116,13 +117,13 @@ class StreamEnd:
                 self.on_lost()
 
     def take_held(self) -> list[bytes | None]:
-        """Take the data buffered during a cut."""
+        """Take the data buffered during a disconnect."""
         held = self._stuck + self._held
         self._stuck, self._held = [], []
         return held
 
     def hold(self, data: bytes | None) -> None:
-        """Buffer data until the cut is healed."""
+        """Buffer data until the disconnect is healed."""
         self._held.append(data)
 
 
@@ -133,7 +134,7 @@ class Streams:
     simulator: Simulator
     rng: Randomness
     conditions: NetworkConditions
-    cuts: set[tuple[int, int]] = field(default_factory=set)
+    disconnects: set[tuple[int, int]] = field(default_factory=set)
     """(sender, receiver) pairs of machines between which nothing gets through."""
     blocked: set[MachinePort] = field(default_factory=set)
     """Ports whose connections carry nothing in either direction."""
@@ -193,11 +194,15 @@ class Streams:
         self._later(loop, _establish, caller, near)
 
     def _is_unreachable(self, machine: int, port: MachinePort) -> bool:
-        return (machine, port[0]) in self.cuts or (port[0], machine) in self.cuts or port in self.blocked
+        return (
+            (machine, port[0]) in self.disconnects
+            or (port[0], machine) in self.disconnects
+            or port in self.blocked
+        )
 
-    def is_cut(self, sender: StreamEnd) -> bool:
+    def is_disconnected(self, sender: StreamEnd) -> bool:
         """Whether nothing gets through from this side."""
-        return (sender.machine, sender.other.machine) in self.cuts or sender.port in self.blocked
+        return (sender.machine, sender.other.machine) in self.disconnects or sender.port in self.blocked
 
     def _later(self, loop: ProcessLoop, callback: Callable[..., None], *args: Any) -> None:
         delay = self.rng.uniform(*self.conditions.latency)
@@ -208,7 +213,7 @@ class Streams:
     def send(self, sender: StreamEnd, data: bytes | None) -> None:
         """Schedule delivery to the other side."""
         receiver = sender.other
-        if self.is_cut(sender):
+        if self.is_disconnected(sender):
             sender.hold(data)
             return
         simulator = self.simulator
@@ -230,9 +235,9 @@ class Streams:
             simulator.timer(receiver.loop, arrival, receiver.arrive, (data,), None)
 
     def closing(self, end: StreamEnd) -> None:
-        """Close one side. The peer is notified at once, or after a timeout if the link is cut."""
+        """Close one side. The peer is notified at once, or after a timeout if the link is disconnected."""
         self.forget(end)
-        if self.is_cut(end):
+        if self.is_disconnected(end):
             self._fall_silent(end)
         else:
             self.send(end, None)
@@ -247,9 +252,9 @@ class Streams:
 
     # -- faults -----------------------------------------------------------------------------------
 
-    def cut(self, sender: int, receiver: int) -> None:
+    def disconnect(self, sender: int, receiver: int) -> None:
         """Block traffic from one machine to the other."""
-        self.cuts.add((sender, receiver))
+        self.disconnects.add((sender, receiver))
         self._give_up_later(self._between(sender, receiver))
 
     def block(self, machine: int, port: int) -> None:
@@ -265,8 +270,8 @@ class Streams:
             self.simulator.call_at(when, self._give_up, end)
 
     def heal(self, sender: int, receiver: int) -> None:
-        """Heal the cut and deliver the buffered data."""
-        self.cuts.discard((sender, receiver))
+        """Heal the disconnect and deliver the buffered data."""
+        self.disconnects.discard((sender, receiver))
         self._send_held(self._between(sender, receiver))
 
     def unblock(self, machine: int, port: int) -> None:
@@ -280,8 +285,8 @@ class Streams:
                 self.send(end, data)
 
     def heal_all(self) -> None:
-        """Heal every cut."""
-        for direction in sorted(self.cuts):
+        """Heal every disconnect."""
+        for direction in sorted(self.disconnects):
             self.heal(*direction)
         for port in sorted(self.blocked):
             self.unblock(*port)
@@ -315,7 +320,7 @@ class Streams:
         return [end for end in self._open if end.machine == sender and end.other.machine == receiver]
 
     def _give_up(self, end: StreamEnd) -> None:
-        if self.is_cut(end) and end in self._open:
+        if self.is_disconnected(end) and end in self._open:
             self._reset(end)
             self._reset(end.other)
 

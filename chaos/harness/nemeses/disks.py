@@ -12,7 +12,7 @@ from pathlib import Path
 from chaos.harness.nemeses.base import Nemesis, needs_three_brokers
 from chaos.harness.power import mounting
 
-MAX_CUT = 64 * 1024
+MAX_LOST_BYTES = 64 * 1024
 ROOMS = (0, 4 << 20)
 """Bytes that stay free: none, or less than the reserve."""
 
@@ -126,7 +126,7 @@ class BitFlip(_DamagedFile):
 
 
 class Truncation(_DamagedFile):
-    """Cuts off the end of a segment."""
+    """Removes the end of a segment."""
 
     name = "truncation"
 
@@ -136,6 +136,6 @@ class Truncation(_DamagedFile):
         if path is None:
             return f"node {self.hit[0]}, which has no records yet"
         size = path.stat().st_size
-        left = size - self.rng.randint(1, min(size, MAX_CUT))
+        left = size - self.rng.randint(1, min(size, MAX_LOST_BYTES))
         os.truncate(path, left)
         return f"node {self.hit[0]}, {path.parent.name}/{path.name} from {size:,} to {left:,}"

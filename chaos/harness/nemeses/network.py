@@ -1,4 +1,4 @@
-"""Cut or slow links. An unreachable node must be treated as dead although it keeps running."""
+"""Disconnect or slow links. An unreachable node must be treated as dead although it keeps running."""
 
 from __future__ import annotations
 
@@ -33,57 +33,59 @@ class _OnLinks(Nemesis):
         return [*others, CLIENT] if self.rng.random() < 0.5 else others
 
 
-class Cut(_OnLinks):
+class Disconnect(_OnLinks):
     """Separates a minority of controllers and brokers from the rest."""
 
     name = "cut"
 
     async def inject(self) -> str:
-        """Cut both ways."""
+        """Disconnect both ways."""
         side: list[int] = []
         for members in (self.stage.controllers, self.stage.brokers):
             side += self.rng.sample(members, minority(members))
         side = sorted(set(side) or {self.rng.choice(self.stage.everybody)})
         self.hit, others = side, self.others(*side)
-        await self.stage.network.cut(both_ways(side, others))
+        await self.stage.network.disconnect(both_ways(side, others))
         return f"{_names(side)} from {_names(others)}"
 
 
-class OneWayCut(_OnLinks):
+class OneWayDisconnect(_OnLinks):
     """One node can send but not receive, or the reverse."""
 
     name = "one-way-cut"
 
     async def inject(self) -> str:
-        """Cut one way."""
+        """Disconnect one way."""
         victim, part = await self.stage.a_victim(self.rng)
         self.hit = [victim]
         others = self.others(victim)
         if self.rng.random() < 0.5:
-            await self.stage.network.cut((victim, other) for other in others)
+            await self.stage.network.disconnect((victim, other) for other in others)
             return f"node {victim}, {part}, cannot send to {_names(others)}"
-        await self.stage.network.cut((other, victim) for other in others)
+        await self.stage.network.disconnect((other, victim) for other in others)
         return f"node {victim}, {part}, cannot receive from {_names(others)}"
 
 
-class PartialCut(_OnLinks):
-    """Cuts only some links, so nodes disagree about which nodes are reachable."""
+class PartialDisconnect(_OnLinks):
+    """Disconnects only some links, so nodes disagree about which nodes are reachable."""
 
     name = "partial-cut"
 
     async def inject(self) -> str:
-        """Cut about a third of all pairs, and at least one pair."""
+        """Disconnect about a third of all pairs, and at least one pair."""
         pairs = list(combinations(self.stage.everybody, 2))
-        cut = [pair for pair in pairs if self.rng.random() < 0.33] or [self.rng.choice(pairs)]
-        self.hit = sorted({node for pair in cut for node in pair})
-        await self.stage.network.cut(way for one, other in cut for way in ((one, other), (other, one)))
-        return ", ".join(f"{one}|{other}" for one, other in cut)
+        broken = [pair for pair in pairs if self.rng.random() < 0.33] or [self.rng.choice(pairs)]
+        self.hit = sorted({node for pair in broken for node in pair})
+        await self.stage.network.disconnect(
+            way for one, other in broken for way in ((one, other), (other, one))
+        )
+        return ", ".join(f"{one}|{other}" for one, other in broken)
 
 
 class _Isolate(_OnLinks):
     async def _isolate(self, victim: int) -> str:
         self.hit, others = [victim], self.others(victim)
-        await self.stage.network.cut(both_ways([victim], others))
+        await self.stage.network.disconnect(both_ways([victim], others))
         return f"node {victim} from all nodes{' and clients' if CLIENT in others else ''}"
 
 

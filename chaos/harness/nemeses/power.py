@@ -8,7 +8,7 @@ from chaos.harness.nemeses.base import Nemesis
 from chaos.harness.power import mounting
 
 
-class PowerCut(Nemesis):
+class PowerLoss(Nemesis):
     """Kills one node, or all nodes a third of the time, and discards unsynced data."""
 
     name = "power-cut"
@@ -27,7 +27,7 @@ class PowerCut(Nemesis):
         victim, part = await self.stage.a_victim(self.rng)
         self.hit = self.stage.everybody if everybody else [victim]
         await asyncio.gather(*map(self.stage.faults.kill, self.hit))
-        lost = [await self.stage.cut_power(node_id, f"{self.rng.random()}") for node_id in self.hit]
+        lost = [await self.stage.lose_power(node_id, f"{self.rng.random()}") for node_id in self.hit]
         who = "every node" if everybody else f"node {victim}, {part}"
         return f"{who}, {sum(lost):,} changes gone"
 

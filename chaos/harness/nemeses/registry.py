@@ -11,15 +11,15 @@ from chaos.harness.nemeses.directories import FailedDirectory
 from chaos.harness.nemeses.disks import BitFlip, FullDisk, NoSpace, Truncation
 from chaos.harness.nemeses.lost import LostMachine
 from chaos.harness.nemeses.network import (
-    Cut,
+    Disconnect,
     IsolateController,
     IsolateCoordinator,
     IsolateLeader,
-    OneWayCut,
-    PartialCut,
+    OneWayDisconnect,
+    PartialDisconnect,
     SlowLink,
 )
-from chaos.harness.nemeses.power import PowerCut
+from chaos.harness.nemeses.power import PowerLoss
 from chaos.harness.nemeses.processes import Kill, KillAll, PauseNode, RollingRestart
 from chaos.harness.nemeses.replaced import ReplacedDisk
 from chaos.harness.nemeses.stores import Restore, StoreAway, StoreLosesResponses, StoreSlow, StoreThrottles
@@ -33,9 +33,9 @@ ALL: tuple[type[Nemesis], ...] = (
     KillAll,
     PauseNode,
     RollingRestart,
-    Cut,
-    OneWayCut,
-    PartialCut,
+    Disconnect,
+    OneWayDisconnect,
+    PartialDisconnect,
     IsolateLeader,
     IsolateController,
     IsolateCoordinator,
@@ -53,7 +53,7 @@ ALL: tuple[type[Nemesis], ...] = (
     LostMachine,
     ControllerBehind,
     ChangeVoters,
-    PowerCut,
+    PowerLoss,
     Restore,
     StoreAway,
     StoreSlow,

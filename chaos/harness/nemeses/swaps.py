@@ -63,22 +63,22 @@ class _Swap(Nemesis):
 
 
 class PartKill(_Swap):
-    """Cut off a minority, kill one of the majority, swap."""
+    """Disconnect a minority, kill one of the majority, swap."""
 
     name = "part-kill"
 
     async def send_away(self, members: list[int]) -> None:
-        """Cut the members off."""
+        """Disconnect the members."""
         others: list[int | str] = [node for node in self.stage.everybody if node not in members]
-        await self.stage.network.cut(both_ways(members, [*others, CLIENT]))
+        await self.stage.network.disconnect(both_ways(members, [*others, CLIENT]))
 
     async def bring_back(self, members: list[int]) -> None:
         """Restore all links."""
-        del members  # no other node is cut off
+        del members  # no other node is disconnected
         await self.stage.network.heal()
 
     async def start_away(self, members: list[int]) -> None:
-        """Start the members while cut off. They become ready only after healing."""
+        """Start the members while disconnected. They become ready only after healing."""
         await self.send_away(members)
         self._starting: list[asyncio.Task[Fault]] = [
             asyncio.create_task(self.stage.faults.restart(node_id)) for node_id in members

@@ -69,7 +69,7 @@ class Disks:
         if self._process.running:
             await self._process.kill()
 
-    async def cut_power(self, node_id: int, seed: str) -> int:
+    async def lose_power(self, node_id: int, seed: str) -> int:
         """Apply a power loss to a dead node's disk; return the number of lost changes."""
         name = next(node.name for node in self._plan.nodes if node.node_id == node_id)
         return await self._ask(f"{name} {seed}")

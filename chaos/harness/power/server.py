@@ -1,7 +1,7 @@
 """The FUSE server for a cluster's disks: `python -m chaos.harness.power.server DIRECTORY`.
 
 Mounts a `Volume` and serves kernel requests sequentially. A line `NAME SEED` on the control connection
-triggers a power cut. The reply line gives the number of lost changes.
+triggers a power loss. The reply line gives the number of lost changes.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ NONE = b""
 class FileServer:
     """Serves the kernel's requests from a volume.
 
-    With `is_cached`, the kernel caches writes, names and attributes, as for a real disk. A power cut would
+    With `is_cached`, the kernel caches writes, names and attributes, as for a real disk. A power loss would
     miss that cache.
     """
 
@@ -258,7 +258,7 @@ async def serve(directory: Path, ready_fd: int, read_delay: float, write_hang: f
                     volume.capacity = CAPACITY if int(room) < 0 else volume.used + int(room)
                     writer.write(b"0\n")
                 case [name, seed]:
-                    writer.write(b"%d\n" % volume.power_cut(name, Random(seed)))
+                    writer.write(b"%d\n" % volume.power_loss(name, Random(seed)))
             await writer.drain()
         writer.close()
 

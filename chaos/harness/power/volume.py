@@ -1,6 +1,6 @@
 """An in-memory file tree that tracks which data would survive a power loss.
 
-Writes are visible at once, as in a page cache, but `power_cut` may discard unsynced writes. A file's content
+Writes are visible at once, as in a page cache, but `power_loss` may discard unsynced writes. A file's content
 is durable after fsync of the file, and its name after fsync of the directory. This follows POSIX and is
 stricter than most file systems. Pure: time and randomness are passed in.
 """
@@ -164,7 +164,7 @@ class Volume:
                 self.used -= len(node.data)
                 del self.nodes[node.number]
 
-    def power_cut(self, name: str, rng: Random) -> int:
+    def power_loss(self, name: str, rng: Random) -> int:
         """Apply a power loss to the top-level directory `name`; return the number of lost changes.
 
         Each file loses all of its unsynced changes or only the later changes. The first lost change may be

@@ -24,7 +24,7 @@ from weakref import WeakKeyDictionary
 from chaos.cluster.machines.loops import ProcessLoop, Simulator
 from chaos.cluster.machines.nodes import Machine, NodeProcess, Site
 from chaos.cluster.machines.streams import StreamEnd, Streams
-from chaos.simulation.disk import CuttableStorage, SimulatedDisk
+from chaos.simulation.disk import PowerLossStorage, SimulatedDisk
 from kafkawire.records import BATCH_OVERHEAD
 from logstore.checkpoints import LEADER_EPOCHS
 from logstore.disk.files import DELETED
@@ -72,7 +72,7 @@ def count_modules(opaque: Collection[str]) -> Counts:
     return _count(variables, opaque)
 
 
-def count_files(storage: CuttableStorage) -> Counts:
+def count_files(storage: PowerLossStorage) -> Counts:
     """The files and bytes of each directory, without those of the leader epochs.
 
     A compacted log keeps each of its leader epochs for good, as a line of a checkpoint and an empty batch.

@@ -363,13 +363,13 @@ async def truncate(
         session.done(f"deleted {loss}")
     rows = (
         (
-            cut.partition,
-            cut.start_offset,
-            cut.new_start_offset,
-            records_cell(cut.new_start_offset - cut.start_offset),
-            records_cell(cut.end_offset - cut.new_start_offset),
+            truncation.partition,
+            truncation.start_offset,
+            truncation.new_start_offset,
+            records_cell(truncation.new_start_offset - truncation.start_offset),
+            records_cell(truncation.end_offset - truncation.new_start_offset),
         )
-        for cut in plan.partitions
+        for truncation in plan.partitions
     )
     header = ("partition", "start", "new start", "to delete" if session.is_preview else "deleted", "kept")
     session.show(plan, lambda: [Table(header, rows), *session.finished.values()], [name])

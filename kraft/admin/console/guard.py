@@ -132,7 +132,7 @@ async def read_body(request: web.BaseRequest) -> bytes:
         raise ApiError(error.status, "invalid", str(error), _BODY_ADVICE[error.status]) from None
 
 
-def cut_off(request: web.BaseRequest) -> None:
+def disconnect(request: web.BaseRequest) -> None:
     """Abort the connection, so that the caller does not take a partial response for a complete response."""
     if request.transport is not None:
         request.transport.abort()

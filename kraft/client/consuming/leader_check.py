@@ -1,6 +1,7 @@
 """Finds leaders that do not know that they were replaced.
 
-A broker that is cut from its cluster answers fetches without an error, and names itself as the leader.
+A broker that is disconnected from its cluster answers fetches without an error, and names itself as the
+leader.
 """
 
 from __future__ import annotations

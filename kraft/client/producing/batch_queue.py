@@ -91,10 +91,10 @@ class BatchQueue:
         if batch.attempts or len(others) == len(indexes):
             self._fail(batch, error)
         else:
-            cuts = {index for index in indexes if reasons.get(index) != reasons.get(index - 1)}
+            boundaries = {index for index in indexes if reasons.get(index) != reasons.get(index - 1)}
             if others:  # a leader need not name all invalid records, so halving limits the resends
-                cuts.add(others[len(others) // 2])
-            batch.split(batch.size, cuts)
+                boundaries.add(others[len(others) // 2])
+            batch.split(batch.size, boundaries)
             self.sealed.extendleft(part for at, part in reversed(batch.parts.items()) if at not in reasons)
             for at, part in batch.parts.items():
                 if at in reasons:

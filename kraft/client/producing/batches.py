@@ -114,12 +114,12 @@ class PendingBatch:
             if within := range(max(indexes.start - start, 0), min(indexes.stop, stop) - start):
                 yield self.parts[start], within
 
-    def split(self, limit: int, cuts: Container[int] = ()) -> list[PendingBatch]:
-        """Hand the records over to new batches of up to `limit` bytes. Each index in `cuts` begins one."""
+    def split(self, limit: int, boundaries: Container[int] = ()) -> list[PendingBatch]:
+        """Hand the records over to new batches of up to `limit` bytes. Each of `boundaries` begins one."""
         part = None
         for index, record in enumerate(self.records):
             size = record_size(record[1], record[2]) + (headers_size(record[3]) if len(record) == 4 else 0)
-            if part is None or index in cuts or not part.fits(size, limit):
+            if part is None or index in boundaries or not part.fits(size, limit):
                 part = self.parts[index] = PendingBatch()
                 part.attempts, part.compression = self.attempts, self.compression
             part.add(record, size)

@@ -135,8 +135,8 @@ def read_acquired(
                 end, epoch, content = next(batches, (1 << 63, 0, None))
             stop = min(end, offsets.stop)
             if isinstance(content, Columns):
-                cut = slice(bisect_left(content.offsets, position), bisect_left(content.offsets, stop))
-                for offset, time, key, value, pairs in zip(*content.part(cut), strict=True):
+                wanted = slice(bisect_left(content.offsets, position), bisect_left(content.offsets, stop))
+                for offset, time, key, value, pairs in zip(*content.part(wanted), strict=True):
                     if offset > position:
                         found.gaps.append(range(position, offset))
                     delivery = Delivery(name, offset, time, key, value, pairs, count, place, broker)

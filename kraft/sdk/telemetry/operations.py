@@ -180,7 +180,7 @@ class ClientTelemetry:
         if metric == REQUEST_RETRIES:
             retries = dict(cluster.events.retries)
             return [({**attributes, "kraft.request": name}, count) for name, count in retries.items()]
-        is_connected = cluster.reachability.reachable_brokers > 0 and not cluster.reachability.is_cut_off
+        is_connected = cluster.reachability.reachable_brokers > 0 and not cluster.reachability.is_disconnected
         states = {CONNECTED: is_connected, CONNECTIONS: cluster.open_connections()}
         return [(attributes, int(states[metric]))]
 

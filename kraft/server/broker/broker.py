@@ -230,7 +230,7 @@ def _directory_watch(base: BrokerBase, changes: ReplicaChanges, lifecycle: Broke
 
 
 class _Liveness(msgspec.Struct, frozen=True):
-    """The parts that keep this broker in the cluster, and notice when it is cut off."""
+    """The parts that keep this broker in the cluster, and notice when it is disconnected."""
 
     lifecycle: BrokerLifecycle
     isolation: Isolation
@@ -455,7 +455,7 @@ class BrokerServer:
         outbox: PendingWork[LocalReplica] = PendingWork(
             self._outbox_filled,
             directories.checkpoints.log_truncated,
-            directories.cut_records.keep,
+            directories.truncated_records.keep,
             start_load,
             self._remote_reader,
         )

@@ -16,7 +16,7 @@ from kraft.server.broker.handlers import frame_handlers, message_handlers
 from kraft.server.broker.handlers.cluster.api_versions import api_versions
 from kraft.server.broker.handlers.records.fetch import FetchHandler
 from kraft.server.broker.handlers.records.fetch_sessions import FetchSessionCache
-from kraft.server.broker.handlers.stale_metadata import withhold_when_cut_off
+from kraft.server.broker.handlers.stale_metadata import withhold_when_disconnected
 from kraft.server.broker.network.connection_limits import connection_limits
 from kraft.server.broker.network.connection_quota import ConfiguredQuotas
 from kraft.server.broker.network.dispatch import Dispatcher
@@ -51,7 +51,7 @@ class ClientService(Part):
         fetch = FetchHandler(context, sessions, configuration.number("fetch.max.bytes"))
         self.dispatcher = Dispatcher(
             frame_handlers(context, fetch),
-            withhold_when_cut_off(context, message_handlers(context, producer_ids)),
+            withhold_when_disconnected(context, message_handlers(context, producer_ids)),
             PermissionGate(context, PERMISSIONS),
             context.turns,
             context.on_storage_failure,

@@ -18,7 +18,14 @@ import aiohttp
 import msgspec
 from aiohttp import web
 
-from kraft.admin.console.guard import WRITE_SECONDS, AccessRules, ApiError, RequestSlots, cut_off, read_body
+from kraft.admin.console.guard import (
+    WRITE_SECONDS,
+    AccessRules,
+    ApiError,
+    RequestSlots,
+    disconnect,
+    read_body,
+)
 from kraft.admin.console.handover import CALLER_HEADER, CLUSTER_PATH, ELECTIONS_HEADER, ChildSettings
 from kraft.process.events import Events
 from kraft.server.config import NodeConfig
@@ -178,5 +185,5 @@ async def _exchange(
                 "A change may have taken effect. See the node's log; the next request starts a new process."
             )
             raise ApiError(502, "unavailable", "the console's process has ended", advice) from None
-        cut_off(request)
+        disconnect(request)
     return response

@@ -109,7 +109,7 @@ class Standing(msgspec.Struct, frozen=True, tag=True):
 
     version: Version
     obstacle: str = ""
-    """The reason why the next step of a rollover would cut this member off."""
+    """The reason why the next step of a rollover would disconnect this member."""
     is_due: bool = False
     """Whether the time of the next step has come, by this member's clock."""
     authority: Authority | None = None

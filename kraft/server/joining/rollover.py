@@ -11,7 +11,7 @@ from kraft.server.joining.exchange import Standing
 def obstacle_to_step(own: Standing, others: Mapping[Address, Standing], voters: int) -> str | None:
     """The reason to wait, by the answers of the nodes that run. A node that is off catches up later.
 
-    The step must cut off no running node. One wrong clock must not shorten the clients' time, so as many
+    The step must disconnect no running node. One wrong clock must not shorten the clients' time, so as many
     nodes must find the step due as make a majority of the voters.
     """
     if own.obstacle:

@@ -1,1 +1,1 @@
-"""Proxies that cut or delay the links of a local cluster, without root."""
+"""Proxies that disconnect or delay the links of a local cluster, without root."""

@@ -1,7 +1,7 @@
-"""One proxied connection. Each direction can be open, cut or delayed.
+"""One proxied connection. Each direction can be open, disconnected or delayed.
 
-TCP would retransmit, so a cut drops nothing: data and the close wait until the link is healed. Buffers are
-bounded, because the proxy stops reading from a cut or full direction.
+TCP would retransmit, so a disconnect drops nothing: data and the close wait until the link is healed. Buffers
+are bounded, because the proxy stops reading from a disconnected or full direction.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from collections import deque
 from collections.abc import Callable
 from typing import cast
 
-CUT = math.inf
+DISCONNECTED = math.inf
 MAX_QUEUED_BYTES = 1024 * 1024
 
 CurrentDelay = Callable[[], float]
-"""The current delay of a direction in seconds: 0.0 for none, CUT for blocked."""
+"""The current delay of a direction in seconds: 0.0 for none, DISCONNECTED for blocked."""
 
 
 class Direction:
-    """Forwards bytes one way: at once, after a delay, or after a cut is healed."""
+    """Forwards bytes one way: at once, after a delay, or after a disconnect is healed."""
 
     def __init__(self, source: End, target: End, delay: CurrentDelay) -> None:
         self._source = source
@@ -70,12 +70,12 @@ class Direction:
             _, data = self._queue.popleft()
             self._queued -= len(data)
             self._target.write(data)
-        if self._queue and delay != CUT and not self._target_is_full:
+        if self._queue and delay != DISCONNECTED and not self._target_is_full:
             self._timer = loop.call_at(self._queue[0][0] + delay, self.send_due)
-        if self._ended and not self._queue and delay != CUT:
+        if self._ended and not self._queue and delay != DISCONNECTED:
             self._target.end(lost=not self._source.is_open)
         self._source.set_reading(
-            delay != CUT and not self._target_is_full and self._queued < MAX_QUEUED_BYTES
+            delay != DISCONNECTED and not self._target_is_full and self._queued < MAX_QUEUED_BYTES
         )
 
 

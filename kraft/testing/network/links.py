@@ -1,4 +1,4 @@
-"""The network between the processes of a run. Each direction of each link can be cut or delayed."""
+"""The network between the processes of a run. Each direction of each link can be disconnected or delayed."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from kraft.launch.children import ManagedProcess, reserve_port
 from kraft.launch.local_cluster import HOST, ClusterPlan
 from kraft.testing.network.callers import CLIENT
-from kraft.testing.network.forwarding import CUT
+from kraft.testing.network.forwarding import DISCONNECTED
 
 CONTROL_TIMEOUT = 10.0
 
@@ -76,12 +76,12 @@ class Network:
 
     @property
     def broken(self) -> int:
-        """Number of cut or delayed directions."""
+        """Number of disconnected or delayed directions."""
         return len(self._delays)
 
-    async def cut(self, ways: Iterable[Way]) -> None:
+    async def disconnect(self, ways: Iterable[Way]) -> None:
         """Block traffic for each (source, target) pair."""
-        await self.slow(ways, CUT)
+        await self.slow(ways, DISCONNECTED)
 
     async def slow(self, ways: Iterable[Way], delay: float) -> None:
         """Deliver everything `delay` seconds late."""
@@ -93,7 +93,7 @@ class Network:
         await self.replace({})
 
     async def replace(self, delays: Mapping[Way, float]) -> None:
-        """Replace all rules at once. A delay is seconds or CUT."""
+        """Replace all rules at once. A delay is seconds or DISCONNECTED."""
         self._delays = {(str(source), str(target)): delay for (source, target), delay in delays.items()}
         await self._send_rules()
 

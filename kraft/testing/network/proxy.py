@@ -1,8 +1,8 @@
 """The proxy process for all connections: `python -m kraft.testing.network.proxy`.
 
 Each node listener has a proxy port, which the node advertises. `kraft.testing.network.callers` identifies the
-caller, so each direction of each link can be cut or delayed. A control connection sends the full rule set as
-one JSON line. The proxy confirms with one line that the rules apply.
+caller, so each direction of each link can be disconnected or delayed. A control connection sends the full
+rule set as one JSON line. The proxy confirms with one line that the rules apply.
 
 Identifying a caller takes milliseconds, so callers are identified only while there are rules.
 """
@@ -21,7 +21,7 @@ from kraft.process.readiness import NodeAddresses, announce_ready
 from kraft.system import loops
 from kraft.system.parent_exit import die_with_parent
 from kraft.testing.network.callers import Ports, callers
-from kraft.testing.network.forwarding import CUT, Direction, End, join
+from kraft.testing.network.forwarding import DISCONNECTED, Direction, End, join
 
 HOST = "127.0.0.1"
 CONNECT_TIMEOUT = 3.0
@@ -79,7 +79,7 @@ class Proxy:
             return self._delays.get((end.target, end.caller), 0.0)
 
         self._identify_callers()
-        while CUT in (there(), back()):  # a handshake needs both directions
+        while DISCONNECTED in (there(), back()):  # a handshake needs both directions
             await self._changed.wait()
         upstream = End()
         try:
@@ -104,7 +104,7 @@ class Proxy:
                 end.caller = names[end.ports]
 
     async def control(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Serve the control connection. A line is `[[from, to, seconds or Infinity for a cut], …]`."""
+        """Serve the control connection. A line is `[[from, to, seconds or Infinity for a disconnect], …]`."""
         with contextlib.suppress(ConnectionError):
             while line := await reader.readline():
                 self._delays = {(source, target): delay for source, target, delay in json.loads(line)}

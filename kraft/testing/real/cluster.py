@@ -183,7 +183,7 @@ class ProcessCluster:
         return stored_values(self.settings(), topic, value)
 
     def leader(self, topic: str, partition: int = 0) -> ClusterNode:
-        """The leader of a partition. Waits for the successor of a leader that is down, paused or cut off."""
+        """The leader of a partition. Waits for the successor of one that is down, paused or disconnected."""
         action = f"find the leader of {topic}-{partition}"
         return self._nodes[self._running.call(action, lambda cluster: cluster.leader(topic, partition))]
 

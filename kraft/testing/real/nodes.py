@@ -45,7 +45,7 @@ class ClusterNode:
     def cut(self, *peers: ClusterNode | Literal["clients"]) -> None:
         """Hold back all bytes between the node and `peers`; by default all other nodes and all clients."""
         names = _proxy_names(peers)
-        self._call(f"cut off {self}", lambda cluster: cluster.cut(self.node_id, names))
+        self._call(f"disconnect {self}", lambda cluster: cluster.block(self.node_id, names))
 
     def slow(self, delay: float | timedelta, *peers: ClusterNode | Literal["clients"]) -> None:
         """Delay each direction between the node and `peers` by `delay` seconds; by default all links."""

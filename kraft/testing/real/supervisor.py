@@ -18,7 +18,7 @@ from kraft.launch.children import ManagedProcess, concurrently, limit_files
 from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
 from kraft.system import CAN_FORK, IS_LINUX
 from kraft.testing.network.callers import CLIENT, OUTSIDE, SOCKET_TABLE
-from kraft.testing.network.forwarding import CUT
+from kraft.testing.network.forwarding import DISCONNECTED
 from kraft.testing.network.links import Network, Way, behind_proxies, both_ways
 from kraft.testing.observer import Observer
 from kraft.testing.real.cleaning import clean
@@ -65,8 +65,8 @@ class LogExcerpt:
 
 class _Fault(Enum):
     PAUSED = "paused"
-    ISOLATED = "cut off"
-    PARTLY_CUT = "partly cut off"
+    ISOLATED = "disconnected"
+    PARTLY_DISCONNECTED = "partly disconnected"
     SLOW = "slow"
     FULL_DISK = "disk full"
 
@@ -233,12 +233,12 @@ class ClusterSupervisor:
         self._running(node_id).resume()
         self._faults[node_id].discard(_Fault.PAUSED)
 
-    async def cut(self, node_id: int, peers: Collection[int | str]) -> None:
+    async def block(self, node_id: int, peers: Collection[int | str]) -> None:
         """Block the links to `peers`, or all links if `peers` is empty."""
-        await self._delay(node_id, peers, CUT)
+        await self._delay(node_id, peers, DISCONNECTED)
         others = set(self.controllers) - {node_id}
         isolated = not peers or (others and others.issubset(peers))
-        await self._note(node_id, _Fault.ISOLATED if isolated else _Fault.PARTLY_CUT)
+        await self._note(node_id, _Fault.ISOLATED if isolated else _Fault.PARTLY_DISCONNECTED)
 
     async def slow(self, node_id: int, peers: Collection[int | str], seconds: float) -> None:
         """Delay the links to `peers`, or all links if `peers` is empty."""
@@ -260,7 +260,7 @@ class ClusterSupervisor:
         delays = self._delays.setdefault(node_id, {})
         peers = peers or [*self.processes, *CLIENTS]
         for way in both_ways([node_id], [peer for peer in peers if peer != node_id]):
-            if delays.get(way) != CUT:
+            if delays.get(way) != DISCONNECTED:
                 delays[way] = seconds
         await self._apply_delays()
 

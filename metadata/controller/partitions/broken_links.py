@@ -57,14 +57,16 @@ class LinkReports:
                 del self._waiting[reporter]
                 self.confirmed[reporter] = waiting
                 due.add(reporter)
-        for reporter in [each for each, cut in self.confirmed.items() if not cut or each not in ids]:
+        for reporter in [each for each, targets in self.confirmed.items() if not targets or each not in ids]:
             del self.confirmed[reporter]
         return sorted(ids[each] for each in due & self.confirmed.keys())
 
 
 def route_around(view: View, reporter: int) -> Generator[Sequence[MetadataRecord], View, View]:
     """Change the partitions in which `reporter` is electable and cannot reach the leader, in steps."""
-    leaders = {each for each in view.image.brokers if view.is_active(each) and view.is_cut(reporter, each)}
+    leaders = {
+        each for each in view.image.brokers if view.is_active(each) and view.is_disconnected(reporter, each)
+    }
     if not leaders:
         return view
 
@@ -87,7 +89,7 @@ def _change(view: View, partition: PartitionImage, rules: TopicRules) -> Change:
     enough = min(rules.min_isr, len(partition.replicas))
 
     def support(leader: int) -> int:
-        return sum(not view.is_cut(each, leader) for each in live)
+        return sum(not view.is_disconnected(each, leader) for each in live)
 
     leader = partition.leader
     if support(leader) < max(enough, len(live) // 2 + 1):
@@ -95,10 +97,12 @@ def _change(view: View, partition: PartitionImage, rules: TopicRules) -> Change:
         leader = max((leader, *electable), key=support)
     if leader not in partition.isr:
         return Change((), leader=leader)
-    isr = tuple(each for each in partition.isr if not view.is_cut(each, leader))
+    isr = tuple(each for each in partition.isr if not view.is_disconnected(each, leader))
     return Change(isr if len(isr) >= enough else partition.isr, leader=leader)
 
 
 def is_reached_by_replicas(view: View, partition: PartitionImage, broker_id: int) -> bool:
     """Whether all live replicas of the partition could follow this broker."""
-    return not view.unreachable or not any(view.is_cut(each, broker_id) for each in partition.replicas)
+    return not view.unreachable or not any(
+        view.is_disconnected(each, broker_id) for each in partition.replicas
+    )

@@ -100,7 +100,7 @@ async def test_the_removal_of_a_voter_names_what_the_autopilot_does_next(
     await until_voters(5)
 
 
-async def test_the_records_that_an_unclean_election_cut_are_kept_until_their_removal(
+async def test_the_records_that_an_unclean_election_truncated_are_kept_until_their_removal(
     own: OwnCluster, offline_cli: CommandRunner
 ) -> None:
     cli = offline_cli

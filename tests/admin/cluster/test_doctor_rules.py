@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from kafkawire.frequent.client_versions import BrokerVersions
 from kafkawire.private.clients import UnsupportedClient
-from kafkawire.private.disks import CutLog, DamagedLog
+from kafkawire.private.disks import DamagedLog, TruncatedLog
 from kraft.admin.console.api.advice import without_flags
 from kraft.admin.operations.cluster.certificates import BrokerCertificate
 from kraft.admin.operations.cluster.diagnosis import CONSEQUENCES
@@ -33,7 +33,7 @@ RACKS = tuple(replace(each, rack=rack) for each, rack in zip(brokers(), "aab", s
 ONE_MACHINE = tuple(replace(each, machine=1) for each in brokers())
 THROTTLED = {"orders": {"leader.replication.throttled.replicas": "0:1"}}
 GIB = 1 << 30
-CUT = CutLog("/d/orders-0.cut-stray", "orders", 0, 9)
+TRUNCATED = TruncatedLog("/d/orders-0.cut-stray", "orders", 0, 9)
 
 
 def evidence(state=HEALTHY, **details: Any) -> Evidence:
@@ -106,7 +106,9 @@ CASES = [
     ("warning replica-damaged", evidence(directories=damaged_on(1, lacking=(2, 3)) + INTACT[:1])),
     (
         "warning records-cut",
-        evidence(directories=[BrokerDirectory(1, "/d", 0, GIB, GIB, strays=1, stray_size=9, cuts=(CUT,))]),
+        evidence(
+            directories=[BrokerDirectory(1, "/d", 0, GIB, GIB, strays=1, stray_size=9, cuts=(TRUNCATED,))]
+        ),
     ),
     ("warning clock-skew", evidence(clock_skew_ms=-60_000)),
     ("warning certificate-expires", evidence(certificates=[BrokerCertificate(1, "CN=b1", 29 * 86_400_000)])),

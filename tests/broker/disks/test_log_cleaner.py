@@ -197,16 +197,16 @@ async def test_a_topic_that_is_deleted_in_the_middle_is_given_up(after: int) -> 
 
 async def test_a_follower_that_truncates_is_cleaned_another_time() -> None:
     broker = Broker()
-    partition = broker.host("cut")
-    cuts = 0
+    partition = broker.host("truncated")
+    truncations = 0
 
-    def cut() -> None:
-        nonlocal cuts
-        cuts += 1
-        if cuts == 1:
+    def truncate() -> None:
+        nonlocal truncations
+        truncations += 1
+        if truncations == 1:
             asyncio.get_running_loop().call_soon(partition.log.truncate_to, 8)
 
-    broker.synced = cut
+    broker.synced = truncate
     async with running(broker.cleaner.run()):
         await broker.cleaned()
     assert (partition.log.end_offset, partition.log.compaction.cleaned_to) == (8, 6)

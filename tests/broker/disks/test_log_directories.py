@@ -202,7 +202,7 @@ def test_a_stray_log_is_set_aside_and_not_deleted() -> None:
     assert not storage.exists(f"{ROOT}/orders-0")
 
 
-def test_the_recovery_point_on_disk_follows_a_cut_at_once() -> None:
+def test_the_recovery_point_on_disk_follows_a_truncation_at_once() -> None:
     """Otherwise a restart would treat records appended after the truncation as synced."""
     storage = storage_with_root()
     place = directories(storage)
@@ -256,7 +256,7 @@ def test_an_end_that_was_lost_is_not_taken_for_synced_when_it_is_there_again() -
     assert (log.end_offset, log.recovery_point, log.compaction.cleaned_to) == (7, 2, 2)
 
 
-def test_a_power_cut_after_a_kill_leaves_what_was_synced_in_between() -> None:
+def test_a_power_loss_after_a_kill_leaves_what_was_synced_in_between() -> None:
     """The killed process never synced the directory, so its successor must."""
     storage = storage_with_root()
     append(opened(directories(storage)), 2)
@@ -270,9 +270,9 @@ def test_a_power_cut_after_a_kill_leaves_what_was_synced_in_between() -> None:
     assert opened(directories(storage)).end_offset == 2
 
 
-def test_a_log_that_was_empty_at_a_clean_stop_keeps_synced_records_through_a_power_cut() -> None:
+def test_a_log_that_was_empty_at_a_clean_stop_keeps_synced_records_through_a_power_loss() -> None:
     """A clean stop does not sync empty logs, so the next process must sync their directories."""
-    for seed in range(10):  # a power cut may spare unsynced bytes
+    for seed in range(10):  # a power loss may spare unsynced bytes
         storage = MemoryStorage(random.Random(seed))
         storage.make_directory(ROOT)
         place = directories(storage)
@@ -367,7 +367,7 @@ def test_old_checkpoints_do_not_apply_to_a_topic_recreated_during_downtime() -> 
 
 
 def test_a_process_that_opened_no_log_does_not_hide_an_unclean_stop() -> None:
-    """The process found no controller and stopped cleanly. The earlier power cut still counts."""
+    """The process found no controller and stopped cleanly. The earlier power loss still counts."""
     storage = storage_with_root()
     place = directories(storage)
     before = opened(place)

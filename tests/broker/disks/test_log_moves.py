@@ -10,7 +10,7 @@ import random
 import pytest
 
 from chaos.cluster.machines.failing_disks import FailingStorage
-from chaos.simulation.disk import PowerCutError
+from chaos.simulation.disk import PowerLossError
 from kafkawire.records import build_batch
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
@@ -75,8 +75,8 @@ async def test_a_stop_at_any_file_operation_leaves_the_replica_complete_16082(po
     for operations in itertools.count():
         machine = filled(operations)
         machine.moves.request(machine.replica(), SECOND)
-        machine.storage.cut_power_after(operations)
-        with contextlib.suppress(PowerCutError):
+        machine.storage.lose_power_after(operations)
+        with contextlib.suppress(PowerLossError):
             await machine.finish_moves()
             break
         if power_lost:

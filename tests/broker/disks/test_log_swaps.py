@@ -12,7 +12,7 @@ from collections.abc import Callable
 import pytest
 
 from chaos.cluster.machines.failing_disks import FailingStorage
-from chaos.simulation.disk import PowerCutError
+from chaos.simulation.disk import PowerLossError
 from kraft.server.broker.disks.log_names import parent_of
 from metadata.controller.commands.all_commands import DeleteTopics
 from tests.broker.disks.two_disks import FIRST, SECOND, Machine
@@ -20,7 +20,7 @@ from tests.waiting import until
 
 
 class LateRenames(FailingStorage):
-    """A power cut undoes the unsynced renames of logs on one disk. Syncs in threads call `during_sync`."""
+    """A power loss undoes the unsynced renames of logs on one disk. Syncs in threads call `during_sync`."""
 
     def __init__(self, rng: random.Random) -> None:
         super().__init__(rng)
@@ -52,7 +52,7 @@ class LateRenames(FailingStorage):
         else:
             asyncio.run_coroutine_threadsafe(act(), self._loop).result()
 
-    def cut_power(self, forgetful: str) -> None:
+    def lose_power(self, forgetful: str) -> None:
         self.crash()
         for old, new in reversed(self._unsynced[forgetful]):
             super()._rename_directory(new, old)
@@ -101,7 +101,7 @@ async def test_appends_go_on_and_only_their_commit_waits() -> None:
     assert replica.high_watermark == replica.log.end_offset == 5 + len(lags)
     machine.storage.during_sync = lambda: None
     machine.sync()
-    machine.storage.cut_power(SECOND)
+    machine.storage.lose_power(SECOND)
     machine.start()
     assert (machine.home(), machine.offsets()) == (SECOND, list(range(1, 5 + len(lags))))
     assert not machine.storage.exists(f"{SECOND}/t-0/moved-in")
@@ -109,7 +109,7 @@ async def test_appends_go_on_and_only_their_commit_waits() -> None:
 
 @pytest.mark.parametrize("forgetful", [None, FIRST, SECOND])
 async def test_a_stop_at_any_point_loses_no_acknowledged_record(forgetful: str | None) -> None:
-    """A kill loses no record at all. A power cut spares the records that are synced and committed."""
+    """A kill loses no record at all. A power loss spares the records that are synced and committed."""
     for operations in itertools.count():
         machine = moving(operations)
         replica, storage, promised = machine.replica(), machine.storage, [5]
@@ -121,13 +121,13 @@ async def test_a_stop_at_any_point_loses_no_acknowledged_record(forgetful: str |
                 promised.append(replica.high_watermark if forgetful else replica.log.end_offset)
 
         storage.during_sync = write
-        storage.cut_power_after(operations * 3)
-        with contextlib.suppress(PowerCutError):
+        storage.lose_power_after(operations * 3)
+        with contextlib.suppress(PowerLossError):
             await machine.finish_moves()
             break
         storage.during_sync = lambda: None
         if forgetful:
-            storage.cut_power(forgetful)
+            storage.lose_power(forgetful)
         machine.start()
         offsets = machine.offsets()
         assert offsets == list(range(1, max(promised[-1], offsets[-1] + 1))), operations
@@ -135,18 +135,18 @@ async def test_a_stop_at_any_point_loses_no_acknowledged_record(forgetful: str |
     assert operations > 30
 
 
-async def test_the_moved_log_counts_if_a_power_cut_brings_the_old_log_back() -> None:
+async def test_the_moved_log_counts_if_a_power_loss_brings_the_old_log_back() -> None:
     machine = moving()
 
-    def cut_power() -> None:
+    def lose_power() -> None:
         if machine.home() == SECOND:
-            raise PowerCutError
+            raise PowerLossError
 
-    machine.storage.during_sync = cut_power
-    with pytest.raises(PowerCutError):
+    machine.storage.during_sync = lose_power
+    with pytest.raises(PowerLossError):
         await machine.finish_moves()
     machine.storage.during_sync = lambda: None
-    machine.storage.cut_power(FIRST)
+    machine.storage.lose_power(FIRST)
     assert machine.logs(FIRST) == machine.logs(SECOND) == ["t-0"]
     machine.start()
     assert (machine.home(), machine.offsets(), machine.logs(FIRST)) == (
@@ -160,7 +160,7 @@ async def test_a_log_that_did_more_than_grow_is_copied_again() -> None:
     machine = moving()
     done = once_beside_the_stray_log(machine, lambda: machine.replica().log.request_start(3))
     await machine.finish_moves()
-    machine.storage.cut_power(SECOND)
+    machine.storage.lose_power(SECOND)
     machine.start()
     assert (len(done), machine.home(), machine.offsets(), machine.logs(SECOND)) == (
         1,

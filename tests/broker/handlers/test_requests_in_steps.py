@@ -159,7 +159,7 @@ async def test_each_entry_of_a_long_produce_and_fetch_has_its_result(port: int) 
 
 
 @pytest.mark.parametrize(("key", "path"), [(ApiKey.PRODUCE, BATCHES), (ApiKey.FETCH, "topics.partitions")])
-async def test_a_long_request_that_is_cut_off_closes_its_connection(
+async def test_a_long_request_that_is_incomplete_closes_its_connection(
     port: int, key: ApiKey, path: str
 ) -> None:
     payload = long_request(key, path, 5 * ITEMS, 12)[4:-9]

@@ -68,7 +68,7 @@ async def asked(response: Sequence[ResponsePart]) -> AsyncIterator[asyncio.Strea
 
 @pytest.mark.parametrize("missing", [0, 1])
 @pytest.mark.parametrize("way_out", ["one write", "sendfile", "no descriptor"])
-async def test_a_slice_that_is_cut_short_ends_the_connection(
+async def test_a_slice_that_is_shortened_ends_the_connection(
     tmp_path: Path, way_out: str, missing: int
 ) -> None:
     parts = slices(way_out, tmp_path, missing)
@@ -83,7 +83,7 @@ async def test_a_slice_that_is_cut_short_ends_the_connection(
         part.file.close()
 
 
-async def test_a_client_that_reads_on_after_the_segment_is_gone_is_cut_off(tmp_path: Path) -> None:
+async def test_a_client_that_reads_on_after_the_segment_is_gone_is_disconnected(tmp_path: Path) -> None:
     """A deleted segment is closed after `file.delete.delay.ms`, even if reads are pending."""
     errors: list[object] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))

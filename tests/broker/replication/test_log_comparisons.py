@@ -130,7 +130,7 @@ async def test_the_event_loop_serves_others_between_truncations() -> None:
     fetching, seen = asyncio.create_task(exchange(bench)), [0]
     while not fetching.done():
         await asyncio.sleep(0)
-        seen.append(len(bench.brokers[FOLLOWER].cuts))
+        seen.append(len(bench.brokers[FOLLOWER].truncated))
     await fetching
     assert seen[-1] == partitions
     assert max(after - before for before, after in pairwise(seen)) == 1

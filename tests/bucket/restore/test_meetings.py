@@ -61,7 +61,7 @@ def move(cluster, name, *replicas):
     cluster.do(lambda client: client.call_any(ApiKey.ALTER_PARTITION_REASSIGNMENTS, request))
 
 
-def a_cleaned_log_survives_a_power_cut_and_a_second_restore():
+def a_cleaned_log_survives_a_power_loss_and_a_second_restore():
     cleans = {"log.cleaner.enable": "true", "log.cleaner.backoff.ms": "300"}
     origin = scripted_cluster(cleans | {"object.storage.url": ""}, brokers=1)
     configs = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "1"}
@@ -229,7 +229,7 @@ def only_data_objects_are_copied_from_an_origin():
 @pytest.mark.parametrize(
     "script",
     [
-        a_cleaned_log_survives_a_power_cut_and_a_second_restore,
+        a_cleaned_log_survives_a_power_loss_and_a_second_restore,
         a_partition_moves_to_a_new_broker_during_its_restore,
         a_leader_without_room_gives_way_to_its_followers,
         a_partition_without_room_can_move_to_another_broker,

@@ -100,7 +100,7 @@ def a_dead_broker_does_not_hold_up_the_end_and_returns_with_all_records():
     assert origin.store.objects == objects
 
 
-def power_cuts_at_any_moment_leave_no_short_log():
+def power_losses_at_any_moment_leave_no_short_log():
     origin = origin_with_orders(rounds=5)
     assert segments(origin, "orders")[0].height
     before = stored(leader(origin).log)
@@ -311,7 +311,7 @@ def a_coordinator_waits_for_its_whole_log_and_then_ends_the_transactions():
     "script",
     [
         a_dead_broker_does_not_hold_up_the_end_and_returns_with_all_records,
-        power_cuts_at_any_moment_leave_no_short_log,
+        power_losses_at_any_moment_leave_no_short_log,
         one_node_takes_writes_and_its_topics_regain_their_replicas,
         a_bad_object_stops_only_its_topic_until_either_remedy,
         the_commands_for_several_damaged_topics_work_in_a_row,

@@ -29,7 +29,7 @@ def with_queued_offload(storage=None):
     return log
 
 
-def test_a_power_cut_at_any_sync_keeps_the_start_and_the_end():
+def test_a_power_loss_at_any_sync_keeps_the_start_and_the_end():
     for seed in range(30):
         storage = MemoryStorage(random.Random(seed))
         log = with_queued_offload(storage)

@@ -9,7 +9,7 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from chaos.simulation.disk import CuttableStorage, PowerCutError
+from chaos.simulation.disk import PowerLossError, PowerLossStorage
 from kafkawire.records import build_batch
 from logstore.checkpoints import LEADER_EPOCHS
 from logstore.disk.memory import MemoryStorage
@@ -74,11 +74,11 @@ def test_a_missing_first_segment_is_damage_that_a_replica_repairs(lost):
     assert (log.start_offset, log.local_start_offset, log.integrity.damaged) == (START, first, {})
 
 
-def after_each_power_cut(prepare, change):
+def after_each_power_loss(prepare, change):
     for operations in itertools.count():
-        replica, is_done = prepare(storage := CuttableStorage(random.Random(operations))), False
-        storage.cut_power_after(operations)
-        with contextlib.suppress(PowerCutError):
+        replica, is_done = prepare(storage := PowerLossStorage(random.Random(operations))), False
+        storage.lose_power_after(operations)
+        with contextlib.suppress(PowerLossError):
             change(replica.log)
             is_done = True
         storage.crash()
@@ -98,9 +98,9 @@ def with_open_transaction(storage=None):
     return replica
 
 
-def test_a_power_cut_while_offloading_keeps_epochs_and_producers():
+def test_a_power_loss_while_offloading_keeps_epochs_and_producers():
     expected = epochs_of(with_open_transaction().log)
-    for log, _ in after_each_power_cut(with_open_transaction, lambda log: offload_to(log, 28)):
+    for log, _ in after_each_power_loss(with_open_transaction, lambda log: offload_to(log, 28)):
         assert (log.end_offset, log.last_stable_offset(28)) == (28, 26)
         assert [log.epoch_at(each.start_offset) for each in expected] == [0, 1, 2, 3]
     assert log.local_start_offset == 28
@@ -117,7 +117,7 @@ def begin_behind_open_transaction(log):
 
 @pytest.mark.parametrize("prepare", [uploaded, lambda storage: Replica(TIERED, storage)], ids=["old", "new"])
 def test_a_log_begins_at_the_remote_end_whole_or_not_at_all(prepare):
-    for log, is_done in after_each_power_cut(prepare, begin_behind_open_transaction):
+    for log, is_done in after_each_power_loss(prepare, begin_behind_open_transaction):
         if is_done or log.end_offset == 28:
             assert (log.local_start_offset, log.last_stable_offset(28), log.latest_epoch) == (28, 26, 3)
         else:

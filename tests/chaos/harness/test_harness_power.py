@@ -45,7 +45,7 @@ def content(volume: Volume, *path: str) -> bytes | None:
 )
 @example([("truncate", 45, b""), ("sync", 0, b""), ("write", 44, b"\x01\x00")], 0)  # torn, over the end
 @example([("write", 45, b"")], 0)
-def test_a_power_cut_leaves_a_state_since_the_last_sync(
+def test_a_power_loss_leaves_a_state_since_the_last_sync(
     steps: list[tuple[str, int, bytes]], seed: int
 ) -> None:
     volume, directory = disk()
@@ -68,7 +68,7 @@ def test_a_power_cut_leaves_a_state_since_the_last_sync(
                 moments = [model]
         assert bytes(node.data) == model
         assert volume.used == len(model)
-    volume.power_cut("node", Random(seed))
+    volume.power_loss("node", Random(seed))
     left = content(volume, "log")
     assert left is not None
     # The file matches some earlier state, possibly with a prefix of the next change.
@@ -92,7 +92,7 @@ def test_a_name_is_durable_when_its_directory_was_synced() -> None:
     gone.sync()
     volume.remove(directory, "kept")
     volume.rename(directory, "gone", directory, "renamed")
-    volume.power_cut("node", Random(1))
+    volume.power_loss("node", Random(1))
     assert content(volume, "kept") == b"new"
     assert content(volume, "gone") is None
     assert content(volume, "renamed") is None
@@ -109,7 +109,7 @@ def test_a_rename_that_was_not_synced_leaves_the_old_file() -> None:
             volume.node(directory).sync()
     volume.rename(directory, "checkpoint.tmp", directory, "checkpoint")
     assert content(volume, "checkpoint") == b"new"
-    volume.power_cut("node", Random(1))
+    volume.power_loss("node", Random(1))
     assert content(volume, "checkpoint") == b"old"
     assert content(volume, "checkpoint.tmp") is None
 
@@ -119,7 +119,7 @@ def test_other_nodes_keep_everything() -> None:
     other = volume.create(ROOT, "other", 0o755, 0.0, directory=True)
     for parent in (directory, other.number):
         volume.create(parent, "unsynced", 0o644, 0.0)
-    volume.power_cut("node", Random(1))
+    volume.power_loss("node", Random(1))
     assert content(volume, "unsynced") is None
     assert "unsynced" in other.names
 
@@ -163,7 +163,7 @@ async def main(directory: Path) -> None:
     node = plan.nodes[0]
     async with Disks(plan, directory / "volume") as disks:
         await asyncio.to_thread(use, plan.directory / node.name)
-        await disks.cut_power(node.node_id, "1")
+        await disks.lose_power(node.node_id, "1")
         await asyncio.to_thread(look, plan.directory / node.name)
     assert not any((plan.directory / node.name).iterdir())
 
@@ -219,6 +219,6 @@ def test_a_real_mount_forgets_what_was_not_synced(tmp_path: object) -> None:
 
 
 @pytest.mark.cluster
-def test_without_fuse_the_power_cut_is_refused_in_one_line() -> None:
+def test_without_fuse_the_power_loss_is_refused_in_one_line() -> None:
     reason = refusal()
     assert reason is None or (reason.startswith("needs FUSE") and "\n" not in reason)

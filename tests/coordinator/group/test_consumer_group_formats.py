@@ -147,7 +147,7 @@ def test_topics_with_similar_entries_keep_their_own_partitions_and_epochs(epochs
 
 
 @given(CHANGES, st.data())
-def test_a_record_that_is_cut_off_is_corrupt(change: Any, data: st.DataObject) -> None:
+def test_a_record_that_is_incomplete_is_corrupt(change: Any, data: st.DataObject) -> None:
     key, value = encode(change)
     if value is None:
         return

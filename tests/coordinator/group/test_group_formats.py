@@ -155,9 +155,9 @@ def test_damage_is_noticed_and_nothing_else_is_raised(data: st.DataObject) -> No
     encoded = data.draw(
         st.sampled_from([encode_offset_key("g", "t", 1), encode_offset(CommittedOffset(1, 1, "a", 1))])
     )
-    cut = encoded[: data.draw(st.integers(0, len(encoded) - 1))]
+    shortened = encoded[: data.draw(st.integers(0, len(encoded) - 1))]
     with pytest.raises(KafkaError) as caught:
-        (decode_key if encoded[1] == 1 else decode_offset)(cut)
+        (decode_key if encoded[1] == 1 else decode_offset)(shortened)
     assert caught.value.code is ErrorCode.CORRUPT_MESSAGE
 
 

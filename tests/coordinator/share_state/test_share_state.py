@@ -101,13 +101,13 @@ def test_a_group_id_may_have_colons():
     assert placement_key(key) == "a:b:ü:AAAAAAAAAAAAAAAAAAAAAQ:7"
 
 
-@pytest.mark.parametrize("cut", [1, 18, 30, 40, 44])
-def test_a_cut_record_is_corrupt(cut):
+@pytest.mark.parametrize("size", [1, 18, 30, 40, 44])
+def test_an_incomplete_record_is_corrupt(size):
     node = Coordinator()
     node.reset(A, 0)
     node.write(A, 5, [(6, 7, ACKNOWLEDGED, 1)], complete=2)
     key, value = node.log[-1].key, node.log[-1].value
-    assert refusal(lambda: node.shard.replay(LogRecord(key, value[:cut]))) is ErrorCode.CORRUPT_MESSAGE
+    assert refusal(lambda: node.shard.replay(LogRecord(key, value[:size]))) is ErrorCode.CORRUPT_MESSAGE
 
 
 def test_a_read_fences_the_old_leader_also_after_a_load():

@@ -129,11 +129,13 @@ def test_every_value_comes_back(transaction: TransactionMetadata) -> None:
 
 
 @given(transactions, st.data())
-def test_a_value_that_was_cut_off_is_refused(transaction: TransactionMetadata, data: st.DataObject) -> None:
+def test_a_value_that_was_incomplete_is_refused(
+    transaction: TransactionMetadata, data: st.DataObject
+) -> None:
     value = encode_value(transaction)
-    cut = value[: data.draw(st.integers(0, len(value) - 1))]
+    shortened = value[: data.draw(st.integers(0, len(value) - 1))]
     with pytest.raises(KafkaError) as caught:
-        decode_value("pay", cut)
+        decode_value("pay", shortened)
     assert caught.value.code is ErrorCode.CORRUPT_MESSAGE
 
 

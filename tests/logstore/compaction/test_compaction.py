@@ -12,7 +12,7 @@ import pytest
 from crc32c import crc32c
 from msgspec.structs import replace
 
-from chaos.simulation.disk import CuttableStorage, PowerCutError
+from chaos.simulation.disk import PowerLossError, PowerLossStorage
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
@@ -719,8 +719,8 @@ def test_a_full_disk_leaves_the_log_as_it_was(
 # Power losses, everywhere.
 
 
-def prepared(seed: int) -> tuple[CuttableStorage, Log]:
-    storage = CuttableStorage(random.Random(seed))
+def prepared(seed: int) -> tuple[PowerLossStorage, Log]:
+    storage = PowerLossStorage(random.Random(seed))
     log = Log.open(storage, DIRECTORY, CONFIG, now_ms=NOW_MS)
     put(log, (b"p", b"1"), producer_id=5, producer_epoch=0, base_sequence=0)
     put(log, (b"k0", b"t"), transactional=True, producer_id=9, producer_epoch=0, base_sequence=0)
@@ -750,11 +750,11 @@ def test_a_stop_at_any_operation_loses_nothing(power: bool, do_all: DoAll) -> No
         storage, log = prepared(operations)
         recovery_point = log.recovery_point
         work = log.compaction.clean(log.end_offset, NOW_MS, memory=MEMORY, chunk=200)
-        storage.cut_power_after(operations)
-        with contextlib.suppress(PowerCutError):
+        storage.lose_power_after(operations)
+        with contextlib.suppress(PowerLossError):
             do_all(work)
             done = True
-        with contextlib.suppress(PowerCutError):
+        with contextlib.suppress(PowerLossError):
             work.close()
         _restart_halfway(storage, power=power, operations=operations % 7)
         after = Log.open(storage, DIRECTORY, CONFIG, now_ms=NOW_MS, recovery_point=recovery_point)
@@ -771,11 +771,11 @@ def test_a_stop_at_any_operation_loses_nothing(power: bool, do_all: DoAll) -> No
     assert operations > 40
 
 
-def _restart_halfway(storage: CuttableStorage, *, power: bool, operations: int) -> None:
+def _restart_halfway(storage: PowerLossStorage, *, power: bool, operations: int) -> None:
     """Stop, and stop again while the log is being opened."""
     stop = storage.crash if power else storage.kill
     stop()
-    storage.cut_power_after(operations)
-    with contextlib.suppress(PowerCutError):
+    storage.lose_power_after(operations)
+    with contextlib.suppress(PowerLossError):
         Log.open(storage, DIRECTORY, CONFIG, now_ms=NOW_MS, recovery_point=24)
     stop()

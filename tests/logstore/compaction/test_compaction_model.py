@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from chaos.simulation.disk import CuttableStorage, PowerCutError
+from chaos.simulation.disk import PowerLossError, PowerLossStorage
 from kafkawire.compression import Compression
 from kafkawire.records import (
     BatchHeader,
@@ -112,7 +112,7 @@ class Reader:
 class CompactionModel(RuleBasedStateMachine):
     @initialize(seed=st.integers(0, 2**32))
     def begin(self, seed: int) -> None:
-        self.storage = CuttableStorage(random.Random(seed))
+        self.storage = PowerLossStorage(random.Random(seed))
         self.log = Log.open(self.storage, DIRECTORY, CONFIG, now_ms=START_MS)
         self.written: list[Written] = []
         self.now = START_MS
@@ -280,12 +280,12 @@ class CompactionModel(RuleBasedStateMachine):
     @rule(operations=st.integers(0, 80), power=st.booleans())
     def stop_while_cleaning(self, operations: int, power: bool) -> None:
         work = self.begin_cleaning()
-        self.storage.cut_power_after(operations)
-        with contextlib.suppress(PowerCutError):
+        self.storage.lose_power_after(operations)
+        with contextlib.suppress(PowerLossError):
             for step in work:
                 if step is not None:
                     step()
-        with contextlib.suppress(PowerCutError):
+        with contextlib.suppress(PowerLossError):
             work.close()  # its cleanup can no longer reach the files
         if power:
             self.storage.crash()

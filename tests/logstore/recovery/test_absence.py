@@ -10,7 +10,7 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
-from chaos.simulation.disk import CuttableStorage, PowerCutError
+from chaos.simulation.disk import PowerLossError, PowerLossStorage
 from kafkawire.errors import KafkaError
 from kafkawire.records import headers
 from logstore.checkpoints import LEADER_EPOCHS
@@ -206,8 +206,8 @@ def test_deleted_records_do_not_return_after_a_kill() -> None:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_deleted_records_do_not_return_after_a_power_cut_of_a_log_that_syncs(seed: int) -> None:
-    (replica,) = filled(replace(LISTED, flush_messages=1), storage=CuttableStorage(random.Random(seed)))
+def test_deleted_records_do_not_return_after_a_power_loss_of_a_log_that_syncs(seed: int) -> None:
+    (replica,) = filled(replace(LISTED, flush_messages=1), storage=PowerLossStorage(random.Random(seed)))
     sync(replica.log)
     replica.log.request_start(7)
     replica.storage.crash()
@@ -219,7 +219,7 @@ def test_deleted_records_do_not_return_after_a_power_cut_of_a_log_that_syncs(see
     "change", [lambda log: roll(log._content), lambda log: log.compaction.adopt_purges(9)]
 )
 def test_no_later_manifest_lets_deleted_records_return(seed: int, change: Callable[[Log], None]) -> None:
-    (replica,) = filled(replace(LISTED, flush_messages=1), storage=CuttableStorage(random.Random(seed)))
+    (replica,) = filled(replace(LISTED, flush_messages=1), storage=PowerLossStorage(random.Random(seed)))
     sync(replica.log)
     replica.log.request_start(7)
     change(replica.log)
@@ -282,11 +282,11 @@ BOTH = replace(LISTED, cleanup_policy="compact,delete")
 @pytest.mark.parametrize("loses_power", [False, True])
 def test_a_stop_at_any_operation_raises_no_alarm(do_all: DoAll, change: str, loses_power: bool) -> None:
     for operations in itertools.count(step=stride()):
-        storage, is_done = CuttableStorage(random.Random(operations)), False
+        storage, is_done = PowerLossStorage(random.Random(operations)), False
         (replica,) = filled(BOTH, storage=storage)
         sync(replica.log)
-        storage.cut_power_after(operations)
-        with contextlib.suppress(PowerCutError):
+        storage.lose_power_after(operations)
+        with contextlib.suppress(PowerLossError):
             CHANGES[change](replica.log)
             is_done = True
         storage.crash() if loses_power else storage.kill()
@@ -382,9 +382,9 @@ def test_a_search_by_time_does_not_pass_over_a_hole() -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_retention_from_before_the_level_is_no_loss_after_a_power_cut(seed: int) -> None:
+def test_retention_from_before_the_level_is_no_loss_after_a_power_loss(seed: int) -> None:
     """The power loss may take the first manifest and the epochs, and the checkpoint lags."""
-    (replica,) = filled(SMALL, storage=CuttableStorage(random.Random(seed)))
+    (replica,) = filled(SMALL, storage=PowerLossStorage(random.Random(seed)))
     sync(replica.log)
     replica.log.apply_retention(LATER_MS, 15)
     replica.config = replica.log.config = LISTED

@@ -14,7 +14,7 @@ from tests.rotten_logs import Replica, append
 
 
 @pytest.mark.parametrize("seed", range(80))
-def test_a_power_cut_never_mixes_truncated_and_new_bytes(seed: int) -> None:
+def test_a_power_loss_never_mixes_truncated_and_new_bytes(seed: int) -> None:
     storage = MemoryStorage(random.Random(seed))
     storage.make_directory("data")
     log = Log.open(storage, "data/t-0", LogConfig(), now_ms=1_000)

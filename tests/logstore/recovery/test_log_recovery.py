@@ -362,7 +362,7 @@ def test_rot_in_a_header_is_an_error_of_the_read(open_log: OpenLog, memory: Memo
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_a_power_cut_at_any_moment_keeps_a_prefix(seed: int) -> None:
+def test_a_power_loss_at_any_moment_keeps_a_prefix(seed: int) -> None:
     rng = random.Random(seed)
     storage = MemoryStorage(rng)
     log = Log.open(storage, DIRECTORY, SMALL, now_ms=NOW_MS)

@@ -9,7 +9,7 @@ import random
 
 import pytest
 
-from chaos.simulation.disk import CuttableStorage, PowerCutError
+from chaos.simulation.disk import PowerLossError, PowerLossStorage
 from kafkawire.records import build_batch, headers
 from logstore.config import LogConfig
 from logstore.log import Log
@@ -19,7 +19,7 @@ NOW_MS = 1_700_000_000_000
 CONFIG = LogConfig(segment_bytes=400)
 
 
-class LateNames(CuttableStorage):
+class LateNames(PowerLossStorage):
     """A power loss undoes all name changes since the last sync of their directory."""
 
     def __init__(self) -> None:
@@ -94,10 +94,10 @@ def power_lost_in_a_cut(operations: int) -> tuple[Log, bool]:
     append(log, 1, 14)
     sync(log)
     synced = log.recovery_point
-    storage.cut_power_after(operations)
+    storage.lose_power_after(operations)
     try:
         log.truncate_to(1)
-    except PowerCutError:
+    except PowerLossError:
         over = False
     else:
         over, synced = True, log.recovery_point

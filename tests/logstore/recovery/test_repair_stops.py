@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from chaos.simulation.disk import CuttableStorage, PowerCutError
+from chaos.simulation.disk import PowerLossError, PowerLossStorage
 from kafkawire.records import headers, records
 from logstore.config import LogConfig
 from logstore.log import Log
@@ -41,12 +41,12 @@ def table(log: Log) -> dict[bytes | None, int]:
 
 def prepared(
     config: LogConfig, cleaned: str, do_all: DoAll, seed: int
-) -> tuple[CuttableStorage, Replica, Replica]:
+) -> tuple[PowerLossStorage, Replica, Replica]:
     """A corrupt replica whose disk can lose power, and a healthy replica.
 
     Those in `cleaned` are compacted.
     """
-    storage = CuttableStorage(random.Random(seed))
+    storage = PowerLossStorage(random.Random(seed))
     rotten, healthy = filled(config, config, storage=storage)
     if "rotten" in cleaned:
         clean_all(rotten, do_all)
@@ -74,14 +74,14 @@ def test_a_stop_at_any_operation_loses_nothing(
         storage, rotten, healthy = prepared(config, cleaned, do_all, operations)
         end, wanted = rotten.log.end_offset, table(healthy.log)
         cleaned_to = rotten.log.compaction.cleaned_to
-        storage.cut_power_after(operations)
-        with contextlib.suppress(PowerCutError):
+        storage.lose_power_after(operations)
+        with contextlib.suppress(PowerLossError):
             repair(rotten.log, healthy.log, do_all)
             done = True
         stop = storage.crash if power else storage.kill
         stop()
-        storage.cut_power_after(operations % 7)
-        with contextlib.suppress(PowerCutError):
+        storage.lose_power_after(operations % 7)
+        with contextlib.suppress(PowerLossError):
             rotten.open(recovery_point=end)
         stop()
         rotten.log = rotten.open(recovery_point=end)

@@ -321,7 +321,7 @@ def test_an_empty_mark_refuses_all_earlier_transactions_until_the_repair(do_all:
     assert not replica.storage.exists(mark)
 
 
-def test_a_power_cut_after_compaction_opens_no_transaction() -> None:
+def test_a_power_loss_after_compaction_opens_no_transaction() -> None:
     for seed in range(20):
         replica = written("tCpp|", seed=seed)
         log = replica.log
@@ -337,7 +337,7 @@ def test_a_power_cut_after_compaction_opens_no_transaction() -> None:
 @pytest.mark.parametrize(
     ("history", "segment_bytes", "log_start"), [("tCpp|", 100, 0), ("ptCpp|", 150, 3)], ids=["later", "first"]
 )
-def test_snapshots_of_a_repair_survive_a_power_cut(
+def test_snapshots_of_a_repair_survive_a_power_loss(
     do_all: DoAll, history: str, segment_bytes: int, log_start: int
 ) -> None:
     healthy = written(history, segment_bytes).log

@@ -35,9 +35,9 @@ async def test_an_outage_is_logged_once_and_fails_the_probe(gateway: Gateway, k,
     gateway.is_down = False
     await sending
     assert (await k.health(PATIENCE)).brokers[0].error is None
-    lost, cut_off, back = logged("brokers", logging.WARNING)
+    lost, disconnected, back = logged("brokers", logging.WARNING)
     assert lost.startswith(f"cannot connect to broker 1 at {gateway.address}: ")
-    assert cut_off.startswith("no broker is reachable")
+    assert disconnected.startswith("no broker is reachable")
     assert back.startswith(f"broker 1 at {gateway.address} is reachable again after")
     assert any(f"retrying Produce for {numbers.name}-0" in each for each in logged("retries"))
 
@@ -47,7 +47,7 @@ async def test_operations_log_nothing(gateway: Gateway, name: str, logged) -> No
         gateway.go_down()
         with suppress(OSError):
             await target.cluster.refresh()
-        assert target.cluster.reachability.is_cut_off
+        assert target.cluster.reachability.is_disconnected
     assert logged("brokers", logging.DEBUG) == []
 
 

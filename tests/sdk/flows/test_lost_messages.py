@@ -114,12 +114,14 @@ async def test_a_new_relay_fences_the_old_relay_and_repeats_nothing(sim: Simulat
 
 @pytest.mark.parametrize("lost", ["request", "response"])
 @healthy
-async def test_a_client_that_was_cut_off_does_not_fence_its_successor(sim: Simulation, lost: str) -> None:
+async def test_a_client_that_was_disconnected_does_not_fence_its_successor(
+    sim: Simulation, lost: str
+) -> None:
     async def write(k: kraft.Client, number: int) -> None:
         async with k.transaction() as tx:
             await tx.send(await created(k, "ledger"), number)
 
-    async def cut_off() -> None:
+    async def disconnect() -> None:
         losses[ApiKey.END_TXN] = lost
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(write(old, 0), 1)
@@ -130,9 +132,9 @@ async def test_a_client_that_was_cut_off_does_not_fence_its_successor(sim: Simul
         lossy_client(losses, transactional_id="only") as old,
         kraft.connect("localhost:9092", transactional_id="only") as new,
     ):
-        await cut_off()
+        await disconnect()
         await write(old, 1)
-        await cut_off()
+        await disconnect()
         await write(new, 2)
         with pytest.raises(kraft.ProducerFencedError):
             await write(old, -1)

@@ -1,4 +1,4 @@
-"""Clients whose broker answers, but is cut from its cluster or refuses heartbeats."""
+"""Clients whose broker answers, but is disconnected from its cluster or refuses heartbeats."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from tests.sdk.reading.steps import Numbers, take
 pytestmark = pytest.mark.cluster
 
 
-async def cut_off(sim: Any, node_id: int) -> None:
-    """Cut a broker from the other nodes, and wait until the broker is fenced."""
+async def disconnect(sim: Any, node_id: int) -> None:
+    """Disconnect a broker from the other nodes, and wait until the broker is fenced."""
     for other in sim._machines.keys() - {node_id}:
-        sim._streams.cut(node_id, other)
-        sim._streams.cut(other, node_id)
+        sim._streams.disconnect(node_id, other)
+        sim._streams.disconnect(other, node_id)
     await sim.elapse(12)
 
 
@@ -34,14 +34,14 @@ async def key_at_first_broker(k: kraft.Client, kind: CoordinatorType) -> tuple[s
     raise AssertionError("the first broker coordinates no key")
 
 
-async def cut_first_broker(sim: Any, k: kraft.Client) -> tuple[Numbers, int]:
-    """Cut off the broker that `k` asks for metadata. Returns a partition that this broker has led."""
+async def disconnect_first_broker(sim: Any, k: kraft.Client) -> tuple[Numbers, int]:
+    """Disconnect the broker that `k` asks for metadata. Returns a partition that this broker has led."""
     topic, cluster = k.topic("t", value=int, key=str), k.runtime.cluster
     await topic.create(partitions=3)
     for index in range(3):
         await topic.send(0, partition=index)
     first = next(iter(cluster.brokers))
-    await cut_off(sim, first)
+    await disconnect(sim, first)
     return topic, next(each.index for each in cluster.topics["t"].partitions if each.leader == first)
 
 
@@ -49,7 +49,7 @@ async def cut_first_broker(sim: Any, k: kraft.Client) -> tuple[Numbers, int]:
 @simulated(histories=1, faults=(), duration=100, timeout=200)
 async def test_reader_leaves_a_deposed_leader(sim: Any, position: str) -> None:
     async with kraft.connect("localhost:9092") as k:
-        topic, index = await cut_first_broker(sim, k)
+        topic, index = await disconnect_first_broker(sim, k)
         healthy = list(k.runtime.cluster.brokers.values())[-1]
         async with kraft.connect(f"{healthy.host}:{healthy.port}") as other:
             await other.topic("t", value=int).send_many([1, 2], partition=index)
@@ -66,7 +66,7 @@ async def test_reader_leaves_a_deposed_leader(sim: Any, position: str) -> None:
 @simulated(histories=1, faults=(), duration=100, timeout=200)
 async def test_producer_leaves_a_deposed_leader(sim: Any) -> None:
     async with kraft.connect("localhost:9092") as k:
-        topic, index = await cut_first_broker(sim, k)
+        topic, index = await disconnect_first_broker(sim, k)
         async with asyncio.timeout(8):
             await topic.send(1, partition=index)
 
@@ -74,7 +74,7 @@ async def test_producer_leaves_a_deposed_leader(sim: Any) -> None:
 @simulated(histories=1, faults=(), duration=100, timeout=200)
 async def test_producer_finds_a_topic_that_its_broker_has_missed(sim: Any) -> None:
     async with kraft.connect("localhost:9092", allow_auto_create_topics=False) as k:
-        await cut_first_broker(sim, k)
+        await disconnect_first_broker(sim, k)
         healthy = list(k.runtime.cluster.brokers.values())[-1]
         async with kraft.connect(f"{healthy.host}:{healthy.port}") as other:
             await other.topic("new").create(partitions=1, replicas=2)
@@ -86,7 +86,7 @@ async def test_transaction_leaves_a_deposed_coordinator(sim: Any) -> None:
     async with kraft.connect("localhost:9092") as k:
         key, _ = await key_at_first_broker(k, CoordinatorType.TRANSACTION)
     async with kraft.connect("localhost:9092", transactional_id=key) as k:
-        topic, index = await cut_first_broker(sim, k)
+        topic, index = await disconnect_first_broker(sim, k)
         async with asyncio.timeout(8), k.transaction() as tx:
             await tx.send(topic, 1, partition=index)
 
@@ -102,7 +102,7 @@ async def test_idle_member_leaves_a_deposed_coordinator(sim: Any) -> None:
                     break
         async with k.topic(name).read(group=group, enable_auto_commit=False) as records:
             await records.assigned()
-            await asyncio.gather(cut_off(sim, first), records.poll(30))
+            await asyncio.gather(disconnect(sim, first), records.poll(30))
             consumer: Any = records._feed.consumer
             assert consumer._membership.coordinator._node_id not in (first, None)
 

@@ -70,10 +70,10 @@ def test_a_paused_broker_answers_when_it_is_resumed(kafka: Cluster) -> None:
         assert connection.recv(1)
 
 
-def test_a_broker_that_is_cut_from_clients_stays_in_the_cluster(kafka: Cluster) -> None:
+def test_a_broker_that_is_disconnected_from_clients_stays_in_the_cluster(kafka: Cluster) -> None:
     broker = kafka.brokers[1]
     broker.cut("clients")
-    broker.slow(0.001)  # does not end the cut
+    broker.slow(0.001)  # does not end the disconnect
     with asked(kafka, broker) as connection:
         topic = kafka.topic(partitions=3)
         assert broker in [kafka.leader(topic, index) for index in range(3)]
@@ -82,7 +82,7 @@ def test_a_broker_that_is_cut_from_clients_stays_in_the_cluster(kafka: Cluster) 
         assert connection.recv(1)
 
 
-async def test_a_cut_between_two_nodes_lasts_until_its_own_node_is_healed(kafka: Cluster) -> None:
+async def test_a_disconnect_between_two_nodes_lasts_until_its_own_node_is_healed(kafka: Cluster) -> None:
     topic = kafka.topic()
     leader = kafka.leader(topic)
     follower = next(broker for broker in kafka.brokers if broker is not leader)

@@ -117,7 +117,7 @@ def test_brokers_die_networks_split_and_clocks_jump() -> None:
     report = report_of(
         test, seed=30, brokers=3, duration=30, faults={"node-crash", "network-split", "node-clock"}
     )
-    for part in ("is killed", "is cut off from", "has its clock set", "are healed"):
+    for part in ("is killed", "is disconnected from", "has its clock set", "are healed"):
         assert part in report
 
 

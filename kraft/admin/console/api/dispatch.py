@@ -14,7 +14,7 @@ from kraft.admin.console.api.advice import without_flags
 from kraft.admin.console.api.call import ApiCall
 from kraft.admin.console.api.coding import encode_json, read_arguments
 from kraft.admin.console.api.route import ApiRoute, Audience, StreamedBody
-from kraft.admin.console.guard import JSON, SECURITY_HEADERS, WRITE_SECONDS, ApiError, cut_off
+from kraft.admin.console.guard import JSON, SECURITY_HEADERS, WRITE_SECONDS, ApiError, disconnect
 from kraft.admin.console.handover import CALLER_HEADER
 from kraft.admin.console.login.cookies import cookie_header, read_cookie
 from kraft.admin.console.login.credentials import login_needed
@@ -130,5 +130,5 @@ async def _stream(request: web.Request, body: StreamedBody) -> web.StreamRespons
                 chunk = await anext(chunks, None)
         except Exception as error:  # noqa: BLE001 - the root of a response whose status has been sent
             Events("console").info("response.cut", path=request.path, reason=str(api_error(error)))
-            cut_off(request)
+            disconnect(request)
     return response

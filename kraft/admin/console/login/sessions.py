@@ -14,7 +14,7 @@ from typing import Final
 
 from aiohttp import web
 
-from kraft.admin.console.guard import ApiError, cut_off
+from kraft.admin.console.guard import ApiError, disconnect
 from kraft.admin.console.login.attempts import LoginAttempts
 from kraft.admin.console.login.brokers import BrokerLogin, LoginProbe
 from kraft.admin.console.login.credentials import Credentials, credentials_of_header, login_needed
@@ -99,13 +99,13 @@ class SessionStore:
             raise login_needed("the session has ended", "Log in again.")
 
     def end(self, session: UserSession, reason: str) -> None:
-        """Forget a session, and cut off its searches. Running plans finish."""
+        """Forget a session, and disconnect its searches. Running plans finish."""
         if self._sessions.get(session.key) is not session:
             return
         del self._sessions[session.key]
         self._events.info("console.logout", user=session.principal, reason=reason)
         for request in list(session.requests.values()):
-            cut_off(request)
+            disconnect(request)
         closing = asyncio.create_task(_close(session.console))
         self._closing.add(closing)
         closing.add_done_callback(self._closing.discard)

@@ -62,7 +62,7 @@ def broker_state(survey: Survey, broker: RegisteredBroker) -> NodeState:
     """Combines the controllers' view (fenced or not) with this machine's probe."""
     if broker.node_id in survey.unreachable:
         return "down" if broker.fenced else "unreachable"
-    return "fenced" if broker.fenced or broker.node_id in survey.cut_off else "up"
+    return "fenced" if broker.fenced or broker.node_id in survey.disconnected else "up"
 
 
 def lagging_replicas(survey: Survey, partition: Partition) -> tuple[int, ...]:
@@ -172,8 +172,8 @@ def _of_brokers(survey: Survey) -> Iterator[Symptom]:
         state = broker_state(survey, broker)
         if state != "up":
             runs = (
-                "is cut off from the other nodes"
-                if broker.node_id in survey.cut_off
+                "is disconnected from the other nodes"
+                if broker.node_id in survey.disconnected
                 else "may not lead partitions"
             )
             reason = survey.unreachable.get(broker.node_id, f"it runs, but {runs}")
@@ -184,9 +184,11 @@ def _of_brokers(survey: Survey) -> Iterator[Symptom]:
 
 def _of_partitions(survey: Survey) -> Iterator[Symptom]:
     if isinstance(survey.topics, Unknown):
-        advice = "" if survey.cut_off else " `kraft cluster --timeout 30s` waits longer."
+        advice = "" if survey.disconnected else " `kraft cluster --timeout 30s` waits longer."
         yield Symptom(Health.DEGRADED, f"cannot list the partitions: {survey.topics.reason}.{advice}")
-    live = [each.node_id for each in survey.brokers if not each.fenced and each.node_id not in survey.cut_off]
+    live = [
+        each.node_id for each in survey.brokers if not each.fenced and each.node_id not in survey.disconnected
+    ]
     for leader, followers in unfollowed_leaders((each for _, each in survey.partitions()), live).items():
         yield Symptom(Health.DEGRADED, unfollowed_advice(leader, followers))
     found = [(shortage(survey, topic, each), each) for topic, each in ailing(survey)]

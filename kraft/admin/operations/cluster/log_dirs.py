@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 
 import msgspec
 
-from kafkawire.private.disks import DESCRIBE_SPACE, CutLog, DamagedLog, DirectorySpace
+from kafkawire.private.disks import DESCRIBE_SPACE, DamagedLog, DirectorySpace, TruncatedLog
 from kafkawire.protocol.topics.describe_log_dirs import DescribeLogDirsResponse
 from kraft.admin.operations.errors import FailureKind, OperationError, refusal
 from kraft.admin.operations.requests import ask_knowing_brokers
@@ -30,7 +30,7 @@ class BrokerDirectory(msgspec.Struct, frozen=True):
     `size` is the bytes of those replicas. `total` and `free` are the bytes of the whole disk, if known. A
     directory that `is_full` takes no records, because less than its `reserve` is free. `strays` counts the
     logs that belong to no replica. `damaged` has the replicas with unreadable records. `cuts` are the stray
-    logs with committed records that a truncation has cut. Apache Kafka tells of none of these.
+    logs with committed records that a truncation has removed. Apache Kafka tells of none of these.
     """
 
     broker: int
@@ -46,7 +46,7 @@ class BrokerDirectory(msgspec.Struct, frozen=True):
     stray_size: int = 0
     is_cordoned: bool = False
     damaged: tuple[DamagedLog, ...] = ()
-    cuts: tuple[CutLog, ...] = ()
+    cuts: tuple[TruncatedLog, ...] = ()
 
     @property
     def used_share(self) -> float | None:

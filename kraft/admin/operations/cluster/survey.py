@@ -3,8 +3,8 @@
 1. All bootstrap servers are asked for the registered brokers. The first to respond becomes the source.
 2. The source is asked for topics and quorum, while every broker is probed. Each request has its own
    connection, because a broker responds in order and DescribeQuorum may wait for an election.
-3. A source without a quorum may be cut off, and its metadata stale. The survey is then repeated with a broker
-   that knows better, if there is one.
+3. A source without a quorum may be disconnected, and its metadata stale. The survey is then repeated with a
+   broker that knows better, if there is one.
 """
 
 from __future__ import annotations
@@ -45,12 +45,12 @@ class Unknown(msgspec.Struct, frozen=True):
 
 
 class _Registry(NamedTuple):
-    """The brokers that one broker lists. A broker that `is_cut_off` lists them, and withholds the rest."""
+    """The brokers that one broker lists. A broker that `is_disconnected` withholds all else."""
 
     cluster_id: str | None
     brokers: tuple[RegisteredBroker, ...]
     versions: Mapping[int, str]
-    is_cut_off: bool = False
+    is_disconnected: bool = False
 
 
 class Survey(msgspec.Struct, frozen=True):
@@ -58,7 +58,7 @@ class Survey(msgspec.Struct, frozen=True):
 
     `unreachable` has the reason for each broker that failed its probe. `min_isr` has `min.insync.replicas`
     of the topics with under-replicated partitions. `source` is the address of the broker whose view this is.
-    The brokers in `cut_off` respond, but have stepped aside because they reach no other node.
+    The brokers in `disconnected` respond, but have stepped aside because they reach no other node.
     `versions` has the version of each node that states one.
     """
 
@@ -69,7 +69,7 @@ class Survey(msgspec.Struct, frozen=True):
     topics: list[CachedTopic] | Unknown
     min_isr: Mapping[str, int]
     source: str = "the broker"
-    cut_off: frozenset[int] = frozenset()
+    disconnected: frozenset[int] = frozenset()
     versions: Mapping[int, str] = {}
     hides_topics: bool = False
 
@@ -154,11 +154,11 @@ class Surveyor:
         """
         source, registry = await self._find_source()
         survey = await self._survey_from(source, registry, topics_of)
-        if survey.lacks_quorum and (better := await self._better_source(survey, registry.is_cut_off)):
+        if survey.lacks_quorum and (better := await self._better_source(survey, registry.is_disconnected)):
             found = await self._try(better, _brokers)
             if not isinstance(found, Unknown):
                 survey = await self._survey_from(better, found, None)
-        # One source keeps successive surveys in order, but a source without a quorum may be cut off.
+        # One source keeps successive surveys in order, but a source without a quorum may be disconnected.
         self._source = None if survey.lacks_quorum else survey.source
         return survey
 
@@ -221,15 +221,15 @@ class Surveyor:
             }
             reused = topics_of and (topics_of.topics, topics_of.min_isr, topics_of.hides_topics)
             found = reused or await self._try(source, _topics)
-        unreachable, cut_off, versions = {}, set(), dict(registry.versions)
+        unreachable, disconnected, versions = {}, set(), dict(registry.versions)
         for node_id in addresses:
             each = probes[node_id].result() if node_id in probes else registry
             if isinstance(each, Unknown):
                 unreachable[node_id] = each.reason
             elif each.cluster_id != cluster_id:
                 unreachable[node_id] = f"its address leads to cluster {each.cluster_id}"
-            elif each.is_cut_off:
-                cut_off.add(node_id)
+            elif each.is_disconnected:
+                disconnected.add(node_id)
             else:
                 versions.update(each.versions)
         topics, min_isr, hides_topics = (found, {}, False) if isinstance(found, Unknown) else found
@@ -241,17 +241,17 @@ class Surveyor:
             topics,
             min_isr,
             source,
-            frozenset(cut_off),
+            frozenset(disconnected),
             versions,
             hides_topics,
         )
 
-    async def _better_source(self, survey: Survey, is_cut_off: bool) -> str | None:
-        """A broker with a quorum; for a source that is cut off, else any broker that is not."""
+    async def _better_source(self, survey: Survey, is_disconnected: bool) -> str | None:
+        """A broker with a quorum; for a source that is disconnected, else any broker that is not."""
         others = {
             address_of(each.host, each.port): None
             for each in survey.brokers
-            if each.node_id not in survey.unreachable and each.node_id not in survey.cut_off
+            if each.node_id not in survey.unreachable and each.node_id not in survey.disconnected
         }
         others.pop(survey.source, None)
 
@@ -268,7 +268,7 @@ class Surveyor:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
-        return next(iter(others), None) if is_cut_off else None
+        return next(iter(others), None) if is_disconnected else None
 
     async def _find_source(self) -> tuple[str, _Registry]:
         """The previous source, or else the first known address that responds."""
@@ -335,7 +335,7 @@ async def _brokers(admin: Admin) -> _Registry:
             if isinstance(_cause(error), TimeoutError | ConnectionRefusedError):
                 raise
             if listed is not None:
-                return _Registry(admin.cluster.cluster_id, listed, {}, is_cut_off=True)
+                return _Registry(admin.cluster.cluster_id, listed, {}, is_disconnected=True)
         except KafkaError as error:
             if not _is_unsupported(error):
                 raise
@@ -343,7 +343,7 @@ async def _brokers(admin: Admin) -> _Registry:
             return _Registry(admin.cluster.cluster_id, listed, {})
         else:
             return _Registry(admin.cluster.cluster_id, brokers, versions)
-        # A broker that is cut off closes the connection again and again, but gives the bare list of brokers.
+        # A disconnected broker closes the connection again and again, but gives the bare list of brokers.
         listed = await _listed_brokers(admin)
 
 

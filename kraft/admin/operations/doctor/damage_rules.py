@@ -1,4 +1,4 @@
-"""The rules on records that are unreadable, or were cut off."""
+"""The rules on records that are unreadable, or were truncated."""
 
 from __future__ import annotations
 
@@ -76,23 +76,25 @@ def _without_intact_state(lost: _Damage) -> Finding:
     return Finding("records-damaged", "critical", summary, _subjects(lost), advice, command)
 
 
-def cut_records(evidence: Evidence) -> Iterator[Finding]:
-    """Finds the copies of committed records that replicas had to cut to follow their leader.
+def truncated_records(evidence: Evidence) -> Iterator[Finding]:
+    """Finds the copies of committed records that replicas had to truncate to follow their leader.
 
-    The copy of a cut that an operator has ordered is an ordinary stray log.
+    The copy of a truncation that an operator has ordered is an ordinary stray log.
     """
-    cuts = [(each.broker, cut) for each in evidence.directories for cut in each.cuts if not cut.is_ordered]
-    if cuts:
-        partitions = counted(len({(cut.topic, cut.partition) for _, cut in cuts}), "partition")
-        is_mirrored = evidence.mirrored_topics.intersection(cut.topic for _, cut in cuts)
+    copies = [
+        (each.broker, copy) for each in evidence.directories for copy in each.cuts if not copy.is_ordered
+    ]
+    if copies:
+        partitions = counted(len({(copy.topic, copy.partition) for _, copy in copies}), "partition")
+        is_mirrored = evidence.mirrored_topics.intersection(copy.topic for _, copy in copies)
         followed = "a new leader or a mirror's source" if is_mirrored else "the new leader"
         summary = f"{partitions} lost records that may have been committed: {followed} lacked them."
-        subjects = tuple(f"broker {broker} {cut.path} ({format_size(cut.size)})" for broker, cut in cuts)
+        subjects = tuple(f"broker {broker} {copy.path} ({format_size(copy.size)})" for broker, copy in copies)
         advice = (
-            "Each directory has a segment file with the cut records, and log.records_cut in the broker's "
+            "Each directory has a segment with the truncated records, and log.records_cut in the broker's "
             "log has their offsets. Copy what you need, and then remove the directories."
         )
-        command = f"kraft log-dirs remove-strays {topic_flags(cut.topic for _, cut in cuts)}"
+        command = f"kraft log-dirs remove-strays {topic_flags(copy.topic for _, copy in copies)}"
         yield Finding("records-cut", "warning", summary, subjects, advice, command)
 
 

@@ -79,7 +79,7 @@ RULES: Final = {
     "certificates": _check(node_rules.certificates, Source.CERTIFICATES),
     "authorizers": _check(node_rules.authorizers, Source.AUTHORIZERS),
     "damaged logs": _check(damage_rules.damaged_replicas, Source.DISKS),
-    "cut records": _check(damage_rules.cut_records, Source.DISKS),
+    "truncated records": _check(damage_rules.truncated_records, Source.DISKS),
     "replicas": _check(topic_rules.replicas, Source.TOPICS),
     "replication factors": _check(topic_rules.replication_factors, Source.TOPICS),
     "min.insync.replicas": _check(topic_rules.min_insync_replicas, Source.TOPICS, Source.CONFIGS),

@@ -182,15 +182,15 @@ def reserves(evidence: Evidence) -> Iterator[Finding]:
 
 def strays(evidence: Evidence) -> Iterator[Finding]:
     """Finds logs that belong to no replica. They are a warning on a disk that is short of space."""
-    without_cuts = (  # `damage_rules` names those
+    other_strays = (  # `damage_rules` names those
         replace(
             each,
-            strays=each.strays - sum(not cut.is_ordered for cut in each.cuts),
-            stray_size=each.stray_size - sum(cut.size for cut in each.cuts if not cut.is_ordered),
+            strays=each.strays - sum(not copy.is_ordered for copy in each.cuts),
+            stray_size=each.stray_size - sum(copy.size for copy in each.cuts if not copy.is_ordered),
         )
         for each in evidence.directories
     )
-    if holders := [each for each in without_cuts if each.strays]:
+    if holders := [each for each in other_strays if each.strays]:
         limit = evidence.limits.max_disk_percent
         is_short = any(each.is_full or (each.used_share or 0) * 100 > limit for each in holders)
         number, size = sum(each.strays for each in holders), sum(each.stray_size for each in holders)

@@ -36,7 +36,7 @@ from kraft.admin.operations.topics.lookup import (
     topic_id_of,
 )
 from kraft.admin.operations.topics.offsets import EARLIEST, list_offsets
-from kraft.admin.operations.topics.removal import PartitionCut, TruncationPlan, apply_truncation
+from kraft.admin.operations.topics.removal import PartitionTruncation, TruncationPlan, apply_truncation
 from kraft.admin.operations.visibility import has_acls, lacks_on_topic
 from kraft.client.cluster import CachedTopic
 from kraft.client.producing.outbox import ignore
@@ -175,7 +175,7 @@ class _Sorter:
         self.destinations = Counter[str]()
         self.seen: dict[int, range] = {}
         self.removable = 0
-        self.cuts: dict[int, int] = {}
+        self.new_starts: dict[int, int] = {}
         self.foreign = self.orphans = 0
         self._queue = queue
         self._starts = starts
@@ -208,7 +208,7 @@ class _Sorter:
             return
         self.destinations[source.topic] += 1
         if partition not in self._blocked:
-            self.cuts[partition], self.removable = offset + 1, self.removable + 1
+            self.new_starts[partition], self.removable = offset + 1, self.removable + 1
 
     def notes(self, *, keeps_letters: bool) -> Iterable[str]:
         if self.foreign:
@@ -320,9 +320,12 @@ async def apply_dead_letter_replay(
             on_progress(sorter.destinations.total())
     count, removed = sorter.destinations.total(), 0 if plan.keeps_letters else sorter.removable
     if removed:
-        cuts = tuple(PartitionCut(each, ranges[each].start, cut, cut) for each, cut in sorter.cuts.items())
+        truncations = tuple(
+            PartitionTruncation(each, ranges[each].start, new_start, new_start)
+            for each, new_start in sorter.new_starts.items()
+        )
         try:
-            await apply_truncation(target, TruncationPlan(plan.topic, plan.topic_id, removed, cuts))
+            await apply_truncation(target, TruncationPlan(plan.topic, plan.topic_id, removed, truncations))
         except OperationError as error:
             error.reason = (
                 f"{counted(count, 'task')} sent again, but dead letters stay in {plan.topic}: {error.reason}"

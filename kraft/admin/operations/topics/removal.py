@@ -43,7 +43,7 @@ class TopicDeletionPlan(msgspec.Struct, frozen=True):
     """After the deletion: the records that the broker could not upload first."""
 
 
-class PartitionCut(msgspec.Struct, frozen=True):
+class PartitionTruncation(msgspec.Struct, frozen=True):
     """The offsets from `start_offset` and before `new_start_offset` are deleted."""
 
     partition: int
@@ -58,7 +58,7 @@ class TruncationPlan(msgspec.Struct, frozen=True):
     name: str
     topic_id: str
     records: int
-    partitions: tuple[PartitionCut, ...]
+    partitions: tuple[PartitionTruncation, ...]
     records_at_most: bool = False
 
 
@@ -142,21 +142,21 @@ async def plan_truncation(
     elif before_time_ms is not None:
         found = await checked_offsets(target, [topic], max(0, before_time_ms), keys)
         wanted = {key: ends[key] if offset < 0 else offset for key, offset in found.items()}
-    cuts = tuple(
-        PartitionCut(key[1], starts[key], max(starts[key], min(wanted[key], ends[key])), ends[key])
+    truncations = tuple(
+        PartitionTruncation(key[1], starts[key], max(starts[key], min(wanted[key], ends[key])), ends[key])
         for key in keys
     )
-    records = sum(cut.new_start_offset - cut.start_offset for cut in cuts)
-    return TruncationPlan(name, topic_id_of(topic), records, cuts, is_upper_bound(records))
+    records = sum(truncation.new_start_offset - truncation.start_offset for truncation in truncations)
+    return TruncationPlan(name, topic_id_of(topic), records, truncations, is_upper_bound(records))
 
 
 async def apply_truncation(target: Target, plan: TruncationPlan) -> TruncationPlan:
     """Delete the previewed records. The error of a partial failure names the truncated partitions."""
     topic = await require_planned_topic(target, plan.name, plan.topic_id)
     offsets = {
-        cut.partition: cut.new_start_offset
-        for cut in plan.partitions
-        if cut.new_start_offset > cut.start_offset
+        truncation.partition: truncation.new_start_offset
+        for truncation in plan.partitions
+        if truncation.new_start_offset > truncation.start_offset
     }
     failures = await _delete_records(target, topic, offsets)
     for index, error in sorted(failures.items()):
@@ -173,12 +173,12 @@ async def _delete_records(
 
     def request(indexes: Iterable[int]) -> DeleteRecordsRequest:
         topic_class = DeleteRecordsRequest.DeleteRecordsTopic
-        cuts = [
+        truncations = [
             topic_class.DeleteRecordsPartition(partition_index=index, offset=offsets[index])
             for index in indexes
         ]
         return DeleteRecordsRequest(
-            topics=[topic_class(name=topic.name, partitions=cuts)], timeout_ms=timeout_ms(target)
+            topics=[topic_class(name=topic.name, partitions=truncations)], timeout_ms=timeout_ms(target)
         )
 
     led = by_leader([topic], ((topic.name, index) for index in offsets))

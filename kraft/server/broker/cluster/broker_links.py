@@ -2,8 +2,8 @@
 
 A killed broker's links close at once, but the controller waits for a grace time. Meanwhile Metadata would
 send clients to the dead leader, and several clients then back off for a second. Leaders are therefore pinged
-before they are reported (`suspected_leaders`). Suspicion expires, so a cut link between two live brokers
-affects clients only briefly.
+before they are reported (`suspected_leaders`). Suspicion expires, so a disconnected link between two live
+brokers affects clients only briefly.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Watches a broker's contact with its cluster, and steps aside when the broker cannot do its job.
 
-A broker that is cut off (`isolation`) refuses its replicated partitions itself. A broker that only other
+A broker that is disconnected (`isolation`) refuses its replicated partitions itself. A broker that only other
 brokers cannot reach is relieved by the controller, to which all brokers report their broken links. Either way
 the broker logs one line and fails `/health`. Without replicated partitions nobody could take over, and the
 broker goes on.
@@ -27,7 +27,7 @@ REDIAL: Final = 1.0
 
 
 class ContactWatch(Part):
-    """Calls `roles_changed` when the broker is cut off, and when the broker is back."""
+    """Calls `roles_changed` when the broker is disconnected, and when the broker is back."""
 
     def __init__(
         self,
@@ -62,17 +62,17 @@ class ContactWatch(Part):
         if is_alone and not self.is_aside and not self._down_for:
             return  # the only broker has no links to watch, and is its own majority
         self._report_links(image, ran)
-        cut_off = self._isolation.cut_off_because(now, ran)
-        reason = cut_off or self._unreachable_because(image)
+        disconnected = self._isolation.disconnected_because(now, ran)
+        reason = disconnected or self._unreachable_because(image)
         is_aside = reason is not None and self._has_replicated_partitions(image)
-        was_cut_off = self._replicas.is_cut_off
-        self._replicas.set_cut_off(is_aside and cut_off is not None)
+        was_disconnected = self._replicas.is_disconnected
+        self._replicas.set_disconnected(is_aside and disconnected is not None)
         if is_aside and not self.is_aside:
             self._events.warning("broker.stepped_aside", reason=reason)
         elif self.is_aside and not is_aside:
             self._events.info("broker.returned")
         self.is_aside = is_aside
-        if self._replicas.is_cut_off != was_cut_off:
+        if self._replicas.is_disconnected != was_disconnected:
             self._roles_changed()
 
     def _report_links(self, image: MetadataImage, ran: float) -> None:

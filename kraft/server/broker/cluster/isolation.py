@@ -1,4 +1,4 @@
-"""Decides whether a broker is cut off from its cluster.
+"""Decides whether a broker is disconnected from its cluster.
 
 A broker serves while the active controller replies. Without that controller the broker asks the other
 brokers. It goes on serving if a majority of the brokers are in contact, and none knows it as fenced: then
@@ -74,8 +74,8 @@ class Isolation(Part):
         """Whether another broker may have taken over. True also right after a pause of this process."""
         return self._is_replaced() or self._contact_at(now) < now - self._timeout
 
-    def cut_off_because(self, now: float, ran: float) -> str | None:
-        """The reason why the broker is cut off, or None. The process ran `ran` seconds since the last call.
+    def disconnected_because(self, now: float, ran: float) -> str | None:
+        """Why the broker is disconnected, or None. The process ran `ran` seconds since the last call.
 
         A pause of this process is no silence of the others: their replies may wait to be read.
         """

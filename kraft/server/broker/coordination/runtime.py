@@ -78,7 +78,7 @@ MIN_TICK_INTERVAL: Final = 0.005
 BACKOFF: Final = 0.5
 """Seconds for which a shard's timers pause while its partition is unwritable."""
 
-_CUT_OFF: Final = "the broker is cut off from its cluster, or its metadata lag"
+_DISCONNECTED: Final = "the broker is disconnected from its cluster, or its metadata lag"
 
 
 class RuntimeContext(msgspec.Struct, frozen=True):
@@ -250,7 +250,7 @@ class CoordinatorRuntime(Generic[S]):
     def check_contact(self, index: int) -> None:
         """Raise NOT_COORDINATOR if this broker is isolated, and another replica may have taken over."""
         if self._may_be_replaced(index):
-            raise KafkaError(ErrorCode.NOT_COORDINATOR, _CUT_OFF)
+            raise KafkaError(ErrorCode.NOT_COORDINATOR, _DISCONNECTED)
 
     def _may_be_replaced(self, index: int) -> bool:
         if self._context.is_isolated(self._context.clock.monotonic()) and (state := self._states.get(index)):
@@ -279,7 +279,7 @@ class CoordinatorRuntime(Generic[S]):
     def _current_host(self, index: int) -> ShardHost[S] | KafkaError:
         """Like `_host`, unless the shard's state may be outdated. The shard stays loaded."""
         if self._may_be_replaced(index):
-            return KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE, _CUT_OFF)
+            return KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE, _DISCONNECTED)
         return self._host(index)
 
     def _host(self, index: int) -> ShardHost[S] | KafkaError:

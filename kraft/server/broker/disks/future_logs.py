@@ -5,7 +5,7 @@ A stop at any point of a swap leaves a log with all acknowledged records, which 
 1. The replica stops acknowledging records, and a last round is copied and synced. Appends go on.
 2. The future log becomes a stray log, which returns only if its replica has no other log.
 3. Without a pause: the stray log gets the newest records, the old log is deleted, and the stray log gets the
-   replica's name. A power cut may keep only one of the two renames. If both logs remain, `MOVED_IN` decides.
+   replica's name. A power loss may keep only one of the two renames. If both logs remain, `MOVED_IN` decides.
 4. Both log directories are synced, and the replica acknowledges records again.
 """
 

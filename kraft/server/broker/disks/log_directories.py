@@ -28,7 +28,6 @@ from kraft.process.events import Events
 from kraft.server.broker.disks.built_logs import BuiltLogs
 from kraft.server.broker.disks.closed_logs import CLOSED_LOGS, ClosedLog, read_closed_logs, write_closed_logs
 from kraft.server.broker.disks.cluster_memory import ClusterMemory
-from kraft.server.broker.disks.cut_records import CutRecords
 from kraft.server.broker.disks.deleted_logs import DeletedLogs
 from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.dirty_ranges import REPORTED_BYTES, DirtyRanges
@@ -51,6 +50,7 @@ from kraft.server.broker.disks.reserve import DiskReserve
 from kraft.server.broker.disks.shortened_logs import ShortenedLogs
 from kraft.server.broker.disks.stray_census import StrayCensus, StrayLog
 from kraft.server.broker.disks.stray_logs import STRAY, StrayLogs, move_directory
+from kraft.server.broker.disks.truncated_records import TruncatedRecords
 from kraft.server.stepping.disk_threads import in_disk_thread
 from kraft.server.system.expiry_clock import ExpiryClock
 from logstore.checkpoints import (
@@ -117,7 +117,7 @@ class LogDirectories:
         self._load_observers = load_observers
         self.dirty = {path: DirtyRanges(path, self.waits.behind) for path in paths}
         self._census = StrayCensus(storage)
-        self.cut_records = CutRecords(storage, self.reserve)
+        self.truncated_records = TruncatedRecords(storage, self.reserve)
         self.offline_logs: dict[TopicIdPartition, None] = {}
         """The logs that have gone offline, until the metadata say so."""
         self._report_offline_logs = on_offline_logs
@@ -463,7 +463,7 @@ class LogDirectories:
             lost = Recovered(log.end_offset, 0, was_synced=True)
         if lost is None:
             return
-        # A torn tail is normal after a kill or power cut. The loss of synced records is an error.
+        # A torn tail is normal after a kill or power loss. The loss of synced records is an error.
         report = self._events.error if lost.was_synced else self._events.warning
         report(
             "log.cut",

@@ -15,9 +15,9 @@ from kraft.server.stepping.disk_threads import in_disk_thread
 from logstore.disk.storage import Storage, StorageError
 from metadata.image import TopicsImage
 
-CUT: Final = ".cut"
+TRUNCATED: Final = ".cut"
 ORDERED: Final = "ordered"
-"""An empty file in the copy of a cut that an operator has ordered for a mirror."""
+"""An empty file in the copy of a truncation that an operator has ordered for a mirror."""
 _NAME: Final = re.compile(r"(.+?)-([0-9]+)(?:\.([0-9a-f]{32}|unknown)(?:\.[0-9]+)?)?(\.old|\.cut)?" + STRAY)
 
 
@@ -33,9 +33,9 @@ class StrayLog(NamedTuple):
     is_ordered: bool = False
 
     @property
-    def is_cut(self) -> bool:
-        """Whether the log has the records that a truncation has cut (see `cut_records`)."""
-        return self.directory.endswith(CUT + STRAY)
+    def is_truncated_copy(self) -> bool:
+        """Whether the log has the records that a truncation has removed (see `truncated_records`)."""
+        return self.directory.endswith(TRUNCATED + STRAY)
 
     def reason(self, topics: TopicsImage, node_id: int) -> StrayReason:
         """Why the log is stray. The metadata assign the partition of a `needed` log to this broker."""

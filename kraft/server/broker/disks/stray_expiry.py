@@ -68,7 +68,7 @@ class StrayExpiry:
 
     def _may_expire(self, stray: StrayLog) -> bool:
         """Committed records that a truncation has removed by surprise wait for a person, as a finding."""
-        has_lost_records = stray.is_cut and not stray.is_ordered
+        has_lost_records = stray.is_truncated_copy and not stray.is_ordered
         return not has_lost_records and not self._is_needed(stray)
 
 

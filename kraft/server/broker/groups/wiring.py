@@ -82,7 +82,7 @@ def group_coordinator(
 
 
 def led_partitions(replicas: Replicas, topic: str) -> list[LocalReplica]:
-    """The partitions of `topic` that this broker leads, and does not refuse because it is cut off."""
+    """The partitions of `topic` that this broker leads, and does not refuse because it is disconnected."""
     led = (partition for partition in replicas.of_topic(topic) if isinstance(partition.role, LeaderRole))
     return [partition for partition in led if not replicas.refuses(partition)]
 

@@ -1,4 +1,4 @@
-"""Keeps a broker that is cut off from telling clients who leads, since its metadata are stale.
+"""Keeps a broker that is disconnected from telling clients who leads, since its metadata are stale.
 
 The protocol has no error that makes clients ask another broker, but a closed connection does. Metadata about
 topics with one replica are still given: no other broker can lead those. So is the bare list of brokers, from
@@ -26,14 +26,14 @@ MAX_CHECKED: Final = 200
 """Topics of one request that are checked. A longer request is sent elsewhere."""
 
 
-def withhold_when_cut_off(
+def withhold_when_disconnected(
     context: BrokerContext, handlers: Mapping[ApiKey, MessageHandler]
 ) -> dict[ApiKey, MessageHandler]:
-    """The handlers, of which those that describe the cluster raise AskElsewhereError during a cut."""
+    """The handlers, of which those that describe the cluster raise AskElsewhereError during a disconnect."""
 
     def guarded(handler: MessageHandler) -> MessageHandler:
         def handle(request: Request, message: Any) -> Any:
-            if context.replicas.is_cut_off and not _cannot_be_stale(context.metadata.image, message):
+            if context.replicas.is_disconnected and not _cannot_be_stale(context.metadata.image, message):
                 raise AskElsewhereError
             return handler(request, message)
 

@@ -89,7 +89,7 @@ class MetadataFeed(Part):
     def prefer(self, leader_id: int) -> None:
         """Switch to the active controller.
 
-        Another controller may be cut off from the quorum, and get no records.
+        Another controller may be disconnected from the quorum, and get no records.
         """
         self._leader_id = leader_id
         if self._followed is not None and self._followed[0] != leader_id:

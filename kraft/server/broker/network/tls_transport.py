@@ -99,7 +99,7 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
             self._unfed = memoryview(bytes(self._unfed)) if self._unfed else _NOTHING
 
     def eof_received(self) -> bool:
-        # Many clients close without TLS's closing message. Frames have sizes, so a cut shows anyway.
+        # Many clients close without TLS's closing message. Frames have sizes, so a lost end shows anyway.
         self._has_ended = True
         self._deliver()
         return True

@@ -124,7 +124,7 @@ class RegistryService:
     async def _attempt(self, command: Command) -> Any:
         base = self._base
         if (topic := base.metadata.image.topics.get(SCHEMAS)) is None:
-            if base.replicas.is_cut_off:  # the others may have registered the first schema
+            if base.replicas.is_disconnected:  # the others may have registered the first schema
                 raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "this broker has lost its cluster")
             try:
                 return await self._execute(Visit(base, None), command)

@@ -5,7 +5,7 @@ journal. A batch holds one entry: its value is the command. Everything here bloc
 worker, one call at a time.
 
 A member of a dynamic quorum keeps two more files: the mark of `synced_mark`, and a copy of its identity
-outside the journal's directory. With these, `inspection` tells damage from a power cut and from a new disk.
+outside the journal's directory. With these, `inspection` tells damage from a power loss and from a new disk.
 A voter of a fixed quorum keeps only the mark, and only from `cluster.version` 7 on.
 """
 
@@ -64,7 +64,7 @@ class QuorumStore:
         """
         path = f"{directory}/{LOG_DIRECTORY}"
         storage.make_directory(path)
-        storage.sync_directory(directory)  # otherwise a power cut can lose the whole synced log
+        storage.sync_directory(directory)  # otherwise a power loss can lose the whole synced log
         text = storage.read_text(f"{path}/{STATE_FILE}")
         state = (Vote(0, None), None) if text is None else decode_state(text, f"{path}/{STATE_FILE}")
         snapshot = snapshots.newest(storage, path)
@@ -128,7 +128,7 @@ class QuorumStore:
                 case Append(entries):
                     self._append(entries)
                 case Truncate(index):
-                    # The truncation must be durable first, or a power cut could mix old and new entries.
+                    # The truncation must be durable first, or a power loss could mix old and new entries.
                     self._mark.lower(index - 1)
                     self._log.truncate_to(index)
                     self._sync()

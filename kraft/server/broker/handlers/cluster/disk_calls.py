@@ -12,13 +12,13 @@ from kafkawire.private.call import Nothing
 from kafkawire.private.disks import (
     MAX_LISTED_DAMAGE,
     MAX_LISTED_STRAYS,
-    CutLog,
     DamagedLog,
     DirectorySpace,
     DiskSpace,
     RemoveStrays,
     Stray,
     Strays,
+    TruncatedLog,
 )
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.disks.stray_census import StrayLog
@@ -33,13 +33,17 @@ async def describe_space(context: BrokerContext, _: Nothing) -> DiskSpace:
     for path, strays in (await context.log_directories.stray_logs()).items():
         volume, size = context.log_directories.reserve.volumes[path], sum(each.size for each in strays)
         logs = tuple(log for directory, log in damaged if directory == path)
-        cuts = tuple(
-            CutLog(absolute_path(each.directory), each.topic, each.partition, each.size, each.is_ordered)
+        truncated = tuple(
+            TruncatedLog(
+                absolute_path(each.directory), each.topic, each.partition, each.size, each.is_ordered
+            )
             for each in strays
-            if each.is_cut
+            if each.is_truncated_copy
         )
         directories.append(
-            DirectorySpace(absolute_path(path), volume.reserve, volume.is_full, len(strays), size, logs, cuts)
+            DirectorySpace(
+                absolute_path(path), volume.reserve, volume.is_full, len(strays), size, logs, truncated
+            )
         )
     return DiskSpace(tuple(directories))
 

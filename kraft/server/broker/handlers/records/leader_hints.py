@@ -21,8 +21,8 @@ LeaderHint = tuple[int, int]
 
 
 def leader_hint(context: BrokerContext, topic: TopicRef, index: int, code: int) -> LeaderHint | None:
-    """The partition's leader, if `code` means that the client's leader is outdated. None during a cut."""
-    if code not in _HINTED or context.replicas.is_cut_off:
+    """The partition's leader, if `code` says that the client's is outdated. None while disconnected."""
+    if code not in _HINTED or context.replicas.is_disconnected:
         return None
     partition = context.metadata.image.topics.partition(topic, index)
     if partition is None or not partition.has_leader:

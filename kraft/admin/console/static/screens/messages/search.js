@@ -42,7 +42,7 @@ export class Search {
         this.records = this.records.slice(-PAGE_RECORDS);
         this.changed();
       }
-      if (this.progress?.type !== "end") throw new Problem("The search was cut off", "Search again.");
+      if (this.progress?.type !== "end") throw new Problem("The search was interrupted", "Search again.");
     } catch (error) {
       if (!this.#stopper.signal.aborted) this.problem = asProblem(error);
     }

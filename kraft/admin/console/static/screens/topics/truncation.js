@@ -19,7 +19,7 @@ const EXTENTS = [
   ["end", "All"],
 ];
 
-/** @type {Column<Api.PartitionCut>[]} */
+/** @type {Column<Api.PartitionTruncation>[]} */
 const COLUMNS = [
   { title: "Partition", value: (row) => row.partition },
   numbers("Start", (row) => row.start_offset),
@@ -40,16 +40,16 @@ export function openTruncation({ name }) {
         before: extent === "time" ? asTime(typed.trim()) : typed,
         partition: partitionList(partitions),
       });
-      const cuts = plan.partitions.filter((cut) => cut.new_start_offset !== cut.start_offset);
+      const truncations = plan.partitions.filter((truncation) => truncation.new_start_offset !== truncation.start_offset);
       const view = () => [
-        figures(["Records", recordCount(plan.records)], ["Partitions", count(cuts.length)]),
-        table(cuts, { label: "Cuts", prefix: "preview_", columns: COLUMNS, key: (row) => row.partition }),
-        cuts.length
+        figures(["Records", recordCount(plan.records)], ["Partitions", count(truncations.length)]),
+        table(truncations, { label: "Partitions to truncate", prefix: "preview_", columns: COLUMNS, key: (row) => row.partition }),
+        truncations.length
           ? notice("warn", "The records cannot be restored. Groups that have not read them will miss them.")
           : notice("plain", "No record lies before this position."),
       ];
-      const message = `Truncated ${plural(cuts.length, "partition")} of ${name}.`;
-      return { id, view, blocked: !cuts.length, outcome: () => ({ message }) };
+      const message = `Truncated ${plural(truncations.length, "partition")} of ${name}.`;
+      return { id, view, blocked: !truncations.length, outcome: () => ({ message }) };
     },
   });
 }

@@ -1,4 +1,4 @@
-"""Committed records that a truncation cuts are kept as a stray log, within limits."""
+"""Committed records that a truncation removes are kept as a stray log, within limits."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 from kafkawire.records import build_batch, headers
 from kraft.process.clock import SystemClock
-from kraft.server.broker.disks import cut_records
+from kraft.server.broker.disks import truncated_records
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.stray_census import StrayCensus
 from logstore.config import LogConfig
@@ -38,7 +38,7 @@ def with_ten_committed(storage: MemoryStorage) -> LocalReplica:
     log, _ = place.open("orders", TOPIC_ID, 0, LogConfig(segment_bytes=3 * len(BATCH)))
     for _ in range(10):
         log.append_as_leader(BATCH, 0, 0)
-    outbox = PendingWork(lambda: None, place.checkpoints.log_truncated, place.cut_records.keep)
+    outbox = PendingWork(lambda: None, place.checkpoints.log_truncated, place.truncated_records.keep)
     return LocalReplica(
         "orders", (TOPIC_ID.bytes, 0), log, 1, ReplicationSettings(), outbox, high_watermark=10
     )
@@ -55,7 +55,7 @@ def kept_offsets(storage: MemoryStorage) -> list[list[int]]:
     )
 
 
-def test_the_copies_survive_a_power_cut_and_never_pass_for_the_log(storage: MemoryStorage) -> None:
+def test_the_copies_survive_a_power_loss_and_never_pass_for_the_log(storage: MemoryStorage) -> None:
     replica = with_ten_committed(storage)
     replica.truncate_to_agreement(EpochEnd(0, 4))
     replica.restart_at(2)
@@ -77,15 +77,15 @@ def test_a_full_disk_takes_no_copy_and_still_truncates(storage: MemoryStorage) -
 @pytest.mark.parametrize(
     ("limit", "value", "kept"),
     [
-        ("MAX_BYTES_PER_CUT", 2 * len(BATCH) + 1, [[2, 3], [6, 7]]),
+        ("MAX_BYTES_PER_COPY", 2 * len(BATCH) + 1, [[2, 3], [6, 7]]),
         ("MAX_BYTES", 5 * len(BATCH), [[2], [6, 7, 8, 9]]),
-        ("MAX_CUTS", 1, [[6, 7, 8, 9]]),
+        ("MAX_COPIES", 1, [[6, 7, 8, 9]]),
     ],
 )
 def test_a_limit_shortens_the_copy_and_never_holds_the_truncation_up(
     storage: MemoryStorage, monkeypatch: pytest.MonkeyPatch, limit: str, value: int, kept: list[list[int]]
 ) -> None:
-    monkeypatch.setattr(cut_records, limit, value)
+    monkeypatch.setattr(truncated_records, limit, value)
     replica = with_ten_committed(storage)
     for end in (6, 2):
         replica.truncate_to_agreement(EpochEnd(0, end))

@@ -1,6 +1,6 @@
 """Write outage of a librdkafka producer when the network around its leader breaks.
 
-    sudo .venv/bin/python -m benchmarks.cut_hosts [--combined] [--trials N] [CUT ...]
+    sudo .venv/bin/python -m benchmarks.disconnected_hosts [--combined] [--trials N] [DISCONNECT ...]
 
 Needs Linux, root, `ip` and `nft`. Three hosts run a controller and a broker each, as in docs/operations.md.
 A fourth host has the producer and the bridge. Each host is a network namespace, and no packet leaves them.
@@ -31,7 +31,7 @@ BOUND = 10.0
 """Seconds within which the producer must write again."""
 PATIENCE = 60.0
 HOLD = 5.0
-"""Seconds for which a cut lasts after the first write."""
+"""Seconds for which a disconnect lasts after the first write."""
 HOSTS = (1, 2, 3)
 CLIENT = 4
 BOOTSTRAP = ",".join(f"10.23.0.{each}:9092" for each in HOSTS)
@@ -40,7 +40,7 @@ NODES = "{ 10.23.0.2, 10.23.0.3 }"
 """The other hosts, as seen from host 1, which leads."""
 RESET = "reject with tcp reset"
 
-CUTS: dict[str, tuple[list[str], list[str]]] = {
+DISCONNECTS: dict[str, tuple[list[str], list[str]]] = {
     "all-nodes": ([f"ip saddr {NODES} drop"], [f"ip daddr {NODES} drop"]),
     "all-nodes-refused": (
         [f"ip saddr {NODES} meta l4proto tcp {RESET}"],
@@ -195,47 +195,57 @@ def create(topic: str) -> None:
     until("the topic", is_ready)
 
 
-def trial(prefix: str, cut: str, topic: str, port: int) -> bool:
-    """Cut, measure and heal. Returns whether the bound held and no record is missing."""
+def trial(prefix: str, disconnect: str, topic: str, port: int) -> bool:
+    """Disconnect, measure and heal. Returns whether the bound held and no record is missing."""
     until("healthy brokers", lambda: all(health(each, port) == 200 for each in HOSTS))
-    time.sleep(3)  # links that the last cut broke are dialled again
+    time.sleep(3)  # links that the last disconnect broke are dialled again
     create(topic)
     producer = SteadyProducer(topic)
     producer.wait_for_next()
     chains = "".join(
         f"chain {hook} {{ type filter hook {hook} priority 0; {''.join(f'{rule}; ' for rule in rules)}}}\n"
-        for hook, rules in zip(("input", "output"), CUTS[cut], strict=True)
+        for hook, rules in zip(("input", "output"), DISCONNECTS[disconnect], strict=True)
     )
     nft, began = f"ip netns exec {prefix}1 nft", time.monotonic()
-    run(f"{nft} -f -", f"define port = {port}\ntable ip cut {{\n{chains}}}\n")
+    run(f"{nft} -f -", f"define port = {port}\ntable ip disconnect {{\n{chains}}}\n")
     producer.wait_for_next()
-    ends = time.monotonic() + HOLD  # with some cuts, writes stop only later
-    until("the end of the cut", lambda: time.monotonic() > ends, producer.write)
+    ends = time.monotonic() + HOLD  # with some disconnects, writes stop only later
+    until("the end of the disconnect", lambda: time.monotonic() > ends, producer.write)
     producer.wait_for_next()
     times = sorted([began, *(each for each in producer.acknowledged.values() if each > began)])
     wait = max(later - earlier for earlier, later in itertools.pairwise(times))
     statuses = [health(each, port) for each in HOSTS]
-    run(f"{nft} delete table ip cut")
+    run(f"{nft} delete table ip disconnect")
     missing = producer.missing()
-    print(f"{cut:18} longest wait {wait:4.1f} s   /health {statuses}   missing {len(missing)}", flush=True)
+    print(
+        f"{disconnect:18} longest wait {wait:4.1f} s   /health {statuses}   missing {len(missing)}",
+        flush=True,
+    )
     return wait <= BOUND and not missing
 
 
 def main() -> int:
     """Make the hosts, and run this module again on the client's host."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("cuts", nargs="*", metavar="CUT", help=f"{', '.join(CUTS)}; all by default")
+    parser.add_argument(
+        "disconnects", nargs="*", metavar="DISCONNECT", help=f"{', '.join(DISCONNECTS)}; all by default"
+    )
     parser.add_argument("--combined", action="store_true", help="one node on each host, with both roles")
     parser.add_argument("--trials", type=int, default=1)
     parser.add_argument("--directory", type=Path, help="an empty directory that keeps the nodes' logs")
     parser.add_argument("--inside", help=argparse.SUPPRESS)
     options = parser.parse_args()
-    if unknown := set(options.cuts) - CUTS.keys():
-        parser.error(f"unknown cuts: {', '.join(sorted(unknown))}")
+    if unknown := set(options.disconnects) - DISCONNECTS.keys():
+        parser.error(f"unknown disconnects: {', '.join(sorted(unknown))}")
     if options.inside:
-        cuts = [cut for cut in options.cuts or CUTS for _ in range(options.trials)]
+        disconnects = [
+            disconnect for disconnect in options.disconnects or DISCONNECTS for _ in range(options.trials)
+        ]
         port = 9093 if options.combined else 9094
-        held = [trial(options.inside, cut, f"t{number}", port) for number, cut in enumerate(cuts)]
+        held = [
+            trial(options.inside, disconnect, f"t{number}", port)
+            for number, disconnect in enumerate(disconnects)
+        ]
         return 0 if all(held) else 1
     if os.geteuid() != 0:
         parser.error("network namespaces need root")
@@ -245,7 +255,7 @@ def main() -> int:
         namespaces(prefix),
         nodes(prefix, options.directory or Path(directory), combined=options.combined),
     ):
-        again = [sys.executable, "-m", "benchmarks.cut_hosts", "--inside", prefix, *sys.argv[1:]]
+        again = [sys.executable, "-m", "benchmarks.disconnected_hosts", "--inside", prefix, *sys.argv[1:]]
         return subprocess.run(["ip", "netns", "exec", f"{prefix}{CLIENT}", *again], check=False).returncode
 
 

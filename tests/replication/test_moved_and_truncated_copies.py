@@ -32,7 +32,7 @@ def test_a_move_syncs_the_new_copy_before_the_old_copy_goes() -> None:
 
 @pytest.mark.parametrize("copied", [0, 1])
 @pytest.mark.parametrize("is_killed", [False, True])
-def test_what_an_unclean_election_cuts_is_kept(copied: int, is_killed: bool) -> None:
+def test_what_an_unclean_election_truncates_is_kept(copied: int, is_killed: bool) -> None:
     """A kill takes the high watermark."""
     bench = Bench(2)
     bench.create((1, 2))

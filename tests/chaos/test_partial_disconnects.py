@@ -1,4 +1,4 @@
-"""Partial cuts of the network in virtual time: who leads, who steps aside, and when writes go on."""
+"""Partial disconnects of the network in virtual time: who leads, who steps aside, and when writes go on."""
 
 from __future__ import annotations
 
@@ -51,10 +51,10 @@ class Scene:
     def broker(self, broker_id: int) -> BrokerServer:
         return self.sim._machines[broker_id].process.broker
 
-    def cut(self, one: int, others: Iterable[int]) -> None:
+    def disconnect(self, one: int, others: Iterable[int]) -> None:
         for other in others:
-            self.sim._streams.cut(one, other)
-            self.sim._streams.cut(other, one)
+            self.sim._streams.disconnect(one, other)
+            self.sim._streams.disconnect(other, one)
 
     async def produce(self, broker_id: int, topic: str = "t", partition: int = 0) -> ProduceResult:
         batch = memoryview(build_batch([(0, None, b"value")]))
@@ -114,7 +114,7 @@ async def scene_of(sim: ApplicationHistory) -> AsyncIterator[Scene]:
 @scripted
 async def test_a_leader_without_any_other_node_sends_clients_elsewhere(sim: ApplicationHistory) -> None:
     async with scene_of(sim) as scene:
-        scene.cut(scene.leader, (CONTROLLER, *scene.followers))
+        scene.disconnect(scene.leader, (CONTROLLER, *scene.followers))
         async with asyncio.timeout(5):
             waited = await scene.produce(scene.leader)
         assert (waited.error_code, waited.leader) == (ErrorCode.NOT_LEADER_OR_FOLLOWER, None)
@@ -132,7 +132,7 @@ async def test_a_leader_without_any_other_node_sends_clients_elsewhere(sim: Appl
 @scripted
 async def test_a_leader_without_controllers_learns_of_its_successor(sim: ApplicationHistory) -> None:
     async with scene_of(sim) as scene:
-        scene.cut(scene.leader, (CONTROLLER,))
+        scene.disconnect(scene.leader, (CONTROLLER,))
         await sim.elapse(5)
         assert not scene.broker(scene.leader).serving
         await scene.writes_within_ten_seconds()
@@ -140,9 +140,9 @@ async def test_a_leader_without_controllers_learns_of_its_successor(sim: Applica
 
 
 @scripted
-async def test_a_leader_that_is_cut_from_its_followers_hands_over(sim: ApplicationHistory) -> None:
+async def test_a_leader_that_is_disconnected_from_its_followers_hands_over(sim: ApplicationHistory) -> None:
     async with scene_of(sim) as scene:
-        scene.cut(scene.leader, scene.followers)
+        scene.disconnect(scene.leader, scene.followers)
         await scene.writes_within_ten_seconds()
         assert set(scene.partition.isr) == set(scene.followers)
         await scene.rests()
@@ -154,7 +154,7 @@ async def test_a_leader_that_is_cut_from_its_followers_hands_over(sim: Applicati
 @simulated(histories=1, faults=set(), duration=200, config=DEFAULTS | {"replica.lag.time.max.ms": 1000})
 async def test_a_short_lag_time_leaves_successors_in_the_isr(sim: ApplicationHistory) -> None:
     async with scene_of(sim) as scene:
-        scene.cut(scene.leader, scene.followers)
+        scene.disconnect(scene.leader, scene.followers)
         await scene.writes_within_ten_seconds()
         assert scene.partition.leader in scene.followers
 
@@ -173,9 +173,11 @@ async def test_a_leader_whose_port_is_closed_goes_on_as_a_follower(sim: Applicat
 
 
 @scripted
-async def test_one_follower_that_is_cut_from_its_leader_leaves_the_isr(sim: ApplicationHistory) -> None:
+async def test_one_follower_that_is_disconnected_from_its_leader_leaves_the_isr(
+    sim: ApplicationHistory,
+) -> None:
     async with scene_of(sim) as scene:
-        scene.cut(scene.leader, scene.followers[:1])
+        scene.disconnect(scene.leader, scene.followers[:1])
         await sim.elapse(6)  # the follower has all records, and still must not return to the ISR
         assert set(scene.partition.isr) == {scene.leader, scene.followers[1]}
         await scene.rests()
@@ -215,7 +217,9 @@ async def test_brokers_serve_without_controllers_also_after_a_pause(sim: Applica
 
 
 @scripted
-async def test_coordinators_resign_during_a_cut_and_resume_in_the_same_epoch(sim: ApplicationHistory) -> None:
+async def test_coordinators_resign_during_a_disconnect_and_resume_in_the_same_epoch(
+    sim: ApplicationHistory,
+) -> None:
     async with scene_of(sim) as scene, kraft.connect("localhost:9092", transactional_id="a") as k:
         topic = k.topic("t", value=bytes)
 
@@ -226,11 +230,11 @@ async def test_coordinators_resign_during_a_cut_and_resume_in_the_same_epoch(sim
             await tx.send(topic, b"first")
         before = shards()
         async with k.transaction() as tx:
-            await tx.send(topic, b"open during the cut")
+            await tx.send(topic, b"open during the disconnect")
             await sim.elapse(1)
             sim._machines[CONTROLLER].crash(power_lost=False)
-            scene.cut(1, (2, 3))
-            scene.cut(2, (3,))
+            scene.disconnect(1, (2, 3))
+            scene.disconnect(2, (3,))
             await sim.elapse(6)
             assert shards() == [[], [], []] != before
             sim._streams.heal_all()
@@ -246,15 +250,15 @@ async def test_an_active_controller_that_no_broker_reaches_hands_over(sim: Appli
     async with scene_of(sim) as scene:
         (first,) = active()
         second, third = sorted({101, 102, 103} - {first})
-        scene.cut(first, (1, 2, 3))
-        scene.cut(third, (1, 2, 3))
+        scene.disconnect(first, (1, 2, 3))
+        scene.disconnect(third, (1, 2, 3))
         await sim.elapse(8)
         assert active() == [second]
         assert all(scene.broker(each).serving for each in (1, 2, 3))
         async with asyncio.timeout(2):
             await scene.writes_within_ten_seconds()
         sim._streams.heal_all()
-        scene.cut(second, (1,))  # one broker is not the controller's fault
+        scene.disconnect(second, (1,))  # one broker is not the controller's fault
         await sim.elapse(8)
         assert active() == [second]
 
@@ -269,7 +273,7 @@ async def test_the_active_controller_stays_if_no_other_is_reached_by_more_broker
     async with scene_of(sim) as scene:
         before = term()
         for broker_id in (1, 2, 3):
-            scene.cut(broker_id, {101, 102, 103} - {100 + broker_id})
+            scene.disconnect(broker_id, {101, 102, 103} - {100 + broker_id})
         await sim.elapse(12)
         assert term() == before
 

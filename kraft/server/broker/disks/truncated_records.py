@@ -1,4 +1,4 @@
-"""Keeps a copy of the committed records that a truncation cuts, until an operator removes the copy.
+"""Keeps a copy of the committed records that a truncation removes, until an operator removes the copy.
 
 The copy is a stray log `topic-partition.<topic id>.cut-stray` with one segment file. The directory has no
 file with a topic id, so no release takes it for a replica's log.
@@ -16,7 +16,7 @@ from kafkawire.errors import KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.disks.log_names import deleted_name, parent_of, stem_of
 from kraft.server.broker.disks.reserve import DiskReserve
-from kraft.server.broker.disks.stray_census import CUT, ORDERED, StrayCensus
+from kraft.server.broker.disks.stray_census import ORDERED, TRUNCATED, StrayCensus
 from kraft.server.broker.disks.stray_logs import STRAY
 from logstore.changes import Change, ChangeKind
 from logstore.disk.files import LOG, path_of
@@ -26,15 +26,15 @@ from logstore.segments.segment_files import FileSync
 from replication.mirrors.rules import due_cut
 from replication.partition import LocalReplica
 
-MAX_BYTES_PER_CUT: Final = 64 << 20
+MAX_BYTES_PER_COPY: Final = 64 << 20
 """The copy is written on the event loop, just before the truncation."""
 MAX_BYTES: Final = 1 << 30
-MAX_CUTS: Final = 1000
+MAX_COPIES: Final = 1000
 """The limits of one log directory. Earlier copies never give way."""
 _CHUNK: Final = 1 << 20
 
 
-class CutRecords:
+class TruncatedRecords:
     """The copies in a broker's log directories."""
 
     def __init__(self, storage: Storage, reserve: DiskReserve) -> None:
@@ -50,9 +50,11 @@ class CutRecords:
     def _keep(self, replica: LocalReplica, offset: int) -> Change:
         offset = max(offset, replica.log.local_start_offset)
         log, kept_to, directory = replica.log, offset, ""
-        cuts = [each.size for each in self._census.within(parent_of(log.directory)) if each.is_cut]
-        if len(cuts) < MAX_CUTS:
-            room = min(MAX_BYTES_PER_CUT, MAX_BYTES - sum(cuts), self._spare_bytes(log))
+        sizes = [
+            each.size for each in self._census.within(parent_of(log.directory)) if each.is_truncated_copy
+        ]
+        if len(sizes) < MAX_COPIES:
+            room = min(MAX_BYTES_PER_COPY, MAX_BYTES - sum(sizes), self._spare_bytes(log))
             with contextlib.suppress(StorageFullError):
                 directory, kept_to = yield from self._write(replica, offset, room)
         self._events.warning(
@@ -76,9 +78,9 @@ class CutRecords:
         """Returns the copy's directory and end offset. A start removes an unfinished copy."""
         storage, parent = self._storage, parent_of(replica.log.directory)
         stem = stem_of(parent, f"{replica.topic}-{replica.index}", UUID(bytes=replica.key[0]))
-        names = (f"{stem}{f'.{number}' if number else ''}{CUT}{STRAY}" for number in count())
+        names = (f"{stem}{f'.{number}' if number else ''}{TRUNCATED}{STRAY}" for number in count())
         directory = next(name for name in names if not storage.exists(name))
-        unfinished = deleted_name(storage, stem + CUT)
+        unfinished = deleted_name(storage, stem + TRUNCATED)
         try:
             storage.make_directory(unfinished)
             if _is_ordered(replica):

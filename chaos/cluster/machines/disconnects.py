@@ -1,4 +1,4 @@
-"""Cuts that take only some of a node's connections, as a wrong firewall rule or route does."""
+"""Disconnects that take only some of a node's connections, as a wrong firewall rule or route does."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from chaos.cluster.machines.nodes import KAFKA_PORT, NODE_PORT, Machine
 from chaos.cluster.machines.streams import Streams
 
 
-class NodeCut(Enum):
+class Disconnect(Enum):
     """The connections that a node loses."""
 
     CLIENTS = "clients"
@@ -25,42 +25,44 @@ class NodeCut(Enum):
     EVERYBODY = "everybody"
 
 
-CONTROLLER_CUTS = (
-    NodeCut.NODE_PORT,
-    NodeCut.PEERS,
-    NodeCut.TO_PEERS,
-    NodeCut.FROM_PEERS,
-    NodeCut.BROKERS,
-    NodeCut.CONTROLLERS,
+CONTROLLER_DISCONNECTS = (
+    Disconnect.NODE_PORT,
+    Disconnect.PEERS,
+    Disconnect.TO_PEERS,
+    Disconnect.FROM_PEERS,
+    Disconnect.BROKERS,
+    Disconnect.CONTROLLERS,
 )
 
 
-def cut_off(streams: Streams, machines: Collection[Machine], node: int, cut: NodeCut) -> Callable[[], None]:
-    """Cut connections of a node, and return the function that heals them."""
+def disconnect_node(
+    streams: Streams, machines: Collection[Machine], node: int, disconnect: Disconnect
+) -> Callable[[], None]:
+    """Break some connections of a node, and return the function that heals them."""
     others = [each for each in machines if each.node_id != node]
-    if cut in (NodeCut.BROKERS, NodeCut.CONTROLLERS):
-        others = [each for each in others if each.is_controller == (cut is NodeCut.CONTROLLERS)]
+    if disconnect in (Disconnect.BROKERS, Disconnect.CONTROLLERS):
+        others = [each for each in others if each.is_controller == (disconnect is Disconnect.CONTROLLERS)]
     outgoing = [(node, each.node_id) for each in others]
     incoming = [(each.node_id, node) for each in others]
     directions: list[tuple[int, int]] = []
     ports: list[int] = []
-    match cut:
-        case NodeCut.CLIENTS:
+    match disconnect:
+        case Disconnect.CLIENTS:
             ports = [KAFKA_PORT]
-        case NodeCut.NODE_PORT:
+        case Disconnect.NODE_PORT:
             ports = [NODE_PORT]
-        case NodeCut.TO_PEERS:
+        case Disconnect.TO_PEERS:
             directions = outgoing
-        case NodeCut.FROM_PEERS:
+        case Disconnect.FROM_PEERS:
             directions = incoming
-        case NodeCut.PEERS | NodeCut.BROKERS | NodeCut.CONTROLLERS:
+        case Disconnect.PEERS | Disconnect.BROKERS | Disconnect.CONTROLLERS:
             directions = outgoing + incoming
-        case NodeCut.EVERYBODY:
+        case Disconnect.EVERYBODY:
             directions, ports = outgoing + incoming, [KAFKA_PORT]
         case _:
-            assert_never(cut)
+            assert_never(disconnect)
     for direction in directions:
-        streams.cut(*direction)
+        streams.disconnect(*direction)
     for port in ports:
         streams.block(node, port)
 

@@ -1,4 +1,4 @@
-"""`kraft cluster` and the doctor on a real cluster, of which one path is cut."""
+"""`kraft cluster` and the doctor on a real cluster, of which one path is disconnected."""
 
 from __future__ import annotations
 
