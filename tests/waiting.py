@@ -65,6 +65,11 @@ def eventually(look: Callable[[], T], holds: Callable[[T], object] = bool, *, de
         time.sleep(_pause(waited))
 
 
+def equal_to(expected: object) -> Callable[[object], bool]:
+    """The condition that a result equals `expected`."""
+    return lambda seen: seen == expected
+
+
 def _pause(waited: float) -> float:
     """A twentieth of the wait so far: a short wait ends soon, and a long wait leaves the CPU to the nodes."""
     return min(max(waited / 20, 0.001), 0.1)

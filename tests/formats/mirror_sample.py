@@ -16,7 +16,7 @@ from kraft.admin.operations.topics.mirrored import visible_mirrors
 from logstore.producers.producers import RESET_PRODUCER_ID
 from metadata.image import SCHEMAS
 from tests.admin.mirror_views.scenes import Sites, committed, own_site, send, values
-from tests.waiting import until
+from tests.waiting import equal_to, until
 
 FOLDERS = ("mirror-source", "mirror-copy")
 
@@ -30,7 +30,7 @@ async def make(directory: Path) -> None:
         await sites.source.scraped.commit("billing", "running", 1)
         await sites.put()
         await sites.copied(running=3, promoted=3)
-        await until(lambda: committed(sites.copy, "billing"), [1].__eq__)
+        await until(lambda: committed(sites.copy, "billing"), equal_to([1]))
         await sites.promote("promoted")
         await send(sites.copy, "promoted", "own")
         await sites.put(is_paused=True, schemas=True, schemas_topic=SCHEMAS)
@@ -58,11 +58,11 @@ async def check(
             "running": (MirrorState.MIRRORING, {}),
             "promoted": (MirrorState.STOPPED, {0: 3}),
         }
-        await until(lambda: committed(sites.copy, "billing"), [1].__eq__)
+        await until(lambda: committed(sites.copy, "billing"), equal_to([1]))
         await send(sites.source, "running", "later")
         await send(sites.copy, "promoted", "later")
         await sites.source.scraped.commit("billing", "running", 4)
         await sites.put()
-        await until(lambda: committed(sites.copy, "billing"), [4].__eq__)
+        await until(lambda: committed(sites.copy, "billing"), equal_to([4]))
         assert await values(sites.copy, "running") == [*"abc", "later"]
         assert await values(sites.copy, "promoted") == [*"abc", "own", "later"]

@@ -8,7 +8,7 @@ from itertools import count
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
-from tests.waiting import PATIENCE, until
+from tests.waiting import PATIENCE, equal_to, until
 
 TOPIC = "orders"
 PARTITIONS = 3
@@ -105,7 +105,7 @@ class Reader:
                 )
             return len(self.seen)
 
-        await until(poll, total.__eq__, despite=(KafkaException,))
+        await until(poll, equal_to(total), despite=(KafkaException,))
 
 
 class Member(Reader):

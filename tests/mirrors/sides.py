@@ -30,7 +30,7 @@ from kraft.launch.local_cluster import plan_cluster
 from tests.admin.support import CommandRunner
 from tests.cluster.test_full_disks import PATIENT
 from tests.forked_nodes import forked_cluster
-from tests.waiting import FAILED_REQUESTS, PATIENCE, until
+from tests.waiting import FAILED_REQUESTS, PATIENCE, equal_to, until
 
 SETTINGS = {
     "offsets.topic.num.partitions": "2",
@@ -133,5 +133,5 @@ class Side:
 
     async def has(self, topic, expected, index=0):
         await until(
-            lambda: self.values(topic, min(expected), index), expected.__eq__, despite=FAILED_REQUESTS
+            lambda: self.values(topic, min(expected), index), equal_to(expected), despite=FAILED_REQUESTS
         )

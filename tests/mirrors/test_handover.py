@@ -7,7 +7,7 @@ import pytest
 from kraft.admin.operations.access.acl_selection import CLUSTER_NAME, Acl
 from kraft.admin.operations.mirrors.handover import lost_rights
 from tests.mirrors.sides import MIRROR, running_side
-from tests.waiting import PATIENCE, until
+from tests.waiting import PATIENCE, equal_to, until
 
 ACLS = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -35,7 +35,7 @@ async def test_a_revoked_right_does_not_return_with_a_switch(tmp_path):
         await a.kraft("acls create --principal admin --operation alter --cluster")
         await b.mirror(a, acls=True, quotas=True, schemas=True)
         await b.has("orders", {0: b"a"})
-        await until(lambda: access_of(b), (await access_of(a)).__eq__)
+        await until(lambda: access_of(b), equal_to(await access_of(a)))
 
         await b.promote()
         await a.kraft(f"schemas register stray {schema}")
@@ -59,7 +59,7 @@ async def test_a_revoked_right_does_not_return_with_a_switch(tmp_path):
         await b.kraft("quotas set --user late producer_byte_rate=2MiB")
         wanted = await access_of(b)
         assert "early" not in str(wanted)
-        await until(lambda: access_of(a), wanted.__eq__)
+        await until(lambda: access_of(a), equal_to(wanted))
 
         await a.kraft(f"{reverse} {b.bootstrap} --execute")
         assert await access_of(a) == await access_of(b) == wanted

@@ -9,7 +9,7 @@ import pytest
 import kraft
 from kafkawire.private.queues import FINISHED_TASKS, FinishedTasks
 from tests.mirrors.sides import MIRROR, running_side
-from tests.waiting import FAILED_REQUESTS, PATIENCE, until
+from tests.waiting import FAILED_REQUESTS, PATIENCE, equal_to, until
 
 pytestmark = pytest.mark.cluster
 
@@ -18,7 +18,7 @@ EXECUTE = f"--execute --wait {PATIENCE:g}s"
 
 async def has_finished(side, start, *ranges):
     expected = [FinishedTasks("jobs", 0, start, ranges)]
-    await until(lambda: side.call(FINISHED_TASKS, "mail"), expected.__eq__, despite=FAILED_REQUESTS)
+    await until(lambda: side.call(FINISHED_TASKS, "mail"), equal_to(expected), despite=FAILED_REQUESTS)
 
 
 async def drain(side):

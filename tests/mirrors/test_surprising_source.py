@@ -10,7 +10,7 @@ from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 from tests.cluster.test_full_disks import PATIENT
 from tests.mirrors.sides import Side, running_side
-from tests.waiting import PATIENCE, until
+from tests.waiting import PATIENCE, equal_to, until
 
 pytestmark = pytest.mark.cluster
 
@@ -51,5 +51,5 @@ async def test_an_unexpected_response_is_a_problem_that_passes(tmp_path):
             (tmp_path / api).unlink()
             await source.append("orders", b"a")
             await copy.has("orders", {offset: b"a"})
-            await until(problems, ().__eq__)
+            await until(problems, equal_to(()))
     assert "request.failed" in (plan.directory / f"{plan.nodes[0].name}.log").read_text()

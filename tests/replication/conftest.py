@@ -1,4 +1,10 @@
-"""A cluster by hand: real controller, logs, replicas and sessions; every message is sent by the test."""
+"""A cluster with a real controller, logs, replicas and sessions, in which the test sends every message.
+
+Brokers are numbers. `bench.produce(1)` appends a batch on broker 1. `bench.fetch(2, 1)` is one fetch of
+follower 2 from leader 1, with its reply. A record commits with the second fetch, which acknowledges the
+first. `bench.alter(1)` sends the ISR changes of broker 1 to the controller. No broker learns of the
+controller's decisions before `bench.apply_metadata()`. `bench.log_of(2)` lists (offset, leader epoch) pairs.
+"""
 
 from __future__ import annotations
 
@@ -77,13 +83,13 @@ def _through_cbor(value: Any) -> Any:
 
 
 class Waiter:
-    """Records its notifications (see `DelayedProduce`)."""
+    """A waiting produce request, which collects its outcomes (see `DelayedProduce`)."""
 
     def __init__(self) -> None:
-        self.told: list[ErrorCode] = []
+        self.outcomes: list[ErrorCode] = []
 
     def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:
-        self.told.append(error)
+        self.outcomes.append(error)
 
 
 class Host:
@@ -163,13 +169,13 @@ class Broker:
     static: Mapping[str, str] = field(default_factory=dict)
     replicas: Replicas = field(init=False)
     sessions: ReplicaSessions = field(init=False)
-    fetchers_told: list[ReplicaFetcher] = field(init=False)
+    notified_fetchers: list[ReplicaFetcher] = field(init=False)
     truncated: list[LocalReplica] = field(init=False)
     kept: list[range] = field(init=False)
     """The offsets that were to be set aside before each truncation."""
 
     def __post_init__(self) -> None:
-        self.fetchers_told = []
+        self.notified_fetchers = []
         self.truncated = []
         self.kept = []
         outbox: PendingWork[LocalReplica] = PendingWork(
@@ -183,7 +189,7 @@ class Broker:
             self.host,
             settings,
             outbox,
-            self.fetchers_told.append,
+            self.notified_fetchers.append,
             lambda _: None,
             lambda: None,
         )
@@ -269,17 +275,17 @@ class Bench:
             assert self.heartbeat(number, want_fence=True).is_fenced
 
     def create(
-        self, *replicas: tuple[int, ...], name: str = "t", hear: bool = True, **configs: object
+        self, *replicas: tuple[int, ...], name: str = "t", is_applied: bool = True, **configs: object
     ) -> None:
         """A topic with these replicas; configs with underscores for dots."""
         entries = tuple(ConfigEntry(key.replace("_", "."), str(value)) for key, value in configs.items())
-        assignments = tuple(ReplicaAssignment(number, each) for number, each in enumerate(replicas))
+        assignments = tuple(ReplicaAssignment(index, brokers) for index, brokers in enumerate(replicas))
         self.controller.ask(
             CreateTopics((NewTopic(name, assignments=assignments, configs=entries),)), self.now
         )
         assert name in self.image.topics
-        if hear:
-            self.hear()
+        if is_applied:
+            self.apply_metadata()
 
     def delete_topic(self, name: str = "t") -> None:
         self.controller.ask(DeleteTopics((name,)), self.now)
@@ -298,7 +304,7 @@ class Bench:
 
     # Brokers.
 
-    def hear(self, *numbers: int) -> None:
+    def apply_metadata(self, *numbers: int) -> None:
         """Let brokers (all if none is named) apply the latest image."""
         for number in numbers or self.brokers:
             self.brokers[number].replicas.apply(self.image, self.now)
@@ -320,7 +326,7 @@ class Bench:
         self.brokers[number] = Broker(number, host, epoch, self.brokers[number].static)
         self.register(number, clean=clean)
         self.unfence(number)
-        self.hear(number)
+        self.apply_metadata(number)
 
     # Clients.
 

@@ -71,15 +71,15 @@ def test_partitions_in_use_change_first(many: Any) -> None:
 def test_new_leaders_are_asked_for_records_after_each_slice_of_changes(many: Any) -> None:
     many.fence(1)
     begin(many, 3)
-    told = many.brokers[3].fetchers_told
-    told.clear()
+    notified = many.brokers[3].notified_fetchers
+    notified.clear()
     steps = many.brokers[3].replicas.change_roles()
     take(steps, 5)
     steps.close()
-    assert [fetcher.leader_id for fetcher in told] == [1, 2]
+    assert [fetcher.leader_id for fetcher in notified] == [1, 2]
 
 
-def test_whoever_asks_for_a_partition_finds_it_as_the_image_says(many: Any, refused: Refused) -> None:
+def test_a_request_applies_the_pending_change_of_its_partition(many: Any, refused: Refused) -> None:
     many.fetch(2, 1)
     many.fence(1)
     begin(many, 1, 2, 3)
@@ -125,14 +125,14 @@ def test_a_deleted_topic_is_gone_before_its_turn(many: Any, refused: Refused) ->
     assert many.brokers[1].host.journal.count("delete t-0") == 1
     finish(many, 1)
     assert [partition.topic for partition in many.brokers[1].replicas] == ["u"]
-    assert len([each for each in many.brokers[1].host.journal if each.startswith("delete")]) == MANY
+    assert len([call for call in many.brokers[1].host.journal if call.startswith("delete")]) == MANY
 
 
 def test_a_topic_that_is_created_anew_before_the_old_one_has_gone(many: Any) -> None:
     many.produce(1)
     many.delete_topic()
     begin(many, 1)
-    many.create(*[(1, 2, 3)] * MANY, hear=False)
+    many.create(*[(1, 2, 3)] * MANY, is_applied=False)
     begin(many, 1)
     replicas = many.brokers[1].replicas
     run(replicas.open_logs())
@@ -140,31 +140,31 @@ def test_a_topic_that_is_created_anew_before_the_old_one_has_gone(many: Any) -> 
     assert len(replicas) == MANY + 1
     assert many.partition(1).log.end_offset == 0
     journal = many.brokers[1].host.journal
-    assert [each for each in journal if each.endswith(" t-5")] == ["open t-5", "delete t-5", "open t-5"]
+    assert [call for call in journal if call.endswith(" t-5")] == ["open t-5", "delete t-5", "open t-5"]
 
 
 def test_a_topic_that_is_deleted_while_its_logs_are_opened_leaves_nothing(make_bench: Make) -> None:
     bench = make_bench()
-    bench.create(*[(1, 2, 3)] * MANY, hear=False)
+    bench.create(*[(1, 2, 3)] * MANY, is_applied=False)
     begin(bench, 1)
     replicas = bench.brokers[1].replicas
     steps = replicas.open_logs()
     opening = next(steps)
     bench.delete_topic()
-    bench.create((1, 2, 3), hear=False)
+    bench.create((1, 2, 3), is_applied=False)
     begin(bench, 1)
     opening()
     run(steps)
     assert [partition.index for partition in replicas] == [0]
     assert isinstance(bench.partition(1).role, LeaderRole)
     journal = bench.brokers[1].host.journal
-    assert len([each for each in journal if each.startswith("open")]) == OPENED_TOGETHER + 1
-    assert len([each for each in journal if each.startswith("delete")]) == OPENED_TOGETHER
+    assert len([call for call in journal if call.startswith("open")]) == OPENED_TOGETHER + 1
+    assert len([call for call in journal if call.startswith("delete")]) == OPENED_TOGETHER
 
 
 def test_a_role_that_changes_while_the_log_is_opened_is_the_later_one(make_bench: Make) -> None:
     bench = make_bench()
-    bench.create((1, 2, 3), hear=False)
+    bench.create((1, 2, 3), is_applied=False)
     begin(bench, 1)
     steps = bench.brokers[1].replicas.open_logs()
     opening = next(steps)
@@ -189,7 +189,7 @@ def test_a_replica_that_leaves_and_comes_back_before_its_turn_keeps_its_log(benc
 
 def test_topics_are_unopened_until_the_last_log_is_open(make_bench: Make) -> None:
     bench = make_bench()
-    bench.create(*[(1, 2, 3)] * MANY, hear=False)
+    bench.create(*[(1, 2, 3)] * MANY, is_applied=False)
     begin(bench, 1)
     replicas = bench.brokers[1].replicas
     steps = replicas.open_logs()
@@ -210,7 +210,7 @@ def test_a_cluster_wide_setting_is_queued_without_work_for_each_replica(make_ben
     )
     assert calls_of(lambda: replicas.begin(bench.image, bench.now)) < 100
     bench.fence(2)
-    bench.hear(1)
+    bench.apply_metadata(1)
     for replica in replicas:
         assert replica.settings.min_insync_replicas == 3
         assert replica.partition_epoch == bench.state(replica.index).partition_epoch

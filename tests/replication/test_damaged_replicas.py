@@ -32,7 +32,7 @@ def filled(make_bench: MakeBench, replicas: int = 3, min_isr: int = 2) -> Any:
 
 
 def settle(bench: Any, health: dict[int, int] | None = None, *, verifies: bool = True) -> None:
-    """Do the work of the scrubbers, fetchers and ISR changes for some rounds. `health` is that of damage."""
+    """Do the work of the scrubbers, fetchers and ISR changes for some rounds. `health` overrides DAMAGED."""
     for _ in range(8):
         bench.now += 0.6
         leader = bench.state().leader
@@ -50,7 +50,7 @@ def settle(bench: Any, health: dict[int, int] | None = None, *, verifies: bool =
             bench.fetch(follower, leader)
         bench.brokers[leader].replicas.tick(bench.now)
         bench.alter(leader)
-        bench.hear()
+        bench.apply_metadata()
         state = bench.state()
         for number in (*state.isr, *state.elr):
             assert bench.partition(number).log.end_offset >= len(WHOLE), "an electable replica was emptied"
@@ -87,7 +87,7 @@ def test_an_uncommitted_batch_that_a_lone_leader_cannot_read_does_not_stop_the_p
     bench.fence(2, 3, 1)
     for number in (1, 2, 3):
         bench.unfence(number)
-        bench.hear()
+        bench.apply_metadata()
     assert bench.state().isr == (1,)
     rot(bench, 1, 4)
     settle(bench)
@@ -103,7 +103,7 @@ def test_a_leader_that_may_have_forgotten_a_batch_takes_no_records_while_it_can_
     log.producers.note_gap(3, 4)
     rot(bench, 2, 3)
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     with pytest.raises(KafkaError, match="hands over"):
         bench.produce(2)
 
@@ -178,7 +178,7 @@ def test_an_emptied_follower_does_not_join_by_its_old_log_end(make_bench: MakeBe
     bench = filled(make_bench)
     rot(bench, 2, 1)
     bench.fence(2)
-    bench.hear()
+    bench.apply_metadata()
     bench.brokers[2].replicas.report_health(bench.partition(2), ReplicaHealth.BEYOND_REPAIR, bench.now)
     bench.fetch(2, 1)
     run(bench.partition(1).log.integrity.scrub(4096))
@@ -188,11 +188,11 @@ def test_an_emptied_follower_does_not_join_by_its_old_log_end(make_bench: MakeBe
     bench.now += 1
     bench.partition(1).note_health(2, ReplicaHealth.INTACT, bench.now)  # as by a fetch below the log start
     bench.unfence(2)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.proposals(1) == []
 
 
-def test_earlier_releases_hear_nothing_of_health(make_bench: MakeBench) -> None:
+def test_health_is_not_reported_to_earlier_releases(make_bench: MakeBench) -> None:
     bench = filled(make_bench)
     older = replay(
         bench.image, [FeatureLevelRecord(CLUSTER_VERSION, Level.BEST_COPY - 1)], bench.image.next_offset
@@ -225,25 +225,25 @@ def test_followers_beyond_repair_take_turns_if_the_writes_need_one(make_bench: M
     for _ in range(2):
         settle(bench, dict.fromkeys((2, 3), ReplicaHealth.BEYOND_REPAIR))
     assert (len(bench.state().isr), bench.log_of(2), bench.log_of(3)) == (3, WHOLE, WHOLE)
-    assert not any(bench.partition(each).log.integrity.damaged for each in (2, 3))
+    assert not any(bench.partition(broker).log.integrity.damaged for broker in (2, 3))
 
 
 def test_the_stop_of_a_leader_that_no_follower_can_pass_frees_the_partition(make_bench: MakeBench) -> None:
     """The doctor's advice. The leader's epoch begins past a damaged batch that only the leader has."""
     bench = filled(make_bench, replicas=2)
     bench.fence(2)
-    bench.hear()
+    bench.apply_metadata()
     bench.produce(1, acks=1)
     rot(bench, 1, 4)
     for step in (bench.fence, bench.unfence):
         step(1)
-        bench.hear()
+        bench.apply_metadata()
     bench.unfence(2)
-    bench.hear()
+    bench.apply_metadata()
     settle(bench)
     assert followers_without(bench.leader(1), 4) == (2,)
     for step in (bench.fence, bench.unfence):
         step(1)
-        bench.hear()
+        bench.apply_metadata()
     settle(bench)
     assert (len(bench.state().isr), bench.log_of(1)) == (2, WHOLE)

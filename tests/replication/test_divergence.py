@@ -18,7 +18,7 @@ def fail_over(bench: Any, to: int) -> None:
     others = [number for number in bench.brokers if number != to]
     bench.fence(*(number for number in others if not bench.image.brokers[number].fenced))
     bench.unfence(*others)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.state().leader == to
 
 
@@ -27,7 +27,7 @@ def all_in_sync(bench: Any, leader: int) -> None:
         if number != leader:
             bench.fetch(number, leader, times=4)
             bench.alter(leader)
-    bench.hear()
+    bench.apply_metadata()
     assert len(bench.state().isr) == len(bench.brokers)
 
 
@@ -40,16 +40,16 @@ def test_a_follower_keeps_what_lies_above_its_high_watermark(make_bench: Callabl
     waiter = bench.awaiting(1, bench.produce(1, b"acknowledged"))
     bench.fetch(2, 1)
     exchange = bench.ask(2, 1)
-    assert waiter.told == [ErrorCode.NONE]
+    assert waiter.outcomes == [ErrorCode.NONE]
     assert exchange.request.changed[0].offset == 1
     assert bench.partition(2).high_watermark == 0
     bench.restart(2, clean=True)
-    bench.hear()
+    bench.apply_metadata()
     bench.fetch(2, 1)
     bench.alter(1)
     assert bench.state().isr == (1, 2)
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.state().leader == 2
     assert bench.log_of(2) == [(0, 0)]
 
@@ -71,7 +71,7 @@ def test_a_deposed_leader_gives_up_its_uncommitted_tail(bench: Any) -> None:
     assert bench.log_of(1) == [(0, 0), (1, 1)] == bench.log_of(2)
 
 
-def test_records_of_one_epoch_of_which_the_leader_has_fewer_go(bench: Any) -> None:
+def test_a_follower_truncates_an_epoch_that_is_longer_than_the_leaders(bench: Any) -> None:
     bench.produce(1, b"a")
     bench.fetch(2, 1)
     bench.produce(1, b"b")
@@ -140,7 +140,7 @@ def _batch() -> bytes:
     return build_batch([(1_700_000_000_000, None, b"v")])
 
 
-def test_every_truncation_is_told_at_once(bench: Any) -> None:
+def test_the_shell_learns_of_each_truncation_at_once(bench: Any) -> None:
     bench.produce(1, b"a")
     fail_over(bench, 2)
     bench.fetch(1, 2)
@@ -154,10 +154,10 @@ def test_a_follower_behind_the_leaders_log_start_begins_anew(bench: Any) -> None
         bench.produce(1, b"a")
     bench.fetch(2, 1, times=2)
     bench.fence(3)
-    bench.hear(1)
+    bench.apply_metadata(1)
     bench.partition(1).log.request_start(2)
     bench.unfence(3)
-    bench.hear()
+    bench.apply_metadata()
     bench.lose_connection(3, 1)
     exchange = bench.fetch(3, 1)
     assert exchange.reply.partitions[0].error == ErrorCode.OFFSET_OUT_OF_RANGE
@@ -197,7 +197,7 @@ def test_a_reply_from_the_leader_before_is_ignored(bench: Any) -> None:
     bench.produce(1, b"a")
     exchange = bench.ask(3, 1)
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     bench.deliver(3, 1, exchange)
     assert bench.log_of(3) == []
 
@@ -211,7 +211,7 @@ def test_a_reply_to_what_was_asked_in_an_older_epoch_is_ignored(bench: Any) -> N
     fail_over(bench, 2)
     all_in_sync(bench, 2)
     bench.elect_preferred()
-    bench.hear()
+    bench.apply_metadata()
     assert bench.state().leader == 1
     before = bench.log_of(3)
     bench.deliver(3, 1, exchange)

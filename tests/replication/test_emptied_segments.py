@@ -27,9 +27,12 @@ def compacted() -> Bench:
 
 def consumed(bench: Bench, offset: int) -> list[tuple[int, int]]:
     """The last offset and the number of records of each batch in one response."""
-    while (load := (records := bench.partition(1).read(offset, 1 << 20).records).awaited) is not None:
+    records = bench.partition(1).read(offset, 1 << 20).records
+    while records.awaited is not None:
+        load = records.awaited
         load()
         load.finish()
+        records = bench.partition(1).read(offset, 1 << 20).records
     return [(header.last_offset, header.record_count) for _, header in headers(records.bytes())]
 
 

@@ -58,7 +58,7 @@ def test_replies_survive_the_wire(error: int, session: int, partitions: list[Fet
 @pytest.mark.parametrize("parse", [fetch_from_wire, fetch_reply_from_wire])
 @settings(max_examples=scaled(300))
 @given(value=anything)
-def test_what_is_none_is_an_invalid_request(parse: Any, value: Any) -> None:
+def test_arbitrary_values_are_an_invalid_request(parse: Any, value: Any) -> None:
     with pytest.raises(KafkaError) as caught:
         parse(value)
     assert caught.value.code is ErrorCode.INVALID_REQUEST

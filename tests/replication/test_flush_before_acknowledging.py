@@ -24,22 +24,22 @@ def test_a_leader_counts_itself_once_it_has_synced(make_bench: Callable[..., Any
     bench = make_bench(1)
     bench.create((1,), flush_messages=1)
     waiter = bench.awaiting(1, bench.produce(1))
-    assert waiter.told == []
+    assert waiter.outcomes == []
     bench.sync(1)
-    assert waiter.told == [ErrorCode.NONE]
+    assert waiter.outcomes == [ErrorCode.NONE]
 
 
-def test_a_follower_asks_past_what_it_has_synced_only(durable: Any) -> None:
+def test_a_follower_acknowledges_only_synced_records(durable: Any) -> None:
     """The next fetch is the acknowledgement, so it waits for the sync."""
     waiter = durable.awaiting(1, durable.produce(1))
     durable.sync(1)
     durable.fetch(2, 1)
     assert durable.log_of(2) == [(0, 0)]
     assert durable.fetch(2, 1).request.changed == []
-    assert waiter.told == []
+    assert waiter.outcomes == []
     durable.sync(2)
     assert durable.fetch(2, 1).request.changed[0].offset == 1
-    assert waiter.told == [ErrorCode.NONE]
+    assert waiter.outcomes == [ErrorCode.NONE]
 
 
 def test_a_sync_covers_what_was_there_when_it_began(durable: Any) -> None:
@@ -75,7 +75,7 @@ def test_a_new_leader_epoch_does_not_acknowledge_what_is_not_synced(make_bench: 
     for number in (2, 3):
         bench.fetch(number, 1)
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.state().leader == 2
     assert bench.fetch(3, 2).request.changed == []
     assert bench.partition(2).high_watermark == 0
@@ -89,16 +89,16 @@ def test_a_new_leader_syncs_what_it_has_not_synced(durable: Any) -> None:
     durable.fetch(2, 1)
     durable.brokers[2].replicas.outbox.unsynced.clear()
     durable.fence(1)
-    durable.hear()
+    durable.apply_metadata()
     assert durable.state().leader == 2
     assert list(durable.brokers[2].replicas.outbox.unsynced) == [durable.partition(2)]
     durable.sync(2)
     durable.unfence(1)
-    durable.hear()
+    durable.apply_metadata()
     durable.sync(1)
     durable.fetch(1, 2, times=2)
     durable.alter(2)
-    durable.hear()
+    durable.apply_metadata()
     assert durable.partition(2).high_watermark == 1
 
 
@@ -106,7 +106,7 @@ def test_a_process_that_was_killed_syncs_what_it_finds_before_it_claims_it(durab
     durable.produce(1)
     durable.fetch(2, 1)
     durable.restart(2)
-    durable.hear()
+    durable.apply_metadata()
     assert durable.fetch(2, 1).request.changed == []
     durable.sync(2)
     assert durable.fetch(2, 1).request.changed[0].offset == 1
@@ -117,14 +117,14 @@ def test_settings_that_begin_to_ask_for_syncs_ask_at_once(make_bench: Callable[.
     bench.create((1,))
     bench.produce(1)
     bench.configure(flush_messages=1)
-    bench.hear()
+    bench.apply_metadata()
     assert list(bench.brokers[1].replicas.outbox.unsynced) == [bench.partition(1)]
     waiter = bench.awaiting(1, bench.produce(1))
     bench.sync(1)
-    assert waiter.told == [ErrorCode.NONE]
+    assert waiter.outcomes == [ErrorCode.NONE]
 
 
-def test_a_truncated_log_holds_what_is_left(make_bench: Callable[..., Any]) -> None:
+def test_the_rest_of_a_truncated_log_stays_durable(make_bench: Callable[..., Any]) -> None:
     bench = make_bench(2)
     bench.create((1, 2), flush_messages=1)
     for value in (b"a", b"b"):
@@ -133,9 +133,9 @@ def test_a_truncated_log_holds_what_is_left(make_bench: Callable[..., Any]) -> N
     bench.fetch(2, 1, max_bytes=1)
     bench.sync(2)
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     bench.unfence(1)
-    bench.hear()
+    bench.apply_metadata()
     bench.fetch(1, 2, times=2)
     assert bench.partition(1).durable_end() == bench.partition(1).log.end_offset == 1
 
@@ -147,11 +147,11 @@ def test_acknowledged_records_survive_a_power_loss_of_everybody(durable: Any) ->
     durable.fetch(2, 1)
     durable.sync(2)
     durable.fetch(2, 1)
-    assert waiter.told == [ErrorCode.NONE]
+    assert waiter.outcomes == [ErrorCode.NONE]
     durable.produce(1, b"not acknowledged")
     for number in (1, 2):
         durable.restart(number, power_lost=True)
-    durable.hear()
+    durable.apply_metadata()
     assert durable.log_of(1)[:1] == durable.log_of(2)[:1] == [(0, 0)]
 
 
@@ -159,7 +159,7 @@ def test_partitions_that_are_gone_take_no_notice_of_a_sync(durable: Any) -> None
     durable.produce(1)
     partition = durable.partition(1)
     durable.delete_topic()
-    durable.hear()
+    durable.apply_metadata()
     assert durable.brokers[1].replicas.outbox.unsynced == {}
     assert durable.brokers[1].replicas.synced({partition: 1}, durable.now) == []
 

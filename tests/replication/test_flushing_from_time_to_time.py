@@ -39,10 +39,10 @@ def test_so_many_records_are_synced_together(make_bench: Callable[..., Any]) -> 
     for _ in range(7):
         waiter = bench.awaiting(1, bench.produce(1))
         bench.fetch(2, 1, times=2)
-        assert waiter.told == [ErrorCode.NONE]
+        assert waiter.outcomes == [ErrorCode.NONE]
         asked.append((asked_for(bench, 1), asked_for(bench, 2)))
-    assert [each for each, _ in asked] == [False, False, True, False, False, True, False]
-    assert [each for _, each in asked] == [False, False, True, False, False, True, False]
+    assert [by_leader for by_leader, _ in asked] == [False, False, True, False, False, True, False]
+    assert [by_follower for _, by_follower in asked] == [False, False, True, False, False, True, False]
 
 
 def test_what_was_synced_for_another_reason_does_not_count(make_bench: Callable[..., Any]) -> None:

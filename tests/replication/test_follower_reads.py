@@ -28,6 +28,11 @@ class Wakes:
         self.count += 1
 
 
+def near(*brokers: int) -> Callable[[int], bool]:
+    """The `is_near` of a consumer in the rack of these brokers."""
+    return lambda broker: broker in brokers
+
+
 def read(bench: Any, broker: int, offset: int, **options: Any) -> ClientRead:
     partition: LocalReplica = bench.partition(broker)
     return partition.read(offset, 1 << 20, leader_only=False, **options)
@@ -89,7 +94,7 @@ def test_only_the_leaders_log_start_makes_an_offset_out_of_range(filled: Any, re
 def test_a_follower_that_leaves_the_isr_sends_its_consumers_away(filled: Any, refused: Refused) -> None:
     wakes = Wakes(filled.partition(2))
     filled.fence(2)
-    filled.hear()
+    filled.apply_metadata()
     assert wakes.count
     assert refused(read, filled, 2, 0) is ELSEWHERE
 
@@ -98,7 +103,7 @@ def test_a_follower_serves_nothing_until_the_new_leader_accepts_its_log(
     filled: Any, refused: Refused
 ) -> None:
     filled.fence(1)
-    filled.hear()
+    filled.apply_metadata()
     assert refused(read, filled, 3, 0) is ELSEWHERE
     replicate(filled, 2, (3,))
     assert read(filled, 3, 0).records.next_offset == 3
@@ -122,20 +127,20 @@ def test_a_follower_that_is_copied_anew_serves_once_it_has_caught_up(filled: Any
 
 def test_the_leader_chooses_a_near_in_sync_follower_that_has_the_offset(filled: Any) -> None:
     leader = filled.partition(1)
-    assert leader.choose_follower(0, {2}.__contains__) == 2
-    assert leader.choose_follower(0, {4}.__contains__) == -1
-    assert filled.partition(3).choose_follower(0, {2}.__contains__) == -1
+    assert leader.choose_follower(0, near(2)) == 2
+    assert leader.choose_follower(0, near(4)) == -1
+    assert filled.partition(3).choose_follower(0, near(2)) == -1
     filled.produce(1)
     filled.fetch(2, 1, times=2)
-    assert leader.choose_follower(0, {2, 3}.__contains__) == 2
-    assert leader.choose_follower(4, {3}.__contains__) == -1
+    assert leader.choose_follower(0, near(2, 3)) == 2
+    assert leader.choose_follower(4, near(3)) == -1
     filled.fence(2)
-    filled.hear()
-    assert leader.choose_follower(0, {2}.__contains__) == -1
+    filled.apply_metadata()
+    assert leader.choose_follower(0, near(2)) == -1
 
 
 def test_only_a_follower_with_consumers_gets_a_high_watermark_at_once(filled: Any) -> None:
-    filled.partition(1).choose_follower(0, {2}.__contains__)
+    filled.partition(1).choose_follower(0, near(2))
     filled.produce(1)
     filled.fetch(2, 1, times=2)
     filled.fetch(3, 1)
@@ -150,7 +155,7 @@ def test_only_a_follower_with_consumers_gets_a_high_watermark_at_once(filled: An
 
 def test_the_leader_names_the_end_of_a_consumers_last_epoch(filled: Any, refused: Refused) -> None:
     filled.fence(1)
-    filled.hear()
+    filled.apply_metadata()
     filled.produce(2)
     replicate(filled, 2, (3,))
     for offset in (4, 100):

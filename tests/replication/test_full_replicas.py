@@ -40,7 +40,7 @@ def settle(bench: Any, leader: int = 1) -> None:
             bench.fetch(follower, leader)
         bench.brokers[leader].replicas.tick(bench.now)
         bench.alter(leader)
-        bench.hear()
+        bench.apply_metadata()
 
 
 def fill(bench: Any, *numbers: int, leader: int = 1) -> None:
@@ -59,7 +59,7 @@ def test_a_full_follower_leaves_the_isr_at_the_next_write_and_returns_with_room(
     assert bench.state().isr == (1, 2, 3)
     waiter = bench.awaiting(1, bench.produce(1))
     settle(bench)
-    assert (bench.state().isr, waiter.told, bench.log_of(3)) == ((1, 2), [ErrorCode.NONE], [(0, 0)])
+    assert (bench.state().isr, waiter.outcomes, bench.log_of(3)) == ((1, 2), [ErrorCode.NONE], [(0, 0)])
 
     bench.brokers[3].replicas.set_full(None)
     settle(bench)
@@ -71,13 +71,13 @@ def test_a_full_leader_hands_over_at_the_next_write(bench: Any, refused: Refused
     assert bench.state().leader == 1
     assert refused(bench.produce, 1) is ErrorCode.KAFKA_STORAGE_ERROR
     assert bench.alter(1) == [ErrorCode.NEW_LEADER_ELECTED]
-    bench.hear()
+    bench.apply_metadata()
     waiter = bench.awaiting(2, bench.produce(2))
     settle(bench, leader=2)
-    assert (bench.state().isr, waiter.told, bench.log_of(1)) == ((2, 3), [ErrorCode.NONE], [(0, 0)])
+    assert (bench.state().isr, waiter.outcomes, bench.log_of(1)) == ((2, 3), [ErrorCode.NONE], [(0, 0)])
 
 
-def test_a_leader_does_not_hand_over_to_followers_that_it_has_not_heard(
+def test_a_leader_does_not_hand_over_to_followers_that_have_not_fetched(
     make_bench: Callable[..., Any], refused: Refused
 ) -> None:
     bench = make_bench()
@@ -101,7 +101,7 @@ def test_without_enough_room_clients_are_refused_and_markers_are_committed(
         bench.deliver(follower, 1, exchange)
     marker = bench.awaiting(1, append_marker(bench))
     settle(bench)
-    assert (under_way.told, marker.told) == ([ErrorCode.NONE], [ErrorCode.NONE])
+    assert (under_way.outcomes, marker.outcomes) == ([ErrorCode.NONE], [ErrorCode.NONE])
     assert (bench.state().leader, bench.state().isr) == (1, (1, 2, 3))
 
 
@@ -111,7 +111,7 @@ def test_a_needed_full_follower_copies_only_a_small_tail(bench: Any, size: int, 
     bench.produce(1, bytes(size))
     settle(bench)
     bench.fence(2)
-    bench.hear()
+    bench.apply_metadata()
     settle(bench)
     assert bench.state().isr == isr
 
@@ -140,17 +140,17 @@ def test_a_follower_without_space_acknowledges_only_what_it_has_synced(
     assert bench.log_of(2) == [(0, 0)]
     bench.now += 1
     bench.fetch(2, 1)
-    assert first.told == []
+    assert first.outcomes == []
     bench.sync(2)
     bench.fetch(2, 1)
-    assert (first.told, second.told) == ([ErrorCode.NONE], [])
+    assert (first.outcomes, second.outcomes) == ([ErrorCode.NONE], [])
 
     storage.capacity = None
     bench.now += 1
     bench.fetch(2, 1)
     bench.sync(2)
     bench.fetch(2, 1)
-    assert second.told == [ErrorCode.NONE]
+    assert second.outcomes == [ErrorCode.NONE]
 
 
 def test_below_the_feature_level_no_broker_tells_of_its_disk(bench: Any, refused: Refused) -> None:

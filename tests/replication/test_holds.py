@@ -1,5 +1,7 @@
 """Features restrain a replica through named holds, and the replica knows none of the features."""
 
+import ast
+
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
@@ -17,6 +19,13 @@ def test_the_replica_imports_no_feature():
     )
     imports = imported(parsed(ROOT / "replication/partition.py"))
     assert [name for name in imports if name.startswith(features)] == []
+
+
+def test_no_name_in_the_replica_is_a_feature():
+    code = parsed(ROOT / "replication/partition.py")
+    names = {getattr(node, field, None) for node in ast.walk(code) for field in ("name", "arg", "attr")}
+    features = ("mirror", "tier", "backup", "bucket", "reserve", "full")
+    assert [name for name in names if name and any(feature in name for feature in features)] == []
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ def out_of_sync(bench: Any, number: int = 3) -> None:
     """Fence a follower and let it come back: it is out of the ISR."""
     bench.fence(number)
     bench.unfence(number)
-    bench.hear()
+    bench.apply_metadata()
     assert number not in bench.state().isr
 
 
@@ -51,7 +51,7 @@ def test_a_follower_short_of_the_high_watermark_does_not_join(bench: Any) -> Non
     bench.fetch(3, 1, max_bytes=1)
     assert bench.proposals(1) == []
     bench.fetch(3, 1, max_bytes=1)
-    assert [change.members[-1][0] for _, change in bench.proposals(1)] == [3]
+    assert [set(dict(change.members)) for _, change in bench.proposals(1)] == [ALL]
 
 
 def test_a_follower_joins_only_once_it_has_reached_the_start_of_the_leaders_epoch(
@@ -65,7 +65,7 @@ def test_a_follower_joins_only_once_it_has_reached_the_start_of_the_leaders_epoc
     bench.fetch(2, 1, times=2)
     out_of_sync(bench)
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.partition(2).high_watermark == 0
     assert bench.leader(2).start_offset == 1
     bench.fetch(3, 2)
@@ -84,10 +84,10 @@ def test_the_high_watermark_waits_for_a_proposed_member(bench: Any) -> None:
     bench.fetch(2, 1, times=2)
     bench.now += 100.0
     bench.partition(1).tick(bench.now - 96.0)
-    assert waiter.told == []
+    assert waiter.outcomes == []
     assert bench.partition(1).high_watermark == 0
     bench.fetch(3, 1, times=2)
-    assert waiter.told == [ErrorCode.NONE]
+    assert waiter.outcomes == [ErrorCode.NONE]
 
 
 def test_a_new_leader_does_not_wait_for_a_replica_that_was_not_in_sync(bench: Any) -> None:
@@ -96,7 +96,7 @@ def test_a_new_leader_does_not_wait_for_a_replica_that_was_not_in_sync(bench: An
     bench.fetch(2, 1, times=2)
     out_of_sync(bench)
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.state().isr == (2,)
     bench.ask(3, 2)
     assert bench.awaiting(2, bench.produce(2)) is None
@@ -110,11 +110,11 @@ def test_a_replica_that_a_reassignment_adds_does_not_hold_the_high_watermark_bac
     bench.produce(1)
     bench.fetch(2, 1, times=2)
     bench.controller.ask(AlterPartitionReassignments((Reassignment("t", 0, (1, 2, 3)),)), bench.now)
-    bench.hear()
+    bench.apply_metadata()
     bench.ask(3, 1)
     waiter = bench.awaiting(1, bench.produce(1))
     bench.fetch(2, 1, times=2)
-    assert waiter.told == [ErrorCode.NONE]
+    assert waiter.outcomes == [ErrorCode.NONE]
 
 
 def test_a_replica_that_joins_short_of_the_end_has_time_to_reach_it(make_bench: Callable[..., Any]) -> None:
@@ -126,7 +126,7 @@ def test_a_replica_that_joins_short_of_the_end_has_time_to_reach_it(make_bench: 
     bench.produce(1, b"b")
     bench.produce(1, b"c")
     bench.controller.ask(AlterPartitionReassignments((Reassignment("t", 0, (1, 2, 3)),)), bench.now)
-    bench.hear()
+    bench.apply_metadata()
     bench.fetch(3, 1, max_bytes=1)
     bench.sync(3)
     bench.fetch(3, 1, max_bytes=1)
@@ -148,15 +148,15 @@ def test_the_high_watermark_waits_for_members_until_their_removal_is_committed(b
     bench.partition(1).tick(bench.now)
     assert bench.leader(1).isr == PendingShrink(CommittedIsr(ALL, 0), frozenset({3}))
     bench.partition(1).reconsider_isr(bench.now)
-    assert waiter.told == []
+    assert waiter.outcomes == []
     assert bench.alter(1) == [ErrorCode.NONE]
     assert bench.state().isr == (1, 2)
-    assert waiter.told == []
-    bench.hear(1)
-    assert waiter.told == [ErrorCode.NONE]
+    assert waiter.outcomes == []
+    bench.apply_metadata(1)
+    assert waiter.outcomes == [ErrorCode.NONE]
 
 
-def test_a_follower_that_reached_what_was_the_end_is_not_behind(bench: Any) -> None:
+def test_a_follower_at_the_previous_log_end_is_caught_up(bench: Any) -> None:
     """Under constant load, a follower is caught up once it reaches the log end as of its previous fetch."""
     bench.produce(1)
     for _ in range(30):
@@ -209,8 +209,8 @@ def test_a_lost_reply_leaves_the_maximal_isr(bench: Any) -> None:
     bench.fetch(2, 1, times=2)
     bench.now += 20.0
     partition.reconsider_isr(bench.now)
-    assert waiter.told == []
-    bench.hear()
+    assert waiter.outcomes == []
+    bench.apply_metadata()
     assert bench.leader(1).isr == CommittedIsr(ALL, bench.state().partition_epoch)
 
 
@@ -237,11 +237,11 @@ def test_only_a_refusal_that_is_certain_takes_a_proposal_back(bench: Any, error:
 def test_a_fenced_broker_is_not_proposed(bench: Any) -> None:
     """KIP-841: the leader knows who is fenced."""
     bench.fence(3)
-    bench.hear()
+    bench.apply_metadata()
     bench.fetch(3, 1)
     assert bench.proposals(1) == []
     bench.unfence(3)
-    bench.hear(1)
+    bench.apply_metadata(1)
     assert len(bench.proposals(1)) == 1
 
 
@@ -249,7 +249,7 @@ def test_a_leaving_broker_is_not_added_back(bench: Any) -> None:
     """KIP-841: a broker in controlled shutdown is not proposed either."""
     bench.create((3, 1, 2), name="u")
     bench.heartbeat(3, want_shutdown=True)
-    bench.hear()
+    bench.apply_metadata()
     assert 3 not in bench.state().isr
     bench.fetch(3, 1)
     assert bench.proposals(1) == []
@@ -282,9 +282,9 @@ def test_a_refusal_lets_the_high_watermark_go_on(bench: Any) -> None:
     waiter = bench.awaiting(1, bench.produce(1), timeout=100.0)
     bench.now += 11.0
     bench.fetch(2, 1, times=2)
-    assert waiter.told == []
+    assert waiter.outcomes == []
     partition.isr_change_refused(change, ErrorCode.INELIGIBLE_REPLICA, bench.now)
-    assert waiter.told == [ErrorCode.NONE]
+    assert waiter.outcomes == [ErrorCode.NONE]
 
 
 def test_a_broker_that_came_back_empty_does_not_join_by_a_change_in_flight(bench: Any) -> None:
@@ -314,7 +314,7 @@ def test_a_proposal_names_the_process_that_caught_up(bench: Any) -> None:
     bench.restart(3)
     host.delete(bench.partition(3).log)
     bench.restart(3)
-    bench.hear()
+    bench.apply_metadata()
     bench.lose_connection(3, 1)
     bench.fetch(3, 1)
     assert bench.leader(1).followers[3].end_offset == 0
@@ -334,16 +334,21 @@ def test_a_new_leader_takes_no_acknowledgement_of_a_process_that_was_replaced(be
     bench.fetch(3, 1, times=2)
     replaced = bench.brokers[3].epoch
     bench.restart(3, clean=True)
-    bench.hear()
+    bench.apply_metadata()
     bench.fetch(3, 1, times=2)
     assert bench.alter(1) == [ErrorCode.NONE]
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     leader = bench.partition(2)
     with pytest.raises(KafkaError) as refused:
-        leader.fetched_by(3, replaced, leader.leader_epoch, 1, 0, bench.now)
+        leader.fetched_by(3, replaced, leader.leader_epoch, offset=1, last_epoch=0, now=bench.now)
     assert refused.value.code is ErrorCode.NOT_LEADER_OR_FOLLOWER
-    assert leader.fetched_by(3, bench.brokers[3].epoch, leader.leader_epoch, 1, 0, bench.now) is None
+    assert (
+        leader.fetched_by(
+            3, bench.brokers[3].epoch, leader.leader_epoch, offset=1, last_epoch=0, now=bench.now
+        )
+        is None
+    )
 
 
 def test_members_are_named_with_the_epochs_in_which_they_fetched(bench: Any) -> None:
@@ -371,7 +376,7 @@ def test_replies_of_an_earlier_leadership_change_nothing(bench: Any) -> None:
     bench.fetch(3, 1)
     ((partition, change),) = bench.proposals(1)
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     role = partition.role
     partition.isr_changed(change, ALL, 99, bench.now)
     partition.isr_change_refused(change, ErrorCode.INELIGIBLE_REPLICA, bench.now)
@@ -385,7 +390,7 @@ def test_metadata_that_overtakes_the_reply_wins(bench: Any) -> None:
     ((partition, change),) = bench.proposals(1)
     result = bench.decide(1, change)
     bench.fence(2)
-    bench.hear(1)
+    bench.apply_metadata(1)
     assert members(bench) == {1, 3}
     bench.deliver_result(partition, change, result)
     assert members(bench) == {1, 3}
@@ -405,7 +410,7 @@ def test_min_insync_replicas_is_raised_in_the_same_step_in_which_a_member_leaves
     bench.configure(min_insync_replicas=2)
     bench.fence(2)
     assert bench.state().elr == (2,)
-    bench.hear(1)
+    bench.apply_metadata(1)
     assert bench.partition(1).high_watermark == 0
 
 
@@ -422,7 +427,7 @@ def test_a_smaller_isr_counts_once_the_metadata_tells_of_it(make_bench: Callable
     assert bench.alter(1) == [ErrorCode.NONE]
     assert bench.state().elr == (2,)
     assert bench.partition(1).high_watermark == 0
-    bench.hear(1)
+    bench.apply_metadata(1)
     assert bench.partition(1).high_watermark == 0
     assert members(bench) == {1}
 
@@ -442,7 +447,7 @@ def test_an_isr_that_grows_to_what_was_enough_counts_once_the_metadata_tells_of_
     bench.now += 11.0
     bench.partition(1).tick(bench.now)
     assert bench.alter(1) == [ErrorCode.NONE]
-    bench.hear()
+    bench.apply_metadata()
     assert members(bench) == {1}
     assert bench.state().elr == (2, 3)
     bench.fetch(2, 1, times=2)
@@ -451,7 +456,7 @@ def test_an_isr_that_grows_to_what_was_enough_counts_once_the_metadata_tells_of_
     assert bench.state().isr == (1, 2)
     assert bench.state().elr == (3,)
     assert bench.partition(1).high_watermark == 0
-    bench.hear(1)
+    bench.apply_metadata(1)
     assert bench.partition(1).high_watermark == 0
     assert members(bench) == {1, 2}
 
@@ -467,14 +472,14 @@ def test_the_controllers_file_and_the_brokers_may_differ_about_min_insync_replic
     bench.create((1, 2))
     bench.fetch(2, 1)
     bench.fence(2)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.state().elr == (2,)
     with pytest.raises(KafkaError) as refused:
         bench.produce(1)
     assert refused.value.code is ErrorCode.NOT_ENOUGH_REPLICAS
     bench.fence(1)
     bench.unfence(2)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.state().leader == 2
     assert bench.partition(2).high_watermark == bench.partition(1).high_watermark
 
@@ -482,7 +487,7 @@ def test_the_controllers_file_and_the_brokers_may_differ_about_min_insync_replic
 def test_a_partition_at_rest_takes_no_work_as_time_passes(bench: Any) -> None:
     replicas = bench.brokers[1].replicas
 
-    def looks() -> int:
+    def checked_partitions() -> int:
         bench.now += 0.1
         before = len(replicas.outbox.awake)
         replicas.tick(bench.now)
@@ -492,14 +497,15 @@ def test_a_partition_at_rest_takes_no_work_as_time_passes(bench: Any) -> None:
     for _ in range(2):
         bench.fetch(2, 1)
         bench.fetch(3, 1)
-    assert [looks() for _ in range(MAX_IDLE_CHECKS + 3)][-2:] == [1, 0], (
+    assert [checked_partitions() for _ in range(MAX_IDLE_CHECKS + 3)][-2:] == [1, 0], (
         "of thousands of partitions most are at rest"
     )
     bench.produce(1)
-    assert looks() == 1
+    assert checked_partitions() == 1
     bench.now += LAG
-    looks()
-    assert sorted(broker for broker, _ in bench.proposals(1)[0][1].members) == [1]
+    checked_partitions()
+    ((_, change),) = bench.proposals(1)
+    assert sorted(broker for broker, _ in change.members) == [1]
 
 
 def test_a_partition_whose_missing_replica_is_away_is_at_rest(bench: Any) -> None:
@@ -508,15 +514,16 @@ def test_a_partition_whose_missing_replica_is_away_is_at_rest(bench: Any) -> Non
         bench.fetch(2, 1)
         bench.fetch(3, 1)
     bench.fence(3)
-    bench.hear()
+    bench.apply_metadata()
     replicas = bench.brokers[1].replicas
     replicas.tick(bench.now)
     assert not replicas.outbox.awake
     bench.fetch(3, 1)
     assert bench.proposals(1) == []
     bench.unfence(3)
-    bench.hear()
-    assert sorted(broker for broker, _ in bench.proposals(1)[0][1].members) == [1, 2, 3]
+    bench.apply_metadata()
+    ((_, change),) = bench.proposals(1)
+    assert sorted(broker for broker, _ in change.members) == [1, 2, 3]
 
 
 def test_a_silent_follower_stays_out_of_an_isr_below_the_minimum(make_bench: Callable[..., Any]) -> None:
@@ -531,9 +538,9 @@ def test_a_silent_follower_stays_out_of_an_isr_below_the_minimum(make_bench: Cal
         bench.now += 0.6
         bench.partition(1).tick(bench.now)
         bench.alter(1)
-        bench.hear()
+        bench.apply_metadata()
     assert bench.state().isr == (1,)
     bench.fetch(2, 1, times=2)
     bench.alter(1)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.partition(1).high_watermark == 1

@@ -55,7 +55,9 @@ def test_nothing_commits_that_a_member_of_the_maximal_isr_lacks(leader: LeaderRo
 
 
 @given(leaders(), times, st.integers(0, 20))
-def test_only_who_has_everything_is_proposed(leader: LeaderRole, now: float, high_watermark: int) -> None:
+def test_only_a_follower_with_all_committed_records_is_proposed(
+    leader: LeaderRole, now: float, high_watermark: int
+) -> None:
     before = leader.isr
     for broker, follower in leader.followers.items():
         if leader.proposes_to_add(broker, high_watermark, now):
@@ -69,7 +71,9 @@ def test_only_who_has_everything_is_proposed(leader: LeaderRole, now: float, hig
 
 
 @given(leaders(), times, st.integers(0, 20))
-def test_a_sent_change_takes_nobody_along(leader: LeaderRole, now: float, high_watermark: int) -> None:
+def test_no_follower_is_added_to_a_change_that_was_sent(
+    leader: LeaderRole, now: float, high_watermark: int
+) -> None:
     before, leader.is_proposal_sent = leader.isr, True
     if not isinstance(before, CommittedIsr):
         assert not any(leader.proposes_to_add(broker, high_watermark, now) for broker in leader.followers)
@@ -77,7 +81,7 @@ def test_a_sent_change_takes_nobody_along(leader: LeaderRole, now: float, high_w
 
 
 @given(leaders(), times)
-def test_only_who_is_behind_is_to_go_and_never_the_leader(leader: LeaderRole, now: float) -> None:
+def test_only_lagging_followers_are_removed_and_never_the_leader(leader: LeaderRole, now: float) -> None:
     before = leader.isr
     if leader.proposes_to_remove(20, now, LAG):
         assert isinstance(leader.isr, PendingShrink)
@@ -99,7 +103,7 @@ def test_a_proposal_names_every_member_once(leader: LeaderRole, epoch: int) -> N
     assert dict(members)[1] == epoch
 
 
-class Told:
+class RecordingWaiter:
     def __init__(self, offset: int, deadline: float) -> None:
         self.offset = offset
         self.deadline = deadline
@@ -121,7 +125,7 @@ steps = st.lists(
 @given(steps)
 def test_each_waiter_is_told_once_and_for_the_right_reason(taken: list[Any]) -> None:
     waits = ProducePurgatory()
-    waiters: list[Told] = []
+    waiters: list[RecordingWaiter] = []
     end = 0
     partition: Any = None
     for step in taken:
@@ -129,7 +133,7 @@ def test_each_waiter_is_told_once_and_for_the_right_reason(taken: list[Any]) -> 
         match step:
             case ("add", growth, deadline):
                 end += growth
-                waiters.append(Told(end, deadline))
+                waiters.append(RecordingWaiter(end, deadline))
                 waits.add(end, deadline, waiters[-1])
                 continue
             case ("release", back):

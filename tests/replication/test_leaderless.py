@@ -18,7 +18,7 @@ from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 
 KEY = (bytes(16), 0)
-LEADERLESS = PartitionImage((1, 2), (), -1, 99, 99)
+LEADERLESS = PartitionImage(replicas=(1, 2), isr=(), leader=-1, leader_epoch=99, partition_epoch=99)
 
 
 def reported(*epochs: int, start: int = 0):

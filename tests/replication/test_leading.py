@@ -19,9 +19,9 @@ def test_acks_all_is_answered_when_every_in_sync_replica_has_it(bench: Any) -> N
     waiter = bench.awaiting(1, bench.produce(1, b"a"))
     bench.fetch(2, 1, times=2)
     bench.fetch(3, 1)
-    assert waiter.told == []
+    assert waiter.outcomes == []
     bench.fetch(3, 1)
-    assert waiter.told == [ErrorCode.NONE]
+    assert waiter.outcomes == [ErrorCode.NONE]
     assert bench.partition(1).high_watermark == 1
 
 
@@ -38,7 +38,7 @@ def test_waiters_are_released_in_order_up_to_the_high_watermark(bench: Any) -> N
     bench.fetch(2, 1, times=2)
     bench.fetch(3, 1, times=2)
     second = bench.awaiting(1, bench.produce(1, b"b"))
-    assert (first.told, second.told) == ([ErrorCode.NONE], [])
+    assert (first.outcomes, second.outcomes) == ([ErrorCode.NONE], [])
 
 
 def test_acks_all_is_refused_under_min_insync_replicas(
@@ -47,7 +47,7 @@ def test_acks_all_is_refused_under_min_insync_replicas(
     bench = make_bench()
     bench.create((1, 2, 3), min_insync_replicas=2)
     bench.fence(2, 3)
-    bench.hear(1)
+    bench.apply_metadata(1)
     end = bench.partition(1).log.end_offset
     assert refused(bench.produce, 1) is ErrorCode.NOT_ENOUGH_REPLICAS
     assert bench.partition(1).log.end_offset == end
@@ -67,13 +67,13 @@ def test_nothing_commits_under_min_insync_replicas(make_bench: Callable[..., Any
     bench.fetch(2, 1)
     waiter = bench.awaiting(1, bench.produce(1))
     bench.fence(2)
-    bench.hear(1)
+    bench.apply_metadata(1)
     assert bench.state().elr == (2,)
     assert bench.partition(1).high_watermark == 0
-    assert waiter.told == []
+    assert waiter.outcomes == []
     bench.now += 6.0
     bench.partition(1).tick(bench.now)
-    assert waiter.told == [ErrorCode.REQUEST_TIMED_OUT]
+    assert waiter.outcomes == [ErrorCode.REQUEST_TIMED_OUT]
 
 
 def test_the_last_in_sync_replica_loses_its_tail_and_nothing_acknowledged_goes(
@@ -85,41 +85,41 @@ def test_the_last_in_sync_replica_loses_its_tail_and_nothing_acknowledged_goes(
     bench.fetch(2, 1)
     waiter = bench.awaiting(1, bench.produce(1, b"acknowledged"))
     bench.fetch(2, 1, times=3)
-    assert waiter.told == [ErrorCode.NONE]
+    assert waiter.outcomes == [ErrorCode.NONE]
     bench.fence(2)
-    bench.hear(1)
+    bench.apply_metadata(1)
     bench.produce(1, b"not acknowledged", acks=1)
     bench.restart(1, power_lost=True)
     bench.unfence(2)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.state().leader == 2
     assert bench.log_of(2) == [(0, 0)]
     bench.fetch(1, 2, times=3)
     assert bench.log_of(1) == [(0, 0)]
 
 
-def test_a_timeout_responds_but_does_not_take_back(bench: Any) -> None:
+def test_a_record_may_commit_after_its_request_has_timed_out(bench: Any) -> None:
     bench.fetch(2, 1)
     bench.fetch(3, 1)
     waiter = bench.awaiting(1, bench.produce(1), timeout=1.0)
     bench.partition(1).tick(bench.now + 0.9)
-    assert waiter.told == []
+    assert waiter.outcomes == []
     bench.partition(1).tick(bench.now + 1.0)
-    assert waiter.told == [ErrorCode.REQUEST_TIMED_OUT]
+    assert waiter.outcomes == [ErrorCode.REQUEST_TIMED_OUT]
     bench.fetch(2, 1, times=2)
     bench.fetch(3, 1, times=2)
-    assert waiter.told == [ErrorCode.REQUEST_TIMED_OUT]
+    assert waiter.outcomes == [ErrorCode.REQUEST_TIMED_OUT]
     assert bench.partition(1).high_watermark == 1
 
 
-def test_those_with_more_time_go_on_waiting(bench: Any) -> None:
+def test_a_request_with_a_later_deadline_goes_on_waiting(bench: Any) -> None:
     short = bench.awaiting(1, bench.produce(1), timeout=1.0)
     long = bench.awaiting(1, bench.produce(1), timeout=9.0)
     bench.partition(1).tick(bench.now + 1.0)
-    assert (short.told, long.told) == ([ErrorCode.REQUEST_TIMED_OUT], [])
+    assert (short.outcomes, long.outcomes) == ([ErrorCode.REQUEST_TIMED_OUT], [])
     bench.fetch(2, 1, times=3)
     bench.fetch(3, 1, times=3)
-    assert long.told == [ErrorCode.NONE]
+    assert long.outcomes == [ErrorCode.NONE]
 
 
 def test_a_repeated_batch_waits_for_the_first_one_to_commit(bench: Any) -> None:
@@ -132,10 +132,10 @@ def test_a_repeated_batch_waits_for_the_first_one_to_commit(bench: Any) -> None:
     assert again.duplicate
     assert again.first_offset == first.first_offset
     waiter = bench.awaiting(1, again)
-    assert waiter.told == []
+    assert waiter.outcomes == []
     bench.fetch(2, 1, times=2)
     bench.fetch(3, 1, times=2)
-    assert waiter.told == [ErrorCode.NONE]
+    assert waiter.outcomes == [ErrorCode.NONE]
     assert bench.awaiting(1, bench.produce(1, b"a", **producer)) is None
     assert bench.partition(1).log.end_offset == 1
 
@@ -146,7 +146,7 @@ def test_a_new_leader_remembers_the_producers_of_the_old_one(bench: Any, refused
         bench.produce(1, b"%d" % sequence, producer_id=7, producer_epoch=0, base_sequence=sequence)
     bench.fetch(2, 1, times=4)
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.state().leader == 2
     retry = bench.produce(2, b"1", producer_id=7, producer_epoch=0, base_sequence=1)
     assert (retry.duplicate, retry.first_offset) == (True, 1)
@@ -164,25 +164,25 @@ def test_truncation_forgets_what_a_producer_did_in_the_part_that_goes(bench: Any
     bench.fetch(3, 1, times=2)
     bench.produce(1, b"1", producer_id=7, producer_epoch=0, base_sequence=1)
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     bench.unfence(1)
-    bench.hear()
+    bench.apply_metadata()
     bench.fetch(1, 2, times=3)
     bench.fetch(3, 2, times=3)
     assert bench.log_of(1) == [(0, 0)]
     bench.alter(2)
-    bench.hear()
+    bench.apply_metadata()
     bench.elect_preferred()
-    bench.hear()
+    bench.apply_metadata()
     again = bench.produce(1, b"1", producer_id=7, producer_epoch=0, base_sequence=1)
     assert (again.duplicate, again.first_offset) == (False, 1)
 
 
-def test_stepping_down_tells_those_who_wait(bench: Any) -> None:
+def test_stepping_down_fails_the_waiting_requests(bench: Any) -> None:
     waiter = bench.awaiting(1, bench.produce(1))
     bench.fence(1)
-    bench.hear()
-    assert waiter.told == [ErrorCode.NOT_LEADER_OR_FOLLOWER]
+    bench.apply_metadata()
+    assert waiter.outcomes == [ErrorCode.NOT_LEADER_OR_FOLLOWER]
 
 
 def test_only_the_leader_serves_clients(bench: Any, refused: Refused) -> None:
@@ -215,7 +215,7 @@ def test_a_client_of_another_epoch_is_fenced(
 ) -> None:
     """KIP-320, both ways."""
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     leader = bench.partition(2)
     assert leader.leader_epoch == 1
     assert refused(leader.read, 0, 100, claimed_epoch=claimed) is code
@@ -236,14 +236,14 @@ def test_a_follower_judges_the_epoch_first(
 ) -> None:
     """A client with a newer epoch may have found the right broker, and must not return to an older leader."""
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     follower = bench.partition(3)
     assert follower.leader_epoch == 1
     assert refused(follower.read, 0, 100, claimed_epoch=claimed) is code
     assert refused(follower.latest_offset, read_committed=False, claimed_epoch=claimed) is code
 
 
-def test_a_new_leader_tells_no_end_before_it_has_caught_up(bench: Any, refused: Refused) -> None:
+def test_a_new_leader_gives_no_latest_offset_before_it_has_caught_up(bench: Any, refused: Refused) -> None:
     """KIP-207: an older leader may have shown more than the new one's high watermark."""
     bench.produce(1, b"a")
     bench.fetch(2, 1, times=2)
@@ -251,7 +251,7 @@ def test_a_new_leader_tells_no_end_before_it_has_caught_up(bench: Any, refused: 
     assert bench.partition(1).latest_offset(read_committed=False) == 1
     assert bench.partition(2).high_watermark < 1
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     leader = bench.partition(2)
     assert refused(leader.latest_offset, read_committed=False) is ErrorCode.OFFSET_NOT_AVAILABLE
     assert refused(leader.latest_offset, read_committed=True) is ErrorCode.OFFSET_NOT_AVAILABLE
@@ -262,7 +262,7 @@ def test_a_new_leader_tells_no_end_before_it_has_caught_up(bench: Any, refused: 
 def test_a_fetch_from_another_epoch_moves_nothing(bench: Any, refused: Refused) -> None:
     """KIP-320: neither an older nor a newer epoch, nor none at all, acknowledges anything."""
     bench.fence(3)
-    bench.hear()
+    bench.apply_metadata()
     bench.produce(1, b"a")
     leader = bench.partition(1)
     epoch = bench.brokers[2].epoch
@@ -270,9 +270,9 @@ def test_a_fetch_from_another_epoch_moves_nothing(bench: Any, refused: Refused) 
         (-1, ErrorCode.FENCED_LEADER_EPOCH),
         (leader.leader_epoch + 1, ErrorCode.UNKNOWN_LEADER_EPOCH),
     ):
-        assert refused(leader.fetched_by, 2, epoch, claimed, 1, 0, bench.now) is code
+        assert refused(leader.fetched_by, 2, epoch, claimed, offset=1, last_epoch=0, now=bench.now) is code
         assert leader.high_watermark == 0
-    leader.fetched_by(2, epoch, leader.leader_epoch, 1, 0, bench.now)
+    leader.fetched_by(2, epoch, leader.leader_epoch, offset=1, last_epoch=0, now=bench.now)
     assert leader.high_watermark == 1
 
 
@@ -284,13 +284,15 @@ def test_a_deposed_leader_commits_nothing_by_fetches_meant_for_the_new_one(
     bench.fetch(3, 1)
     waiter = bench.awaiting(1, bench.produce(1))
     bench.fence(1)
-    bench.hear(2, 3)
+    bench.apply_metadata(2, 3)
     zombie = bench.partition(1)
-    code = refused(zombie.fetched_by, 3, bench.brokers[3].epoch, 1, 1, 0, bench.now)
+    code = refused(
+        zombie.fetched_by, 3, bench.brokers[3].epoch, claimed_epoch=1, offset=1, last_epoch=0, now=bench.now
+    )
     assert code is ErrorCode.UNKNOWN_LEADER_EPOCH
     assert zombie.high_watermark == 0
-    bench.hear(1)
-    assert waiter.told == [ErrorCode.NOT_LEADER_OR_FOLLOWER]
+    bench.apply_metadata(1)
+    assert waiter.outcomes == [ErrorCode.NOT_LEADER_OR_FOLLOWER]
 
 
 def test_an_older_incarnation_of_a_follower_is_refused(bench: Any, refused: Refused) -> None:
@@ -298,10 +300,13 @@ def test_an_older_incarnation_of_a_follower_is_refused(bench: Any, refused: Refu
     bench.produce(1, b"a")
     late = bench.brokers[2].epoch
     bench.restart(2)
-    bench.hear()
+    bench.apply_metadata()
     bench.fetch(2, 1)
     leader = bench.partition(1)
-    assert refused(leader.fetched_by, 2, late, 0, 1, 0, bench.now) is ErrorCode.NOT_LEADER_OR_FOLLOWER
+    assert (
+        refused(leader.fetched_by, 2, late, claimed_epoch=0, offset=1, last_epoch=0, now=bench.now)
+        is ErrorCode.NOT_LEADER_OR_FOLLOWER
+    )
     assert bench.leader(1).followers[2].end_offset == 0
 
 
@@ -309,14 +314,16 @@ def test_a_broker_that_is_no_replica_is_refused(make_bench: Callable[..., Any], 
     bench = make_bench()
     bench.create((1, 2))
     leader = bench.partition(1)
-    code = refused(leader.fetched_by, 3, bench.brokers[3].epoch, 0, 0, -1, bench.now)
+    code = refused(
+        leader.fetched_by, 3, bench.brokers[3].epoch, claimed_epoch=0, offset=0, last_epoch=-1, now=bench.now
+    )
     assert code is ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
 def test_a_stale_image_changes_nothing(bench: Any) -> None:
     stale = bench.state()
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     leader = bench.partition(2)
     role = leader.role
     leader.update(stale, bench.brokers[2].replicas.broker_epoch_if_eligible, bench.now)
@@ -326,6 +333,6 @@ def test_a_stale_image_changes_nothing(bench: Any) -> None:
 def test_a_leader_stays_the_same_over_changes_of_its_isr(bench: Any) -> None:
     role = bench.partition(1).role
     bench.fence(3)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.partition(1).role is role
     assert role.isr.maximal == {1, 2}

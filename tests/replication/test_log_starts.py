@@ -31,7 +31,7 @@ def starts(bench: Any) -> list[int]:
     return [bench.partition(number).log.start_offset for number in (1, 2, 3)]
 
 
-def test_followers_follow_and_the_leader_hears(replicated: Any) -> None:
+def test_followers_adopt_the_log_start_and_report_it(replicated: Any) -> None:
     leader = replicated.partition(1)
     assert low_watermark(leader) == 0
     assert delete_records(leader, 2) == 2
@@ -42,7 +42,7 @@ def test_followers_follow_and_the_leader_hears(replicated: Any) -> None:
     assert (low_watermark(leader), starts(replicated)) == (2, [2, 2, 2])
 
 
-def test_everything_committed_goes_and_what_is_not_stays(replicated: Any) -> None:
+def test_deleting_up_to_the_high_watermark_keeps_uncommitted_records(replicated: Any) -> None:
     replicated.produce(1)
     assert delete_records(replicated.partition(1), HIGH_WATERMARK) == 3
     for follower in (2, 3, 2):
@@ -86,30 +86,30 @@ def test_records_that_are_only_compacted_are_not_deleted(
 def test_a_fenced_follower_is_not_waited_for_and_catches_up_later(replicated: Any) -> None:
     leader = replicated.partition(1)
     replicated.fence(3)
-    replicated.hear(1, 2)
+    replicated.apply_metadata(1, 2)
     delete_records(leader, 3)
     replicated.fetch(2, 1, times=2)
     assert low_watermark(leader) == 3
     replicated.restart(3)
-    replicated.hear()
+    replicated.apply_metadata()
     replicated.fetch(3, 1, times=3)
     assert starts(replicated) == [3, 3, 3]
 
 
 def test_a_follower_that_lacks_what_is_deleted_starts_where_the_leader_does(replicated: Any) -> None:
     replicated.fence(3)
-    replicated.hear(1, 2)
+    replicated.apply_metadata(1, 2)
     for _ in range(3):
         replicated.produce(1)
     replicated.fetch(2, 1, times=3)
     delete_records(replicated.partition(1), 5)
     replicated.restart(3)
-    replicated.hear()
+    replicated.apply_metadata()
     replicated.fetch(3, 1, times=4)
     assert replicated.log_of(3) == [(5, 0)]
 
 
-def test_a_reply_that_was_lost_is_made_good(replicated: Any) -> None:
+def test_the_log_start_is_sent_again_after_a_lost_reply(replicated: Any) -> None:
     leader = replicated.partition(1)
     delete_records(leader, 2)
     replicated.ask(2, 1)
@@ -123,7 +123,7 @@ def test_nobody_waits_for_an_offline_replica(replicated: Any) -> None:
     leader = replicated.partition(1)
     failed = OfflineReplica(UUID(bytes=leader.key[0]), 0, replicated.state().leader_epoch)
     replicated.heartbeat(3, log_dirs_report=LogDirsReport((), (), (failed,)))
-    replicated.hear(1, 2)
+    replicated.apply_metadata(1, 2)
     assert replicated.state().offline == (3,)
     delete_records(leader, 2)
     replicated.fetch(2, 1, times=3)

@@ -26,7 +26,7 @@ def test_a_request_asks_for_a_bounded_number_of_partitions_and_the_rest_follows(
     assert (sizes, waits) == ([fetcher.MAX_CHANGES, 2, 0], [0, 500, 500])
     assert all(bench.leader(1, index).followers[2].end_offset == 0 for index in range(count))
     bench.delete_topic()
-    bench.hear()
+    bench.apply_metadata()
     assert [len(bench.fetch(2, 1).request.dropped) for _ in range(3)] == [fetcher.MAX_CHANGES, 2, 0]
 
 
@@ -36,21 +36,21 @@ def test_when_a_link_is_back_what_is_in_use_is_asked_for_first(make_bench: Calla
     bench.produce(1, acks=1, index=4)
     bench.fetch(2, 1, times=2)
     bench.lose_connection(2, 1)
-    assert [each.partition for each in bench.fetch(2, 1).request.changed] == [4, 0, 1, 2, 3]
+    assert [asked.partition for asked in bench.fetch(2, 1).request.changed] == [4, 0, 1, 2, 3]
 
 
 def lagging(bench: Any, count: int) -> None:
     """Broker 2 is in sync on the last partition, and two batches behind on `count` others."""
     bench.create(*[(1, 2)] * (count + 1))
     bench.fence(2)
-    bench.hear()
+    bench.apply_metadata()
     for index in [*range(count)] * 2:
         bench.produce(1, bytes(1000), index=index)
     bench.unfence(2)
-    bench.hear()
+    bench.apply_metadata()
     bench.fetch(2, 1, max_bytes=1)
     bench.alter(1)
-    bench.hear()
+    bench.apply_metadata()
     assert 2 in bench.state(count).isr
 
 

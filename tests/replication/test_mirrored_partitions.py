@@ -35,7 +35,7 @@ DAY_MS = 86_400_000
 
 def batch(offset, *values, **fields):
     return build_batch(
-        [(WALL_MS, b"key", each) for each in values], base_offset=offset, leader_epoch=7, **fields
+        [(WALL_MS, b"key", value) for value in values], base_offset=offset, leader_epoch=7, **fields
     )
 
 
@@ -57,7 +57,7 @@ class Mirrored(Bench):
 
     def order(self, command):
         assert not self.controller.ask(command, self.now).problems
-        self.hear()
+        self.apply_metadata()
 
     def lead(self):
         self.replica = self.partition(self.state().leader)
@@ -74,7 +74,7 @@ class Mirrored(Bench):
 
     def fail_over(self):
         self.fence(self.state().leader)
-        self.hear()
+        self.apply_metadata()
         self.lead()
 
     def answer(self, records, end, start=0, now_ms=WALL_MS):
@@ -107,7 +107,7 @@ def test_a_copy_begins_at_a_far_start_inside_a_batch():
     bench.answer(b"", far + 2, start=far + 1)
     bench.replicate()
     bench.restart(2)
-    assert [(bench.partition(each).log.start_offset, bench.offsets(each)) for each in (1, 2)] == [
+    assert [(bench.partition(broker).log.start_offset, bench.offsets(broker)) for broker in (1, 2)] == [
         (far + 1, [far])
     ] * 2
 
@@ -165,7 +165,7 @@ def test_a_divergence_outlasts_leaders_and_ends_with_one_truncation():
     assert bench.copy.position(bench.now + 100) is None
 
     bench.order(TruncateMirrorTopic("old", SOURCE, {0: 1}))
-    assert [each.kept for each in bench.brokers.values()] == [[range(1, 2)]] * 3
+    assert [broker.kept for broker in bench.brokers.values()] == [[range(1, 2)]] * 3
     bench.lead()
     bench.answer(batch(0, b"a"), end=3)
     assert bench.answer(batch(1, b"other") + batch(2, b"c"), end=3) is None
@@ -218,7 +218,7 @@ def test_a_copy_waits_for_its_followers_and_for_min_insync_replicas():
     assert not bench.copy.awaits_followers()
     assert bench.replica.deletable_end() == 0
     bench.fence(2, 3)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.answer(batch(2, b"c"), end=3) is ProblemKind.UNWRITABLE
 
 
@@ -266,7 +266,7 @@ def test_a_copy_goes_on_at_the_start_of_a_source_that_has_passed_it(policy, firs
     bench.replicate()
     bench.answer(b"", end=7, start=5, now_ms=later_ms)
     bench.replicate()
-    logs = [bench.partition(each).log for each in (1, 2, 3)]
+    logs = [bench.partition(broker).log for broker in (1, 2, 3)]
     assert [(log.start_offset, log.end_offset) for log in logs] == [(5, 7)] * 3
     assert bench.skipped == [skipped]
 
@@ -306,7 +306,7 @@ def test_a_cluster_below_level_12_that_counts_producers_from_0_ends_transactions
         {"schemas_topic": "t" * 250},
         {"topics": ("t",) * 5001},
     ],
-    ids=lambda each: next(iter(each)),
+    ids=lambda settings: next(iter(settings)),
 )
 def test_settings_have_limits(settings):
     with pytest.raises(KafkaError) as refused:
@@ -318,10 +318,10 @@ def test_mirrors_are_limited_and_hide_their_passwords():
     bench = Mirrored()
     assert "secret" not in repr(bench.image)
     *fitting, last = (
-        SaveMirror(f"m{each}", MirrorSettings(), MirrorSource("a:1"), "a") for each in range(100)
+        SaveMirror(f"m{number}", MirrorSettings(), MirrorSource("a:1"), "a") for number in range(100)
     )
-    for each in fitting:
-        bench.order(each)
+    for command in fitting:
+        bench.order(command)
     with pytest.raises(KafkaError, match="at most 100 mirrors"):
         bench.order(last)
 

@@ -57,12 +57,12 @@ def test_a_promotion_waits_until_no_successor_has_a_transaction_that_got_no_mark
 def test_a_follower_that_has_missed_the_promotion_closes_the_deleted_transaction():
     bench = with_a_transaction_that_only_the_leader_has_deleted()
     bench.fence(3)
-    bench.hear()
+    bench.apply_metadata()
     bench.replicate()
     bench.report(stop_offset=2)
     bench.unfence(3)
-    bench.hear()
-    bench.fetch(3, 1, 3)
+    bench.apply_metadata()
+    bench.fetch(3, 1, times=3)
     log = bench.partition(3).log
     assert (log.start_offset, log.last_stable_offset(2)) == (1, 2)
 
@@ -71,11 +71,11 @@ def test_a_leader_that_has_missed_the_promotion_closes_the_deleted_transaction()
     bench = with_a_transaction_that_only_the_leader_has_deleted()
     bench.fence(2)
     bench.fence(3)  # stays eligible, since the ISR is now too small
-    bench.hear()
+    bench.apply_metadata()
     bench.report(stop_offset=2, log_start=1)
     bench.fence(1)
     bench.unfence(3)
-    bench.hear()
+    bench.apply_metadata()
     log = bench.partition(3).log
     assert (bench.state().leader, log.start_offset, log.last_stable_offset(2)) == (3, 1, 2)
 
@@ -87,7 +87,7 @@ def test_a_transaction_with_a_record_left_stays_open():
     for _ in range(2):
         bench.replicate()
         bench.answer(b"", end=2, start=1)
-    assert [bench.partition(each).log.last_stable_offset(2) for each in (1, 2, 3)] == [1] * 3
+    assert [bench.partition(broker).log.last_stable_offset(2) for broker in (1, 2, 3)] == [1] * 3
 
 
 @pytest.mark.parametrize("first", [2, 4], ids=["at the start", "after compacted offsets"])
@@ -122,8 +122,8 @@ def test_a_truncation_that_reopens_a_compacted_transaction_copies_the_log_anew()
         )
     )
     stamp(commit, 0, 2, 7)
-    for each in (batch(0, b"old"), batch(1, b"new", transactional=True, **PRODUCER), commit):
-        bench.answer(each, end=3)
+    for copied in (batch(0, b"old"), batch(1, b"new", transactional=True, **PRODUCER), commit):
+        bench.answer(copied, end=3)
         bench.replicate()
     run(cleaning(bench, 1, days=0))
     assert log.compaction.compacted_to == 2

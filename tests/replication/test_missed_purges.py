@@ -64,7 +64,7 @@ def table(bench, number: int) -> dict[bytes, bytes]:
         data = log.read(offset, 1 << 20, up_to=stable).bytes()
         for position, header in headers(data):
             if not header.is_control and header.producer_id not in aborted:
-                found.update((each.key, each.value) for each in records(data, position))
+                found.update((record.key, record.value) for record in records(data, position))
             offset = header.next_offset
     return {key: value for key, value in found.items() if value is not None}
 
@@ -82,7 +82,7 @@ def away(request) -> Bench:
     for follower in (2, 3):
         bench.fetch(follower, 1, times=4)
     bench.fence(3)
-    bench.hear()
+    bench.apply_metadata()
     if request.param == "tombstone":
         put(bench, b"gone", None)
     else:
@@ -95,7 +95,7 @@ def away(request) -> Bench:
 
 def come_back(bench, number: int) -> None:
     bench.unfence(number)
-    bench.hear()
+    bench.apply_metadata()
 
 
 def catch_up(bench, follower: int, leader: int) -> None:
@@ -142,7 +142,7 @@ def test_a_purge_between_a_fetch_and_its_reply_is_noticed(away):
     session = leader.sessions.receive(request, leader.replicas.up_to_date, away.now)
     run(running)
     reply, slices = session.collect(1 << 20, may_wait=False)
-    fetcher.apply(reply, memoryview(b"".join(each.bytes() for each in slices)), away.now)
+    fetcher.apply(reply, memoryview(b"".join(piece.bytes() for piece in slices)), away.now)
     catch_up(away, 3, 1)
     assert table(away, 3) == CURRENT
 
@@ -166,7 +166,7 @@ def test_a_replica_that_copied_a_purged_log_remembers_the_purge_as_leader(away, 
     for file in away.partition(2).log.files_to_sync():
         file.sync()
     away.restart(2, power_lost=power_lost)
-    away.hear()
+    away.apply_metadata()
     away.partition(2).needs_comparison = False
     catch_up(away, 2, 1)
     away.alter(1)
@@ -183,7 +183,7 @@ def test_a_copy_that_began_at_a_replica_without_the_purge_starts_again(away):
     purge(away, 2)
     come_back(away, 3)
     away.fence(1)
-    away.hear()
+    away.apply_metadata()
     catch_up(away, 3, 2)
     assert table(away, 3) == CURRENT
 
@@ -210,7 +210,7 @@ def test_a_replica_whose_compacted_records_are_truncated_is_copied_anew():
     put(bench, b"kept", b"1")
     bench.fetch(2, 1, times=2)
     bench.fence(2)
-    bench.hear()
+    bench.apply_metadata()
     for key in (b"kept", b"other", b"other"):
         put(bench, key, b"2")
     run(cleaning(bench, 1, days=0))
@@ -232,7 +232,7 @@ def test_a_copy_of_a_purged_log_that_is_truncated_is_copied_anew(policy):
     put(bench, b"last", b"1")
     bench.fetch(2, 1, times=4)
     bench.fence(2, 3)
-    bench.hear()
+    bench.apply_metadata()
     for key, value in ((b"kept", None), (b"other", b"1"), (b"other", b"1")):
         put(bench, key, value)
     purge(bench, 1)
@@ -251,7 +251,7 @@ def test_a_copy_that_begins_inside_a_batch_remembers_the_purge():
     bench = Bench()
     bench.create((1, 2), cleanup_policy="compact,delete")
     bench.fence(2)
-    bench.hear()
+    bench.apply_metadata()
     append(bench, build_batch([(WALL_MS, b"deleted", b"1"), (WALL_MS, b"kept", b"1")]))
     for key, value in ((b"gone", None), (b"last", b"1"), (b"last", b"1")):
         put(bench, key, value)

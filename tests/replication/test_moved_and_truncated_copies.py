@@ -16,14 +16,14 @@ def test_a_move_syncs_the_new_copy_before_the_old_copy_goes() -> None:
     bench.create((1,))
     bench.produce(1, b"a", b"b")
     bench.controller.ask(AlterPartitionReassignments((Reassignment("t", 0, (2,)),)), bench.now)
-    bench.hear()
+    bench.apply_metadata()
     bench.fetch(2, 1, times=3)
     assert (bench.partition(2).log.end_offset, bench.alter(1)) == (2, [])
 
     bench.sync(2)
     bench.fetch(2, 1)
     bench.alter(1)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.state().replicas == (2,)
     assert bench.awaiting(2, bench.produce(2)) is None, "later records wait for no sync"
     bench.restart(2, power_lost=True)
@@ -40,14 +40,14 @@ def test_what_an_unclean_election_truncates_is_kept(copied: int, is_killed: bool
         bench.produce(1)
     bench.fetch(2, 1, times=2)
     bench.fence(2)
-    bench.hear()
+    bench.apply_metadata()
     bench.produce(1, b"a", b"b")
     bench.fence(1)
     bench.unfence(2)
     bench.controller.ask(ElectLeaders(ElectionType.UNCLEAN, None), bench.now)
     if is_killed:
         bench.restart(1)
-    bench.hear()
+    bench.apply_metadata()
     bench.partition(1).needs_comparison = False
     bench.fetch(1, 2, times=2)
     assert (bench.brokers[1].kept, bench.partition(1).log.end_offset) == ([range(copied, copied + 2)], copied)
@@ -56,7 +56,7 @@ def test_what_an_unclean_election_truncates_is_kept(copied: int, is_killed: bool
 def test_an_uncommitted_end_is_not_kept(bench: Bench) -> None:
     bench.produce(1, acks=1)
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     bench.partition(1).needs_comparison = False
     bench.fetch(1, 2, times=2)
     assert (bench.brokers[1].kept, bench.partition(1).log.end_offset) == ([], 0)

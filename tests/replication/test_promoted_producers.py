@@ -54,10 +54,10 @@ def test_a_new_producer_with_a_copied_id_is_stored_once(copied, copied_end, firs
     bench.replicate()
     bench.restart(2)  # replays the copied batches and the new batch
     bench.fence(3)
-    bench.hear()
-    bench.fetch(2, 1, 3)
+    bench.apply_metadata()
+    bench.fetch(2, 1, times=3)
     bench.alter(1)
-    bench.hear()
+    bench.apply_metadata()
     bench.fail_over()
     retry = bench.produce(bench.state().leader, b"own", acks=1, **PRODUCER)
     assert (retry.first_offset, retry.duplicate) == (first_own, True)

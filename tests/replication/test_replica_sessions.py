@@ -24,11 +24,11 @@ Refused = Callable[..., ErrorCode]
 
 
 def asked(exchange: Any) -> list[int]:
-    return [each.partition for each in exchange.request.changed]
+    return [entry.partition for entry in exchange.request.changed]
 
 
 def in_reply(exchange: Any) -> list[int]:
-    return [each.partition for each in exchange.reply.partitions]
+    return [entry.partition for entry in exchange.reply.partitions]
 
 
 @pytest.fixture
@@ -65,12 +65,12 @@ def test_a_new_session_tells_the_high_watermark_at_once(many: Any) -> None:
     assert many.partition(2, 3).high_watermark == 1
     many.restart(2)
     assert many.partition(2, 3).high_watermark == 0
-    many.hear()
+    many.apply_metadata()
     many.fetch(2, 1)
     assert many.partition(2, 3).high_watermark == 1
 
 
-def test_what_was_told_in_another_leader_epoch_is_told_again(many: Any) -> None:
+def test_a_high_watermark_is_sent_again_in_a_new_leader_epoch(many: Any) -> None:
     """The follower ignores a reply that crosses a new leader epoch, though the session goes on."""
     many.produce(1, index=3)
     many.fetch(2, 1)
@@ -115,7 +115,7 @@ def test_a_waiting_fetch_replies_for_records_but_not_for_high_watermarks_alone(m
     many.brokers[1].sessions.receive(request, many.brokers[1].replicas.by_key, many.now)
     assert session.collect(1 << 20, may_wait=True) is None
     reply, slices = session.collect(1 << 20, may_wait=False)
-    assert [(each.high_watermark, each.size) for each in reply.partitions] == [(1, 0)]
+    assert [(entry.high_watermark, entry.size) for entry in reply.partitions] == [(1, 0)]
     assert slices == []
     assert session.collect(1 << 20, may_wait=False) is None
 
@@ -130,7 +130,7 @@ def test_small_replies_take_the_partitions_in_turn(many: Any) -> None:
     seen: list[int] = []
     for _ in range(10):
         exchange = many.fetch(2, 1, max_bytes=1)
-        seen += [each.partition for each in exchange.reply.partitions if each.size]
+        seen += [entry.partition for entry in exchange.reply.partitions if entry.size]
     assert sorted(seen) == list(range(10))
 
 
@@ -185,7 +185,7 @@ def test_a_late_request_of_the_session_before_acknowledges_nothing(many: Any, re
     assert many.partition(1).high_watermark == 0
 
 
-def test_a_new_session_ends_the_old_one_and_tells_who_waits(many: Any) -> None:
+def test_a_new_session_ends_the_old_session_and_wakes_its_fetch(many: Any) -> None:
     many.fetch(2, 1)
     session = many.brokers[1].sessions.of(2)
     woken: list[bool] = []
@@ -221,7 +221,7 @@ def test_a_partition_that_is_no_longer_followed_is_dropped(make_bench: Callable[
     assert bench.partition(1, 1).watchers == {}
 
 
-def test_dropped_and_taken_up_again_is_only_listed(many: Any) -> None:
+def test_a_partition_that_is_followed_again_is_not_sent_as_dropped(many: Any) -> None:
     many.fetch(2, 1)
     fetcher = many.brokers[2].replicas.fetchers[1]
     follower = many.partition(2, 5)
@@ -246,7 +246,7 @@ def test_a_refused_partition_is_asked_for_again_later_and_later(bench: Any) -> N
     Nothing is lost: broker 3 retries after a backoff.
     """
     bench.fence(1)
-    bench.hear(3)
+    bench.apply_metadata(3)
     exchange = bench.fetch(3, 2)
     (reply,) = exchange.reply.partitions
     assert reply.error in (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.UNKNOWN_LEADER_EPOCH)
@@ -258,7 +258,7 @@ def test_a_refused_partition_is_asked_for_again_later_and_later(bench: Any) -> N
         bench.now += after * 0.2
         assert asked(bench.fetch(3, 2)) == [0]
         after = min(2 * after, LAST_RETRY_AFTER)
-    bench.hear(2)
+    bench.apply_metadata(2)
     bench.now += LAST_RETRY_AFTER
     bench.fetch(3, 2)
     assert bench.leader(2).followers[3].end_offset == 0
@@ -266,7 +266,7 @@ def test_a_refused_partition_is_asked_for_again_later_and_later(bench: Any) -> N
 
 def test_a_request_does_not_wait_beyond_the_next_retry(bench: Any) -> None:
     bench.fence(1)
-    bench.hear(3)
+    bench.apply_metadata(3)
     bench.fetch(3, 2)
     assert bench.ask(3, 2).request.wait_ms == round(FIRST_RETRY_AFTER * 1000)
 
@@ -278,17 +278,20 @@ def test_a_partition_that_the_leader_does_not_have_is_refused_alone(many: Any) -
         exchange.request,
         session_id=session_id,
         session_epoch=2,
-        changed=[FetchFrom(b"?" * 16, 0, 0, 0, -1), *exchange.request.changed[:1]],
+        changed=[
+            FetchFrom(b"?" * 16, partition=0, leader_epoch=0, offset=0, last_epoch=-1),
+            *exchange.request.changed[:1],
+        ],
     )
     many.produce(1, index=0)
-    replies = {each.topic_id: each.error for each in many.serve(1, request).reply.partitions}
+    replies = {entry.topic_id: entry.error for entry in many.serve(1, request).reply.partitions}
     assert replies == {b"?" * 16: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, many.partition(1).key[0]: 0}
 
 
 def test_a_leader_that_steps_down_tells_its_followers(bench: Any) -> None:
     bench.fetch(3, 1)
     bench.fence(1)
-    bench.hear(1)
+    bench.apply_metadata(1)
     exchange = bench.fetch(3, 1)
     assert exchange.reply.partitions[0].error == ErrorCode.NOT_LEADER_OR_FOLLOWER
 
@@ -352,7 +355,7 @@ def test_a_batch_that_does_not_fit_comes_first_the_next_time_and_alone(many: Any
     assert seen == [[1], [2], [3]]
 
 
-def test_a_follower_that_may_take_nothing_gets_the_first_batch_all_the_same(many: Any) -> None:
+def test_a_fetch_of_zero_bytes_gets_the_first_batch(many: Any) -> None:
     many.fetch(2, 1, times=2)
     many.produce(1, b"value", index=1)
     assert in_reply(many.fetch(2, 1, max_bytes=0)) == [1]

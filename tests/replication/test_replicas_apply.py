@@ -54,7 +54,7 @@ def test_brokers_without_a_replica_have_none(make_bench: Callable[..., Any], ref
 
 def test_what_changed_is_counted(make_bench: Callable[..., Any]) -> None:
     bench = make_bench()
-    bench.create((1, 2, 3), (2, 1, 3), hear=False)
+    bench.create((1, 2, 3), (2, 1, 3), is_applied=False)
     assert bench.brokers[1].replicas.apply(bench.image, bench.now) == {"lead": 1, "follow": 1}
     assert bench.brokers[1].replicas.apply(bench.image, bench.now) == {}
     bench.delete_topic()
@@ -67,20 +67,25 @@ def test_only_the_topics_whose_configs_changed_are_configured_anew(make_bench: C
         bench.create((1, 2, 3), (1, 2, 3), name=name)
     settings = bench.brokers[1].replicas._settings
     asked, log_config = [], settings.log_config
-    settings.log_config = lambda image, topic: (asked.append(topic), log_config(image, topic))[1]
+
+    def counted_log_config(image: MetadataImage, topic: str) -> Any:
+        asked.append(topic)
+        return log_config(image, topic)
+
+    settings.log_config = counted_log_config
     bench.configure("u", retention_ms=1000)
-    bench.hear()
+    bench.apply_metadata()
     assert asked == ["u", "u"], "a change of one topic would cost as much as the broker has partitions"
     for name, retention_ms in (("t", 604_800_000), ("u", 1000), ("v", 604_800_000)):
         assert bench.partition(1, 1, name).log.config.retention_ms == retention_ms
 
 
-def test_a_deleted_topic_goes_and_who_waits_is_told(bench: Any, refused: Refused) -> None:
+def test_a_deleted_topic_loses_its_logs_and_fails_its_waiting_requests(bench: Any, refused: Refused) -> None:
     bench.fetch(2, 1)
     waiter = bench.awaiting(1, bench.produce(1))
     bench.delete_topic()
-    bench.hear()
-    assert waiter.told == [ErrorCode.NOT_LEADER_OR_FOLLOWER]
+    bench.apply_metadata()
+    assert waiter.outcomes == [ErrorCode.NOT_LEADER_OR_FOLLOWER]
     for number in (1, 2, 3):
         assert bench.brokers[number].host.journal == ["open t-0", "delete t-0"]
         assert list(bench.brokers[number].replicas) == []
@@ -105,7 +110,7 @@ def test_a_topic_that_is_created_anew_under_its_name_is_another(bench: Any) -> N
     assert bench.log_of(1) == [(0, 0)]
 
 
-def test_a_reply_for_the_topic_before_does_not_reach_the_one_after(bench: Any) -> None:
+def test_a_reply_for_a_deleted_topic_does_not_reach_its_successor(bench: Any) -> None:
     bench.fetch(3, 1)
     bench.produce(1, b"old")
     exchange = bench.ask(3, 1)
@@ -142,14 +147,14 @@ def test_a_partition_without_a_leader_waits(make_bench: Callable[..., Any]) -> N
     bench.create((1, 2))
     bench.fetch(2, 1)
     bench.fence(1, 2)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.partition(2).role == OfflineRole(bench.state().leader_epoch)
     assert bench.brokers[2].replicas.fetchers[1].partitions == {}
 
 
 def test_changed_settings_reach_the_log_and_the_replica(bench: Any) -> None:
     bench.configure(retention_ms=1234, min_insync_replicas=3)
-    bench.hear()
+    bench.apply_metadata()
     for number in (1, 2, 3):
         assert bench.partition(number).log.config.retention_ms == 1234
         assert bench.partition(number).settings.min_insync_replicas == 3
@@ -159,7 +164,7 @@ def test_another_topics_settings_change_nothing(bench: Any) -> None:
     bench.create((1, 2), name="u")
     settings = bench.partition(1).settings
     bench.configure(name="u", retention_ms=1234)
-    bench.hear()
+    bench.apply_metadata()
     assert bench.partition(1).log.config.retention_ms == 604_800_000
     assert bench.partition(1, name="u").log.config.retention_ms == 1234
     assert bench.partition(1).settings == settings
@@ -172,18 +177,18 @@ def test_lowering_min_insync_replicas_releases_what_waited(make_bench: Callable[
     bench.fetch(2, 1)
     waiter = bench.awaiting(1, bench.produce(1))
     bench.fence(2)
-    bench.hear()
-    assert waiter.told == []
+    bench.apply_metadata()
+    assert waiter.outcomes == []
     bench.configure(min_insync_replicas=1)
-    bench.hear()
+    bench.apply_metadata()
     bench.partition(1).tick(bench.now)
-    assert waiter.told == [ErrorCode.NONE]
+    assert waiter.outcomes == [ErrorCode.NONE]
 
 
 def test_several_images_at_once_are_as_good_as_one_by_one(bench: Any) -> None:
     bench.fence(1)
     bench.unfence(1)
-    bench.create((3, 1), name="u", hear=False)
+    bench.create((3, 1), name="u", is_applied=False)
     bench.elect_preferred()
     bench.brokers[1].replicas.apply(bench.image, bench.now)
     assert bench.partition(1).role == FollowerRole(2, 1)
@@ -194,10 +199,10 @@ def test_several_images_at_once_are_as_good_as_one_by_one(bench: Any) -> None:
 def test_following_another_leader_leaves_the_first(bench: Any) -> None:
     bench.fetch(3, 1)
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     fetchers = bench.brokers[3].replicas.fetchers
     assert (list(fetchers[1].partitions), len(fetchers[2].partitions)) == ([], 1)
-    assert [fetcher.leader_id for fetcher in bench.brokers[3].fetchers_told[-2:]] == [1, 2]
+    assert [fetcher.leader_id for fetcher in bench.brokers[3].notified_fetchers[-2:]] == [1, 2]
 
 
 def test_led_are_those_that_this_broker_leads(make_bench: Callable[..., Any]) -> None:

@@ -15,6 +15,8 @@ from replication.settings import ReplicationSettings
 from tests.replication.conftest import Bench
 from tests.rotten_logs import NOW_MS, Replica
 
+LED_BY_1 = PartitionImage(replicas=(1, 2), isr=(1,), leader=1, leader_epoch=5, partition_epoch=0)
+
 
 def replica_of(batches: str, broker: int) -> LocalReplica:
     """Each batch is an epoch and a value. The value `-` was compacted away, and `!` is corrupt."""
@@ -53,7 +55,7 @@ def replica_of(batches: str, broker: int) -> LocalReplica:
 def test_comparison(leader_log: str, follower_log: str, kept: int, asks_again: bool) -> None:
     leader, follower = replica_of(leader_log, 1), replica_of(follower_log, 2)
     for replica in (leader, follower):
-        replica.update(PartitionImage((1, 2), (1,), 1, 5, 0), lambda _: 0, 0.0)
+        replica.update(LED_BY_1, lambda _: 0, 0.0)
     for _ in range(3):
         batch = batch_to_compare(follower)
         truncate_if_different(follower, batch, leader_checksum(leader, batch))
@@ -70,7 +72,7 @@ def test_comparison(leader_log: str, follower_log: str, kept: int, asks_again: b
 )
 def test_a_new_copy_waits_for_no_unknown_epoch(follower_log: str, health: int, asks_again: bool) -> None:
     follower = replica_of(follower_log, 2)
-    follower.update(PartitionImage((1, 2), (1,), 1, 5, 0), lambda _: 0, 0.0)
+    follower.update(LED_BY_1, lambda _: 0, 0.0)
     follower.health = health
     truncate_if_different(follower, batch_to_compare(follower), ASK_AGAIN)
     assert follower.needs_comparison == asks_again
@@ -84,7 +86,7 @@ def test_comparisons_do_not_hold_up_the_other_partitions() -> None:
         bench.produce(1, index=index)
     bench.fetch(2, 1, times=2)
     bench.restart(2)
-    bench.hear()
+    bench.apply_metadata()
     fetcher, compared = bench.brokers[2].replicas.fetchers[1], []
     while len(compared) < count:
         bench.produce(1, acks=1)
@@ -107,13 +109,13 @@ def test_a_former_leader_compares_only_outside_the_isr(stays_in_sync: bool) -> N
     bench.fence(1)
     bench.restart(2, clean=True)
     bench.unfence(1)
-    bench.hear()
+    bench.apply_metadata()
     bench.fetch(1, 2, times=2)
     bench.alter(2)
     if stays_in_sync:
         bench.elect_preferred()
     else:
         bench.fence(2)
-    bench.hear()
+    bench.apply_metadata()
     bench.fetch(2, 1)
     assert bench.brokers[2].replicas.fetchers[1].uncompared == ([] if stays_in_sync else [bench.partition(2)])

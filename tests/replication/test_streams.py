@@ -59,8 +59,9 @@ class Line:
         """Send the replies that are due."""
         sent = []
         while (collected := self.stream.next_reply(self.bench.now)) is not None:
-            sent.append(collected[0])
-            self.replies.append(b"".join([encode_reply(sent[-1]), *(each.bytes() for each in collected[1])]))
+            reply, slices = collected
+            sent.append(reply)
+            self.replies.append(b"".join([encode_reply(reply), *(piece.bytes() for piece in slices)]))
         return sent
 
     def serve(self, count: int | None = None) -> None:
@@ -130,7 +131,7 @@ def test_records_in_quick_succession_share_a_reply() -> None:
         line.bench.produce(LEADER)
         assert line.reply() == []
     line.bench.now = line.stream.wake_at
-    assert [(each.offset, each.next_offset) for each in line.reply()[0].partitions] == [(1, 4)]
+    assert [(entry.offset, entry.next_offset) for entry in line.reply()[0].partitions] == [(1, 4)]
 
 
 def test_the_window_bounds_the_bytes_in_flight_and_a_limit_each_partition() -> None:
@@ -139,7 +140,9 @@ def test_the_window_bounds_the_bytes_in_flight_and_a_limit_each_partition() -> N
     for index in [0, 1] * 20:
         line.bench.produce(LEADER, value, index=index)
     sent = line.reply()
-    assert {tuple(each.next_offset - each.offset for each in reply.partitions) for reply in sent} == {(2, 2)}
+    assert {tuple(entry.next_offset - entry.offset for entry in reply.partitions) for reply in sent} == {
+        (2, 2)
+    }
     assert window - REPLY_BYTES < sum(map(len, line.replies)) <= window
     assert line.stream.wake_at == inf
     line.round_trip(3)
@@ -221,7 +224,7 @@ def test_a_follower_that_must_sync_takes_one_reply_at_a_time() -> None:
     line = Line()
     line.produce(2)
     line.bench.configure(flush_messages=1)
-    line.bench.hear()
+    line.bench.apply_metadata()
     line.round_trip(2)
     for _ in range(3):
         line.produce(2)
@@ -255,7 +258,7 @@ def test_a_throttled_follower_has_one_reply_in_flight() -> None:
     fetcher = bench.brokers[FOLLOWER].replicas.fetchers[LEADER]
     assert fetcher.next_on_stream(0, bench.now, 0, 1, 1).max_replies == MAX_REPLIES
     bench.fence(FOLLOWER)
-    bench.hear()
+    bench.apply_metadata()
     fetcher.reset()
     assert fetcher.next_on_stream(0, bench.now, 0, 1, 1).max_replies == 1
 
@@ -322,8 +325,8 @@ def test_a_follower_keeps_the_leaders_epoch_starts_in_a_gap() -> None:
 def test_a_cluster_with_older_releases_sends_no_epoch_starts() -> None:
     line = line_with_epochs_in_a_gap(has_level=False)
     line.serve()
-    entries = [each for reply in line.replies for each in decode_reply(memoryview(reply))[0].partitions]
-    assert [type(each) for each in entries] == [FetchedPartition]
+    entries = [entry for reply in line.replies for entry in decode_reply(memoryview(reply))[0].partitions]
+    assert [type(entry) for entry in entries] == [FetchedPartition]
 
 
 def test_a_backlog_does_not_queue_in_front_of_the_tail() -> None:
@@ -336,7 +339,7 @@ def test_a_backlog_does_not_queue_in_front_of_the_tail() -> None:
     assert len(line.reply()) == 2, "the first batch counts as the tail, and one reply of backlog follows"
     bench.produce(LEADER)
     bench.now += SPACING
-    assert [each.partition for reply in line.reply() for each in reply.partitions if each.size] == [0]
+    assert [entry.partition for reply in line.reply() for entry in reply.partitions if entry.size] == [0]
     line.round_trip(8)
     assert bench.partition(FOLLOWER, 1).log.end_offset == 6
 
@@ -351,5 +354,6 @@ def test_the_window_of_a_backlog_fits_its_line(delay: float, transfer: float, mo
             window.note_sent(number + len(arrivals), now)
             arrivals.append(free_at + delay)
         assert len(arrivals) <= most
-        window.note_applied(number, now := arrivals.popleft())
+        now = arrivals.popleft()
+        window.note_applied(number, now)
     assert now < 1.25 * 200 * transfer + 5 * delay

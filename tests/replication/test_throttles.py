@@ -16,14 +16,14 @@ SIDES = pytest.mark.parametrize("side", ["leader", "follower"])
 def behind(side: str, replicas: list[tuple[int, ...]], records: int, throttled: str = "*") -> Bench:
     bench = Bench(brokers={f"{side}.replication.throttled.rate": str(RATE)})
     bench.create(*replicas, **{f"{side}_replication_throttled_replicas": throttled})
-    followers = {each[1] for each in replicas}
+    followers = {follower for _, follower in replicas}
     bench.fence(*followers)
-    bench.hear()
-    for index, each in enumerate(replicas):
+    bench.apply_metadata()
+    for index, (leader, _) in enumerate(replicas):
         for _ in range(records):
-            bench.produce(each[0], bytes(1000), index=index)
+            bench.produce(leader, bytes(1000), index=index)
     bench.unfence(*followers)
-    bench.hear()
+    bench.apply_metadata()
     return bench
 
 
@@ -67,7 +67,7 @@ def test_an_in_sync_replica_goes_on_while_another_is_paused(side: str) -> None:
         bench.produce(1, bytes(10 * RATE), index=1)
     assert len(bench.fetch(3, 1, max_bytes=FETCH).content) > 10 * RATE
     bench.alter(1)
-    bench.hear()
+    bench.apply_metadata()
     for _ in range(3):
         appended = bench.produce(1, bytes(10 * RATE))
         bench.fetch(3, 1, times=2)
@@ -81,7 +81,7 @@ def test_a_removed_throttle_ends_the_pause(side: str) -> None:
     bench.fetch(3, 1, max_bytes=10 * RATE)
     assert copied(bench, 1, (1, 3)) == 0
     bench.configure(**{f"{side}_replication_throttled_replicas": "0:2,1:1,1:3"})
-    bench.hear()
+    bench.apply_metadata()
     assert copied(bench, 1, (1, 3)) > 2 * RATE
 
 
@@ -142,7 +142,7 @@ def test_producers_wait_only_briefly_for_a_throttled_replica_that_was_in_sync_a_
     waiter = bench.awaiting(1, bench.produce(1))
     copied(bench, 2, (1, 3))
     bench.brokers[1].replicas.tick(bench.now)
-    assert waiter is None or waiter.told == [ErrorCode.NONE]
+    assert waiter is None or waiter.outcomes == [ErrorCode.NONE]
 
 
 @SIDES
@@ -187,7 +187,7 @@ def test_producers_stop_waiting_for_a_replica_that_kept_pace_until_its_pause(
         bench.lose_connection(3, 1)
     copied(bench, 2, (1, 3))
     bench.brokers[1].replicas.tick(bench.now)
-    assert waiter.told == [ErrorCode.NONE]
+    assert waiter.outcomes == [ErrorCode.NONE]
 
 
 def test_a_pause_ends_when_the_debt_is_paid_for_one_replica_after_the_other() -> None:

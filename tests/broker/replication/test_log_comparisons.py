@@ -59,7 +59,7 @@ def with_a_diverged_log() -> Bench:
     bench.create((LEADER, FOLLOWER))
     bench.partition(FOLLOWER).log.append_as_leader(build_batch([(WALL_MS, None, b"other")]), 0, WALL_MS)
     bench.restart(FOLLOWER)
-    bench.hear()
+    bench.apply_metadata()
     return bench
 
 
@@ -77,11 +77,11 @@ async def test_the_leader_opens_its_log_between_comparison_and_fetch() -> None:
     bench = with_a_diverged_log()
     bench.produce(LEADER)
     bench.restart(LEADER, clean=True)
-    bench.hear()
+    bench.apply_metadata()
     started = bench.brokers[LEADER]
     started.host.storage.kill()
     bench.brokers[LEADER] = Broker(LEADER, started.host, started.epoch)
-    await exchange(bench, bench.hear)
+    await exchange(bench, bench.apply_metadata)
     await assert_joins_only_with_the_leaders_log(bench)
 
 
@@ -94,7 +94,7 @@ async def test_the_leader_appends_between_comparison_and_fetch() -> None:
 async def test_the_followers_reused_epoch_has_no_records() -> None:
     bench = with_a_diverged_log()
     bench.restart(LEADER, clean=True)
-    bench.hear()
+    bench.apply_metadata()
     bench.partition(FOLLOWER).log.assign_epoch(bench.state().leader_epoch)
     bench.produce(LEADER)
     await assert_joins_only_with_the_leaders_log(bench)
@@ -104,7 +104,7 @@ async def test_a_former_leader_does_not_make_the_follower_truncate() -> None:
     bench = with_a_diverged_log()
     bench.produce(LEADER)
     bench.fence(LEADER)
-    bench.hear(LEADER)
+    bench.apply_metadata(LEADER)
     await exchange(bench)
     assert bench.log_of(FOLLOWER) == [(0, 0)]
 
@@ -114,7 +114,7 @@ async def test_a_leader_of_an_older_epoch_does_not_make_the_follower_truncate() 
     bench.produce(LEADER)
     bench.fence(LEADER)
     bench.unfence(LEADER)
-    bench.hear(FOLLOWER)
+    bench.apply_metadata(FOLLOWER)
     await exchange(bench)
     assert bench.log_of(FOLLOWER) == [(0, 0)]
 
@@ -126,7 +126,7 @@ async def test_the_event_loop_serves_others_between_truncations() -> None:
     for index in range(partitions):
         bench.produce(FOLLOWER, index=index)
     bench.fence(FOLLOWER)
-    bench.hear()
+    bench.apply_metadata()
     fetching, seen = asyncio.create_task(exchange(bench)), [0]
     while not fetching.done():
         await asyncio.sleep(0)

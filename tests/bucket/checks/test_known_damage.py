@@ -64,7 +64,7 @@ def verify(scene, broker):
 
 def until_mended(scene, end):
     scene.configure(local_retention_ms=1)
-    scene.until_all(0, end, end)
+    scene.until_all_logs_have(start=0, local_start=end, end=end)
     scene.world.overcome(lambda: problems(scene.cluster).splitlines(), 90)
     assert scene.read(0) == [*range(end)]
     assert verify(scene, 1) == []
@@ -97,7 +97,7 @@ def test_the_retention_of_a_plain_topic_waits_for_the_repair():
     scene.world.run_for(3)
     assert scene.ranges() == [(2, 2, 6)]
     back_up(scene.cluster)
-    scene.until_all(6, 6, 6)
+    scene.until_all_logs_have(start=6, local_start=6, end=6)
 
 
 @pytest.mark.parametrize("harm", [lose, flip_a_bit])
@@ -126,11 +126,11 @@ def test_a_requested_restore_point_has_no_missing_object():
 @forked
 def test_lost_tiered_records_stay_a_problem_and_hold_no_other_record(remedy):
     scene = uploaded(1, {}, local_retention_ms=1)
-    scene.until_all(0, 6, 6)
+    scene.until_all_logs_have(start=0, local_start=6, end=6)
     lost = lose(scene, 1)
     assert "is missing" in str(through(scene, 1, backups.CHECK_BACKUPS, backups.CheckBackups()).problems)
     scene.produce(range(6, 8))
-    scene.until_all(0, 8, 8)
+    scene.until_all_logs_have(start=0, local_start=8, end=8)
     assert (created := ask(scene.cluster)).restore_point is None
     assert "is damaged at the offsets 1 to 1" in str(created.problems)
     if remedy == "put back":

@@ -18,7 +18,7 @@ from tests.admin.support import CommandRunner
 from tests.bucket.reads.test_remote_fetches import TIERED
 from tests.forked_nodes import forked_cluster
 from tests.mirrors import sides
-from tests.waiting import PATIENCE, until
+from tests.waiting import PATIENCE, equal_to, until
 
 pytestmark = pytest.mark.cluster
 
@@ -50,7 +50,7 @@ async def write_and_offload(login: dict, directory: Path) -> None:
                 producer.produce("old", value(index, time), partition=index, timestamp=time)
         producer.flush(PATIENCE)
         (producer.abort_transaction if 40 in times else producer.commit_transaction)(PATIENCE)
-    await until(lambda: {int(each.stem) for each in directory.glob("*/old-*/*.log")}, {102}.__eq__)
+    await until(lambda: {int(each.stem) for each in directory.glob("*/old-*/*.log")}, equal_to({102}))
     (found,) = admin.list_offsets({TopicPartition("old", 0): OffsetSpec.for_timestamp(30)}).values()
     assert found.result(PATIENCE).offset == 29
 

@@ -111,11 +111,14 @@ class TieredLog(Queue):
         return run_to_end(steps, lambda step: None if step is None else self.complete(step))
 
     def read(self, offset, max_bytes=10**6, **options):
-        while (load := (read := self.replica.read(offset, max_bytes, **options)).records.awaited) is not None:
+        while True:
+            read = self.replica.read(offset, max_bytes, **options)
+            load = read.records.awaited
+            if load is None:
+                return read
             self.complete(load)
             if not isinstance(load, RemoteLoad):
                 load.finish()
-        return read
 
     def offsets_from(self, offset, max_bytes=10**6):
         """The base offsets that a consumer gets."""

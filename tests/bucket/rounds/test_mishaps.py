@@ -43,11 +43,11 @@ def with_lost_catalog(brokers, *, offloads_all):
     scene = Scene(brokers, ON_REQUEST)
     scene.produce(range(4))
     back_up(scene.cluster)
-    scene.until_all(0, 4, 4)
+    scene.until_all_logs_have(start=0, local_start=4, end=4)
     scene.configure(local_retention_ms=1 if offloads_all else -2)
     scene.produce(range(4, 8))
     back_up(scene.cluster)
-    scene.until_all(0, 8 if offloads_all else 4, 8)
+    scene.until_all_logs_have(start=0, local_start=8 if offloads_all else 4, end=8)
     name = scene.cluster.image.bucket.catalog
     lost = {name: scene.cluster.store.objects.pop(name)}
     restart(scene.cluster, 1)
@@ -92,7 +92,7 @@ def test_an_emptied_prefix_gives_no_restore_point_until_the_url_changes(is_idle)
     cluster = scene.cluster
     scene.produce(range(4))
     back_up(cluster)
-    scene.until_all(0, 4, 4)
+    scene.until_all_logs_have(start=0, local_start=4, end=4)
     cluster.store.objects.clear()
     scene.produce([] if is_idle else [4])
     assert ask(cluster).restore_point is None
@@ -125,7 +125,7 @@ def test_a_clone_on_the_same_prefix_is_named_and_deletes_nothing():
     scene = Scene(1, settings)
     cluster = scene.cluster
     scene.produce(range(4))
-    scene.until_all(0, 4, 4)
+    scene.until_all_logs_have(start=0, local_start=4, end=4)
     clone = scripted_cluster(settings | {STORE_URL: cluster.url}, brokers=1, world=cluster.world)
     create(clone, (11,))
     for sequence in range(4, 14):
@@ -167,7 +167,7 @@ def test_an_original_that_wakes_behind_a_clones_expiry_keeps_its_new_records():
     for sequence in range(6):
         scene.produce([sequence])
         keep_the_clone_busy()
-    scene.until_all(0, 6, 6)
+    scene.until_all_logs_have(start=0, local_start=6, end=6)
     assert cluster.image.bucket.next_number < clone.image.bucket.expired_below
     assert all(
         each.content.object_name in cluster.store.objects for each in scene.replicas[0].log.remote.spans

@@ -42,7 +42,7 @@ def obstacles(bench, held=EVERY):
 
 
 def test_a_partition_that_its_first_leader_has_not_seen_is_empty(bench):
-    bench.create((1, 2), hear=False)
+    bench.create((1, 2), is_applied=False)
     assert obstacles(bench) == []
     assert obstacles(bench, held=(2, 3)) == [Obstacle.NOT_HELD]
 
@@ -53,7 +53,7 @@ def test_a_new_leader_counts_when_it_has_committed_what_it_inherited(bench):
     bench.fetch(2, 1)
     bench.fence(1)
     assert obstacles(bench) == [Obstacle.NEW_LEADER]
-    bench.hear()
+    bench.apply_metadata()
     assert obstacles(bench) == [Obstacle.UNCOMMITTED]
     bench.fetch(3, 2, times=3)
     assert obstacles(bench) == []

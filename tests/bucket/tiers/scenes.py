@@ -52,7 +52,8 @@ class Scene:
         logs = (each.log for each in self.replicas)
         return [(log.start_offset, log.local_start_offset, log.end_offset) for log in logs]
 
-    def until_all(self, *offsets):
+    def until_all_logs_have(self, *, start, local_start, end):
+        offsets = (start, local_start, end)
         self.world.overcome(lambda: [] if set(self.ranges()) == {offsets} else [f"{self.ranges()}"])
 
     def until_in_sync(self, count=None):

@@ -17,14 +17,14 @@ pytestmark = pytest.mark.cluster
 def offloaded(brokers, count, **configs):
     scene = Scene(brokers, **configs)
     scene.produce(range(count))
-    scene.until_all(0, count, count)
+    scene.until_all_logs_have(start=0, local_start=count, end=count)
     return scene
 
 
 def goes_on(scene, end):
     """The producer's retry is recognised, and all records are readable after the next upload."""
     assert scene.produce([end - 1, end]) == [end - 1, end]
-    scene.until_all(0, end + 1, end + 1)
+    scene.until_all_logs_have(start=0, local_start=end + 1, end=end + 1)
     assert scene.read(0) == list(range(end + 1))
 
 
@@ -78,7 +78,7 @@ def stale_replicas_lead_in_turn():
 def a_longer_log_of_an_earlier_epoch_gives_way():
     scene, first, second = diverged()
     scene.produce(range(4, 6))
-    scene.until_all(0, 6, 6)
+    scene.until_all_logs_have(start=0, local_start=6, end=6)
     scene.stop(second)
     scene.machines[first].start()
     scene.until_in_sync(1)

@@ -22,7 +22,7 @@ def bench():
     bench.create((1, 2))
     bench.fence(2)
     bench.unfence(2)
-    bench.hear()
+    bench.apply_metadata()
     leader = bench.partition(1)
     leader.log.config = bench.partition(2).log.config = TIERED
     place_topic_holds(leader, leader.settings)
@@ -63,7 +63,7 @@ def test_the_head_of_a_former_leader_is_ignored(bench):
     follower = bench.partition(2)
     role, head = follower.role, head_after_refusal(bench)
     bench.fence(1)
-    bench.hear()
+    bench.apply_metadata()
     assert not skip_head(follower, role, head)
     with pytest.raises(KafkaError):
         run(find_head(bench.partition(1), role.epoch))

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.cluster
 def offloaded():
     scene = Scene(2)
     scene.produce(range(6))
-    scene.until_all(0, 6, 6)
+    scene.until_all_logs_have(start=0, local_start=6, end=6)
     return scene
 
 
@@ -31,7 +31,7 @@ def test_a_cluster_moves_to_another_bucket_with_its_tiered_topic():
     restart(cluster, *cluster.brokers)
     scene.until_in_sync()
     back_up(cluster)
-    scene.until_all(0, 7, 7)
+    scene.until_all_logs_have(start=0, local_start=7, end=7)
     assert (scene.read(0), problems(cluster)) == ([*range(7)], "")
 
 

@@ -33,26 +33,26 @@ def only_uploaded_records_leave_or_expire():
     scene = Scene(retention_bytes=12_000)
     assert scene.positions() == [0, 0, -1, 0]
     scene.produce(range(5))
-    scene.until_all(0, 5, 5)
+    scene.until_all_logs_have(start=0, local_start=5, end=5)
     scene.set_store(Trouble.LOSES_REPLIES)
     scene.produce(range(5, 10))
     scene.world.run_for(6)
     assert scene.positions() == [0, 5, 4, 5]
     scene.set_store(None)
-    scene.until_all(0, 10, 10)
+    scene.until_all_logs_have(start=0, local_start=10, end=10)
 
 
 def the_start_reaches_followers_and_the_catalog():
     """KAFKA-15352."""
     scene = Scene()
     scene.produce(range(80))
-    scene.until_all(0, 80, 80)
+    scene.until_all_logs_have(start=0, local_start=80, end=80)
     scene.delete_records(3)
     assert set(scene.ranges()) == {(3, 80, 80)}
     scene.configure(retention_bytes=scene.remote.spans[-1].size)
-    scene.until_all(scene.remote.spans[-1].base_offset, 80, 80)
+    scene.until_all_logs_have(start=scene.remote.spans[-1].base_offset, local_start=80, end=80)
     scene.configure(retention_ms=1)
-    scene.until_all(80, 80, 80)
+    scene.until_all_logs_have(start=80, local_start=80, end=80)
     scene.world.until("the catalog keeps records", lambda: not scene.remote.spans)
     assert scene.positions() == [80, 80, -1, 80]
 
@@ -61,7 +61,7 @@ def the_next_leader_learns_the_start_from_the_catalog():
     """KAFKA-15351."""
     scene = Scene(2, **UNCLEAN)
     scene.produce(range(8))
-    scene.until_all(0, 8, 8)
+    scene.until_all_logs_have(start=0, local_start=8, end=8)
     leader, follower = scene.state.replicas
     scene.stop(follower)
     scene.until_in_sync(1)
@@ -69,13 +69,13 @@ def the_next_leader_learns_the_start_from_the_catalog():
     scene.world.until("the catalog keeps its start", lambda: scene.remote.start_offset == 5)
     scene.stop(leader)
     scene.machines[follower].start()
-    scene.until_all(5, 8, 8)
+    scene.until_all_logs_have(start=5, local_start=8, end=8)
 
 
 def a_flushed_head_expires_after_a_threads_sync():
     scene = Scene(2, flush_messages=1)
     scene.produce(range(4))
-    scene.until_all(0, 4, 4)
+    scene.until_all_logs_have(start=0, local_start=4, end=4)
     log, loop, starts = scene.replicas[0].log, scene.machines[scene.state.leader].process.loop, []
     wake_runner = log.changes._wake_runner
 
@@ -85,7 +85,7 @@ def a_flushed_head_expires_after_a_threads_sync():
 
     log.changes.serve(note_start_and_wake)
     scene.configure(retention_ms=1)
-    scene.until_all(4, 4, 4)
+    scene.until_all_logs_have(start=4, local_start=4, end=4)
     assert starts == [0]
     scene.world.until("the catalog keeps records", lambda: not scene.remote.spans)
 
@@ -114,12 +114,12 @@ def flushed_logs_offload_and_skip_their_heads_without_a_sync_on_the_loop():
     for machine in scene.machines.values():
         machine.storage.on_loop = ()
     scene.produce(range(7))
-    scene.until_all(0, 7, 7)
+    scene.until_all_logs_have(start=0, local_start=7, end=7)
     away = scene.state.replicas[1]
     scene.stop(away)
     scene.until_in_sync(2)
     scene.produce(range(7, 14))
-    scene.until_all(0, 14, 14)
+    scene.until_all_logs_have(start=0, local_start=14, end=14)
     assert [sync for each in scene.cluster.brokers for sync in scene.machines[each].storage.on_loop] == []
     machine = scene.machines[away]
     machine.start()
@@ -169,7 +169,7 @@ def a_candidate_with_a_queued_sync_leads_with_the_catalogs_start():
 def a_clean_election_that_waits_for_a_sync_does_not_wait_for_the_store():
     scene = Scene(min_insync_replicas=1)
     scene.produce(range(4))
-    scene.until_all(0, 4, 4)
+    scene.until_all_logs_have(start=0, local_start=4, end=4)
     first, second, third = scene.state.replicas
     replica = next(each for each in scene.replicas if each.local_id == second)
     scene.set_store(Trouble.AWAY)
@@ -187,7 +187,7 @@ def a_clean_election_that_waits_for_a_sync_does_not_wait_for_the_store():
 def lost_files_and_an_absent_store_do_not_move_the_start():
     scene = Scene(1)
     scene.produce(range(6))
-    scene.until_all(0, 6, 6)
+    scene.until_all_logs_have(start=0, local_start=6, end=6)
     scene.delete_records(1)
     scene.world.until("the catalog keeps its start", lambda: scene.remote.start_offset == 1)
     machine, directory = scene.machines[1], scene.replicas[0].log.directory
@@ -200,7 +200,7 @@ def lost_files_and_an_absent_store_do_not_move_the_start():
     assert scene.produce([5, 6]) == [5, 6]
     assert scene.positions()[0] <= 1
     scene.set_store(None)
-    scene.until_all(1, 7, 7)
+    scene.until_all_logs_have(start=1, local_start=7, end=7)
     assert scene.remote.epochs[0] == (0, 1)
 
 
@@ -209,11 +209,11 @@ def diverged():
     scene = Scene(2, **UNCLEAN)
     first, second = scene.state.replicas
     scene.produce(range(4))
-    scene.until_all(0, 4, 4)
+    scene.until_all_logs_have(start=0, local_start=4, end=4)
     scene.stop(second)
     scene.until_in_sync(1)
     scene.produce(range(4, 10))
-    scene.until_all(0, 10, 10)
+    scene.until_all_logs_have(start=0, local_start=10, end=10)
     scene.stop(first)
     scene.set_store(Trouble.AWAY)
     scene.machines[second].start()
@@ -232,14 +232,14 @@ def an_unclean_leader_cuts_the_bucket_and_its_follower():
     scene.world.run_for(3)
     assert set(scene.ranges()) == {(0, 4, 6)}
     scene.set_store(None)
-    scene.until_all(0, 6, 6)
+    scene.until_all_logs_have(start=0, local_start=6, end=6)
     assert (scene.remote.end_offset, scene.remote.epochs[-1].start_offset) == (6, 4)
 
 
 def a_second_unclean_leader_goes_on_behind_its_lost_records():
     scene, first, second = diverged()
     scene.produce(range(4, 6))
-    scene.until_all(0, 6, 6)
+    scene.until_all_logs_have(start=0, local_start=6, end=6)
     scene.stop(second)
     scene.set_store(Trouble.AWAY)
     scene.machines[first].start()
@@ -248,7 +248,7 @@ def a_second_unclean_leader_goes_on_behind_its_lost_records():
     scene.machines[second].start()
     scene.produce(range(10, 12))
     scene.until_in_sync()
-    scene.until_all(0, 12, 12)
+    scene.until_all_logs_have(start=0, local_start=12, end=12)
     assert scene.read(0) == [0, 1, 2, 3, 10, 11]
 
 
@@ -258,14 +258,14 @@ def tiering_is_switched_on_stopped_and_switched_off():
     scene.world.run_for(3)
     assert scene.positions() == [0, 0, -1, -1]
     scene.configure(remote_storage_enable="true")
-    scene.until_all(0, 4, 4)
+    scene.until_all_logs_have(start=0, local_start=4, end=4)
     scene.configure(remote_log_copy_disable="true", local_retention_ms=-2)
     scene.produce(range(4, 9))
     scene.world.until("nothing is uploaded", lambda: uploaded_end(scene.replicas[0]) == 9)
     scene.replace(scene.state.replicas[1])
     assert set(scene.ranges()) == {(0, 4, 9)}
     scene.configure(remote_storage_enable="false", remote_log_delete_on_disable="true")
-    scene.until_all(4, 4, 9)
+    scene.until_all_logs_have(start=4, local_start=4, end=9)
     scene.world.until("the catalog keeps its start", lambda: scene.remote.start_offset == 4)
 
 
@@ -288,7 +288,7 @@ def a_topic_outgrows_its_disk_without_a_refused_write():
 def a_failed_read_of_a_lost_object_is_damage_on_each_broker():
     scene = Scene(2)
     scene.produce(range(2))
-    scene.until_all(0, 2, 2)
+    scene.until_all_logs_have(start=0, local_start=2, end=2)
     lost = scene.remote.spans[0].content.object_name
     del scene.cluster.store.objects[lost]
     wanted = [FetchPartition(TOPIC, 0, -1, 0, -1, -1, 1 << 20)]
@@ -309,7 +309,7 @@ def a_failed_read_of_a_lost_object_is_damage_on_each_broker():
 def an_empty_policy_offloads_and_expires_nothing():
     scene = Scene(1, cleanup_policy="", retention_ms=1)
     scene.produce(range(3))
-    scene.until_all(0, 3, 3)
+    scene.until_all_logs_have(start=0, local_start=3, end=3)
     scene.world.run_for(3)
     assert scene.read(0) == [0, 1, 2]
 

@@ -48,7 +48,7 @@ class Copy(Scene):
 def mirror_story():
     source = Scene(1)
     source.produce(range(6))
-    source.until_all(0, 6, 6)
+    source.until_all_logs_have(start=0, local_start=6, end=6)
     copy = Copy(source)
     copy.until_uploaded(6)
     copy.replace(11)
@@ -72,7 +72,7 @@ def held_story():
     scene = Scene(1, retention_ms=1)
     scene.replicas[0].holds.place(RetentionHold("dead letters", 2))
     scene.produce(range(6))
-    scene.until_all(2, 6, 6)
+    scene.until_all_logs_have(start=2, local_start=6, end=6)
 
 
 def test_a_waiting_dead_letter_keeps_records_in_the_bucket_and_not_on_the_disk():
@@ -103,7 +103,7 @@ def moved_story():
     scene.machines[1].log_dirs = DISKS
     scene.replace(1)
     scene.produce(range(6))
-    scene.until_all(0, 6, 6)
+    scene.until_all_logs_have(start=0, local_start=6, end=6)
     scene.delete_records(1)
     log, kind = scene.replicas[0].log, AlterReplicaLogDirsRequest.AlterReplicaLogDir
     (target,) = (each for each in DISKS if not log.directory.startswith(each))

@@ -30,7 +30,7 @@ def test_a_clone_deletes_nothing_while_the_idle_original_lives():
     BucketAccess._owner = owner_name("cloned", UUID(int=1))
     scene = Scene(1, SHORT)
     scene.produce(range(4))
-    scene.until_all(0, 4, 4)
+    scene.until_all_logs_have(start=0, local_start=4, end=4)
     scene.world.run_for(8)
     before = {name for name in scene.cluster.store.objects if not name.startswith("alive/")}
     clone = scripted_cluster(SHORT | {STORE_URL: scene.cluster.url}, brokers=1, world=scene.world)

@@ -12,7 +12,7 @@ import pytest
 import kraft.sync
 from kraft.sdk.flows.delay_format import delay_topic
 from tests.sdk.celery.sites import Site
-from tests.waiting import PATIENCE, eventually
+from tests.waiting import PATIENCE, equal_to, eventually
 
 pytestmark = pytest.mark.cluster
 
@@ -35,7 +35,7 @@ def test_priorities_come_first_and_then_the_order_of_queues(site: Site) -> None:
         site.await_journal("long began")
         for number, (queue, priority) in enumerate([("a", 9), ("b", 9), ("a", 0), ("b", 0)], 4):
             site.send("note", f"{queue}{priority}", queue=queue, priority=priority)
-            eventually(lambda: site.log(worker).count(" received"), number.__eq__)
+            eventually(lambda: site.log(worker).count(" received"), equal_to(number))
         site.ask("ping")  # the worker has passed on the last task
     site.await_journal("a9")
     assert list(site.journal)[3:] == ["b0", "a0", "b9", "a9"]
