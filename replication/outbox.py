@@ -73,6 +73,7 @@ class PendingWork(Generic[P]):
         self._wake()
 
     def read_ahead(self, records: LogSlice) -> None:
-        """Have the records after these loaded while these are sent."""
-        if (load := records.load_ahead()) is not None:
+        """Begin to load the next range of the log, while `records` are sent."""
+        load = records.load_ahead()
+        if load is not None:
             self.start_load(load, _ignore)

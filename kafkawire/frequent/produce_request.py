@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -12,6 +11,7 @@ from kafkawire.codec.topic_arrays import TopicsReader
 from kafkawire.codec.values import read_string
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.headers import parse_request_header
+from kafkawire.steps import Steps
 
 MAX_PARTITIONS: Final = 100_000
 """Limit of the partitions in one request. Each takes far more memory than wire bytes."""
@@ -87,7 +87,7 @@ def decode_any_batches(version: int, body: memoryview) -> ProduceRequest:
     return request
 
 
-def decode_produce_request_in_steps(version: int, body: memoryview) -> Generator[None, None, ProduceRequest]:
+def decode_produce_request_in_steps(version: int, body: memoryview) -> Steps[ProduceRequest]:
     """Decode like `decode_produce_request`, and yield after every few partitions."""
     try:
         request, position = _read_head(version, body, [])

@@ -45,6 +45,7 @@ class BucketService:
         guard = DeletionGuard(access)
         self.restores = TopicRestores(access)
         self.last_rounds = LastRounds(access, calls)
+        self._mender = Mender(access, calls)
         self.parts: tuple[Part, ...] = (
             access,  # first, so that the other parts find the new image there
             self.reads,
@@ -56,7 +57,7 @@ class BucketService:
             guard,
             Upkeep(access, calls, guard),
             scrubber,
-            Mender(access, calls),
+            self._mender,
             self._log_starts,
             FollowerStarts(base),
             Candidates(access, calls),
@@ -66,6 +67,7 @@ class BucketService:
 
     def _catalog_changed(self) -> None:
         self._log_starts.catalog_changed()
+        self._mender.catalog_changed()
 
     async def retain(self, spared: SparedRecords) -> None:
         """See `Bucket`."""

@@ -58,7 +58,10 @@ class Mender(Part):
         self._access = access
         self._calls = calls
         self._damage = access.damage
-        access.on_catalog.append(self.roles_changed)
+
+    def catalog_changed(self) -> None:
+        """Follow the new remote logs of the local logs."""
+        self.roles_changed()
 
     def roles_changed(self) -> None:
         """Check the damage again, as after each new catalog."""
