@@ -28,7 +28,9 @@ ORDERS = (TopicRecord("orders", TOPIC), PartitionRecord(0, TOPIC, (1,), (1,), 1,
 class Scene:
     def __init__(self):
         self.stores = {url: MemoryStore(url) for url in (OWN, OTHER)}
-        self.access = BucketAccess(lone_broker(SystemClock())._base, self._open, on_catalog=lambda: None)
+        broker = lone_broker(SystemClock())
+        self.access = BucketAccess(broker._base, self._open, on_catalog=lambda: None)
+        broker.insert_parts(behind=broker.parts[-1], parts=[self.access])  # so that it learns of new replicas
 
     async def _open(self, url, _):
         return self.stores[url]
