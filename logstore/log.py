@@ -684,9 +684,7 @@ class Log:
 
         Raises StorageError.
         """
-        removed = offloading.offload(
-            self._content, due, limit, at_most, partial(offloading.check_bucket_has, self)
-        )
+        removed = offloading.offload(self._content, due, limit, at_most, partial(_check_bucket_has, self))
         self.integrity.forget_deleted()
         return removed
 
@@ -799,6 +797,20 @@ class Log:
         A clean close does not sync, so sync first, and wait until the log is not `busy`. Raises StorageError.
         """
         self._content.close(clean=clean)
+
+
+def _check_bucket_has(log: Log, end: int) -> None:
+    """Check the invariants under which the local records below `end` may leave the disk."""
+    remote, start = log.remote, log.local_start_offset
+    if end <= start:  # the removal is recorded already, and only the files are left
+        return
+    if not log.config.offloads:
+        violated("only a tiered log offloads", log=log.directory)
+    if remote is None or remote.start_offset > log.start_offset or log.agreed_end(remote) < end:
+        violated("the committed catalog has each offloaded record", log=log.directory, end=end)
+    for damaged in log.remote_damage:
+        if max(start, damaged.start) < min(end, damaged.stop):
+            violated("no record leaves the disk against known damage", log=log.directory, damaged=damaged)
 
 
 def _verify(records: Buffer, header: BatchHeader) -> None:

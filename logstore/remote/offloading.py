@@ -9,19 +9,15 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from logstore.busy import Busy
 from logstore.content import LogContent
 from logstore.disk.storage import StorageFullError
-from logstore.invariants import violated
 from logstore.producers.replay import restore_producers
 from logstore.retention import count_expired, remove_segments
 from logstore.retention_policy import RetentionPolicy
 from logstore.rolling import roll
-
-if TYPE_CHECKING:
-    from logstore.log import Log
 
 
 class DueSegments(NamedTuple):
@@ -73,20 +69,6 @@ def offload(
     removed = remove_segments(content, count, limit, offloads=True)
     content.snapshots.remove_heads_before(content.segments.first_offset)
     return removed
-
-
-def check_bucket_has(log: Log, end: int) -> None:
-    """Check the invariants under which the local records below `end` may leave the disk."""
-    remote, start = log.remote, log.local_start_offset
-    if end <= start:  # the removal is recorded already, and only the files are left
-        return
-    if not log.config.offloads:
-        violated("only a tiered log offloads", log=log.directory)
-    if remote is None or remote.start_offset > log.start_offset or log.agreed_end(remote) < end:
-        violated("the committed catalog has each offloaded record", log=log.directory, end=end)
-    for damaged in log.remote_damage:
-        if max(start, damaged.start) < min(end, damaged.stop):
-            violated("no record leaves the disk against known damage", log=log.directory, damaged=damaged)
 
 
 def _keep_producers(content: LogContent, offset: int) -> bool:
