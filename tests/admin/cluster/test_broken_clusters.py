@@ -105,6 +105,23 @@ async def test_an_unclean_election_ends_an_outage(own, offline_cli):
     assert "offline" not in await findings(offline_cli, status=3)
 
 
+async def test_the_preview_of_an_unclean_election_counts_the_records_in_the_bucket(
+    own, offline_cli, tmp_path
+):
+    cli = offline_cli
+    await own.start(ALL)
+    await cli.run(f"configs set --cluster object.storage.url={(tmp_path / 'bucket').as_uri()}")
+    await create(cli, "orders", 3, 2, flags="-c min.insync.replicas=1")
+    await own.stop(2)
+    await cli.run("produce orders a b c")
+    await cli.run("backups create --execute")
+    await own.stop(3)
+    await own.start({2: {}})
+    loss = "orders-0: the bucket has 3 records that broker 2 lacks. They leave the topic"
+    preview = await until(lambda: cli.run("elect --unclean"), lambda seen: loss in seen.stderr)
+    assert "`kraft backups restore orders --at " in preview.stderr
+
+
 async def test_a_wrong_clock_and_an_address_that_leads_nowhere_are_found(own, offline_cli):
     nowhere = f"127.0.0.1:{reserve_port()}"
     await own.start({1: {}, 2: {"advertised.listeners": f"PLAINTEXT://{nowhere}"}}, wall_ahead_ms=7_200_000)
