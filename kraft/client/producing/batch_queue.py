@@ -44,10 +44,10 @@ class BatchQueue:
             return 0
         return self.batch_size - self.waiting[-1].size
 
-    def identify(self, identity: Producer) -> bool:
-        """Seal later batches as `identity`. Returns True for a new identity, whose sequence starts at 0."""
+    def identify(self, identity: Producer, sequence: int = 0) -> bool:
+        """Seal later batches as `identity`. Returns True for a new identity, which starts at `sequence`."""
         if is_new := identity != self._identity:
-            self._identity, self._next_sequence = identity, 0
+            self._identity, self._next_sequence = identity, sequence
         return is_new
 
     def seal(self) -> None:

@@ -180,6 +180,10 @@ class Outbox:
         self._refresh_if_old(topic)
         return places
 
+    def continue_sequence(self, topic: str, partition: int, identity: Producer, sequence: int) -> None:
+        """Give a partition's first record this sequence number, in place of another process's record."""
+        self._lane(topic, partition).queue.identify(identity, sequence)
+
     def _lane(self, topic: str, partition: int) -> Lane:
         lane = self._lanes.get((topic, partition))
         if lane is None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import signal
 import sys
+import threading
 from contextlib import aclosing
 from pathlib import Path
 
@@ -12,6 +13,7 @@ import pytest
 
 from kafkawire.errors import KafkaError
 from kafkawire.private.call import Nothing
+from kafkawire.private.copy_journal import CopyCheckpoint, OffsetRun
 from kafkawire.private.mirrors import (
     LIST_MIRRORS,
     PUT_MIRROR,
@@ -28,7 +30,7 @@ from kraft.admin.operations.groups.offsets import commit_offsets
 from kraft.admin.operations.private_calls import ask_private
 from kraft.admin.operations.records.copying import interrupted
 from kraft.admin.operations.records.copying.interrupted import PartitionTail, stored_part
-from kraft.admin.operations.records.copying.journal import CopyCheckpoint, OffsetRun, copy_id
+from kraft.admin.operations.records.copying.journal import copy_id
 from kraft.admin.operations.records.copying.way_back import check_old_topic
 from kraft.admin.operations.records.copying.writer import WayBackWriter
 from kraft.admin.operations.records.producing import produce_records
@@ -38,7 +40,7 @@ from kraft.admin.operations.topics.lookup import require_topic, wait_for_topic
 from kraft.client.cluster import CachedTopic
 from tests.admin.records.stored import contents, fill, has_records, numbered, stored, unread_keys
 from tests.admin.support import only_kraft
-from tests.waiting import until
+from tests.waiting import PATIENCE, until
 
 
 @pytest.fixture
@@ -185,19 +187,50 @@ async def test_writes_to_the_old_topic_are_named_and_no_group_skips_them(new, cl
 
 
 @only_kraft
-async def test_groups_read_carried_records_once_after_the_advised_reset(new, cli, target, name):
+async def test_a_carried_record_does_not_go_back_a_second_time(new, cli, target, name, tmp_path):
     await promote(new)
     await commit_offsets(target, name, {(name, 0): 2})
     await produce_records(target, name, numbered([9]))
-    await produce_records(new, name, numbered([4, 9]))
-    await commit_offsets(new, name, {(name, 0): 3})
-    copy = f"copy {name} --groups -b {new.address} --to {target.address} --execute"
-    for line in (copy, f"{copy} --append"):
-        said = " ".join((await cli.run(line, status=1)).stderr.split())
-        assert "carried over are then there twice, so move the groups from offset 2 to 3" in said
-    await cli.run(f"groups reset {name} --topic {name}:0 --to 3 --execute --yes")
+    await produce_records(new, name, numbered([4]))
+    await cli.run(f"consume {name} --partition 0 --from 2 --file {tmp_path / 'late.jsonl'}")
+    await cli.run(f"produce {name} -b {new.address} --file {tmp_path / 'late.jsonl'} --input records")
+    await commit_offsets(new, name, {(name, 0): (await ends(new, name))[0]})
+    copy = f"copy {name} -b {new.address} --to {target.address} --execute --append"
     await cli.run(copy)
-    assert await unread_keys(target, name, name) == [b"k9"]
+    assert [record.key for record in (await stored(target, name))[0]] == [b"k0", b"k2", b"k9", b"k4"]
+    await cli.run(f"{copy} --groups")
+    assert await unread_keys(target, name, name) == []
+
+
+@only_kraft
+async def test_a_suspended_run_that_wakes_after_a_takeover_doubles_nothing(
+    new, cli, start, target, name, monkeypatch
+):
+    monkeypatch.setattr(interrupted, "QUIET_SECONDS", 0)
+    await promote(new)
+    await produce_records(new, name, numbered([4, 5, 6]))
+    copy = f"copy {name} -b {new.address} --to {target.address} --execute"
+    produce, suspended, woken = WayBackWriter._produce, threading.Event(), threading.Event()
+
+    async def produce_after_a_suspension(writer, producer, matches, codecs):
+        if not suspended.is_set():
+            await produce(writer, producer, matches[:1], codecs[:1])
+            await producer.flush()
+            matches, codecs = matches[1:], codecs[1:]
+            suspended.set()
+            await asyncio.to_thread(woken.wait, PATIENCE)
+        await produce(writer, producer, matches, codecs)
+
+    monkeypatch.setattr(WayBackWriter, "_produce", produce_after_a_suspension)
+    _, first_status = start(copy)
+    assert await asyncio.to_thread(suspended.wait, PATIENCE)
+    try:
+        second = await cli.run(copy)
+    finally:
+        woken.set()
+    assert await first_status == 1
+    assert "2 records copied" in second.stdout
+    assert await stored(target, name) == await stored(new, name)
 
 
 @only_kraft

@@ -7,8 +7,8 @@ from contextlib import aclosing
 import pytest
 from msgspec.structs import replace
 
+from kafkawire.private.copy_journal import JOURNAL_TOPIC
 from kraft.admin.operations.errors import OperationError
-from kraft.admin.operations.records.copying.journal import JOURNAL_TOPIC
 from kraft.admin.operations.records.copying.planning import CopyOptions, plan_copy
 from kraft.admin.operations.records.copying.running import apply_copy
 from kraft.admin.operations.records.producing import RecordDraft, produce_records

@@ -9,6 +9,7 @@ from typing import Final
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
+from kafkawire.private.copy_journal import JOURNAL_TOPIC
 from kraft.admin.operations.errors import FailureKind, OperationError, check, invalid, suggestion, translated
 from kraft.admin.operations.requests import check_lengths, wait_until_visible
 from kraft.admin.operations.target import Target
@@ -16,7 +17,7 @@ from kraft.client.cluster import CachedTopic, describe_topics
 
 PartitionKey = tuple[str, int]
 """A topic's name and a partition's index."""
-COPY_JOURNAL: Final = "__kraft_copy"
+COPY_JOURNAL: Final = JOURNAL_TOPIC
 OFFSETS_TOPIC: Final = "__consumer_offsets"
 TRANSACTIONS_TOPIC: Final = "__transaction_state"
 STATE_TOPICS: Final = (OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state", "__kraft_schemas")

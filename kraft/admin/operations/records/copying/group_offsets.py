@@ -8,6 +8,7 @@ from typing import NamedTuple
 import msgspec
 
 from kafkawire.errors import ErrorCode
+from kafkawire.private.copy_journal import CopyCheckpoint
 from kraft.admin.operations.coordinators import Coordinators
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.groups.listing import describe_group, find_group, list_groups, require_inactive
@@ -15,7 +16,7 @@ from kraft.admin.operations.groups.members import SHARE
 from kraft.admin.operations.groups.offsets import StoredOffsets, commit_offsets, fetch_offsets
 from kraft.admin.operations.groups.progress import GroupDetails, PartitionLag
 from kraft.admin.operations.groups.reruns import reruns_without_state
-from kraft.admin.operations.records.copying.journal import CopyCheckpoint, CopyJournal, translate_offset
+from kraft.admin.operations.records.copying.journal import CopyJournal, translate_offset
 from kraft.admin.operations.records.copying.other_records import OtherRecords
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import PartitionKey, require_topics
@@ -133,13 +134,21 @@ async def translate_groups(
         for committed, offsets in readers.get(key, ()):
             for each in offsets.keys() & entry.runs.keys():
                 offsets[each] = max(offsets[each], translate_offset(entry.runs[each], committed[each]))
+            for partition in offsets.keys() & entry.carried.keys():
+                behind_carried = translate_offset(entry.carried[partition], committed[partition])
+                offsets[partition] = max(offsets[partition], behind_carried)
 
     await CopyJournal(receiver).read(advance)
     return results
 
 
-async def commit_group(receiver: Target, group: GroupCopy, others: OtherRecords) -> GroupCopy:
-    """Commit translated offsets. A group is moved neither back, nor past other producers' records."""
+async def commit_group(
+    receiver: Target, group: GroupCopy, others: OtherRecords, original: GroupCopy
+) -> GroupCopy:
+    """Commit the translated offsets of `original`.
+
+    A group is moved neither back, nor past other producers' records that the group has not read.
+    """
     try:
         known = await find_group(receiver, group.group_id)
         current = {(each.topic, each.partition): each.committed for each in known.offsets} if known else {}
@@ -153,7 +162,9 @@ async def commit_group(receiver: Target, group: GroupCopy, others: OtherRecords)
             if known is not None:
                 require_inactive(known)
             for key, offset in ahead.items():
-                await others.require_none(key, range(current.get(key) or 0, offset))
+                topic, partition = key  # only the way back has carried records, and it keeps the topic's name
+                read_at_source = original.offsets.get(topic, {}).get(partition, 0)
+                await others.require_none(key, range(current.get(key) or 0, offset), read_at_source)
             metadata = {(topic, each): group.metadata.get(topic, {}).get(each, "") for topic, each in ahead}
             await commit_offsets(receiver, group.group_id, ahead, metadata)
     except OperationError as error:

@@ -10,25 +10,38 @@ Only the journal's entries are transactions. Each portion of records takes three
 
 If the last entry is an announcement, each partition has some first part of the announced records. The next
 run compares both topics to find that part, and then does step 3.
+
+The interrupted run may only be suspended, and may write the rest when it wakes up. The journal cannot fence
+that write. So the next run writes the rest itself, with the producer id and the sequence numbers of the
+announcement. Each record then has one sequence number, whichever run sends it, and the leader stores each
+sequence number once.
 """
 
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections.abc import Mapping, Sequence
 from contextlib import aclosing
 from typing import Final, NamedTuple
 
+from kafkawire.compression import Compression
+from kafkawire.private.copy_journal import CopyCheckpoint, OffsetRun
 from kraft.admin.operations.errors import FailureKind, OperationError
-from kraft.admin.operations.records.copying.journal import CopyCheckpoint, OffsetRun, add_to_runs
+from kraft.admin.operations.records.copying.codecs import CodecTrail
+from kraft.admin.operations.records.copying.journal import add_to_runs
 from kraft.admin.operations.records.copying.topic_configs import TIMESTAMP_TYPE
 from kraft.admin.operations.records.known_topics import known_topic
+from kraft.admin.operations.records.producing import writing_options
 from kraft.admin.operations.records.query import RecordQuery
+from kraft.admin.operations.records.scanning.merge import Match
 from kraft.admin.operations.records.scanning.ranges import format_cursor, offsets_at, require_online
 from kraft.admin.operations.records.scanning.scan import TopicScan
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.offsets import EARLIEST, LATEST
 from kraft.client.admin import Admin
+from kraft.client.producing.batches import MAX_SEQUENCE, Producer
+from kraft.client.producing.outbox import Outbox, ignore, wall_clock_ms
 
 QUIET_SECONDS: Final = 3.0
 """The time without a write after which the records of a fenced or killed run count as arrived."""
@@ -46,10 +59,10 @@ class PartitionTail(NamedTuple):
 
     offsets: range
     log_start: int
-    contents: Mapping[int, int]
+    contents: Mapping[int, object]
 
 
-def stored_part(announced: Sequence[int], source: Mapping[int, int], tail: PartitionTail) -> StoredPart:
+def stored_part(announced: Sequence[int], source: Mapping[int, object], tail: PartitionTail) -> StoredPart:
     """Pair the `announced` offsets of the source with the offsets of the tail, by the records' contents.
 
     Retention or compaction may have removed a record on either side. Such a record is paired by its place
@@ -90,11 +103,11 @@ async def find_stored(
     keeps_times = configs.get(TIMESTAMP_TYPE) != "LogAppendTime"
     parts = {}
     for partition, runs in announcement.announced.items():
-        announced = [run.source + index for run in runs for index in range(run.length)]
+        announced = _source_offsets(runs)
         read, written = range(announced[0], announced[-1] + 1), range(runs[0].destination, ends[partition])
         if written:
-            originals = await _contents(source, topic, partition, read, with_times=keeps_times)
-            copies = await _contents(receiver, name, partition, written, with_times=keeps_times)
+            originals = await read_contents(source, topic, partition, read, with_times=keeps_times)
+            copies = await read_contents(receiver, name, partition, written, with_times=keeps_times)
             tail = PartitionTail(written, log_starts[partition], copies)
             parts[partition] = stored_part(announced, originals, tail)
     return parts
@@ -115,16 +128,98 @@ async def _quiet_ends(receiver: Target, name: str, partitions: Sequence[int]) ->
             raise OperationError(FailureKind.CONFLICT, reason, "Stop its producers, and copy again.")
 
 
-async def _contents(
-    target: Target, topic: str, partition: int, offsets: range, *, with_times: bool
-) -> dict[int, int]:
-    """A hash of each record by its offset. Aborted records count, because they take offsets too."""
-    query = RecordQuery(topic, cursor=format_cursor({partition: offsets}), uncommitted=True)
+async def write_rest(
+    source: Target,
+    topic: str,
+    receiver: Target,
+    name: str,
+    announcement: CopyCheckpoint,
+    parts: Mapping[int, StoredPart],
+    codec: Compression | None,
+) -> dict[int, list[OffsetRun]]:
+    """Write the announced records behind the stored `parts`, as the announcing run would. Returns their runs.
+
+    A partition is left out if the source has lost one of its records, or if its stored part is uncertain.
+    Raises one of FAILURES, such as OUT_OF_ORDER_SEQUENCE_NUMBER if the other run has written meanwhile.
+    """
+    if announcement.producer is None:  # the announcement of an earlier release
+        return {}
+    producer = Producer(*announcement.producer)
+
+    async def identity() -> Producer:
+        return producer
+
+    outbox = Outbox(receiver.cluster, writing_options(receiver), identity, ignore, ignore, wall_clock_ms)
+    written: dict[int, list[OffsetRun]] = {}
+    try:
+        for partition, announced in announcement.announced.items():
+            part = parts.get(partition, StoredPart([], is_certain=True))
+            stored = sum(run.length for run in part.runs)
+            rest = _source_offsets(announced)[stored:]
+            records = await _read_records(source, topic, partition, rest) if part.is_certain and rest else []
+            if not records or len(records) < len(rest):
+                continue
+            sequence = (announcement.sequences[partition] + stored) & MAX_SEQUENCE
+            outbox.continue_sequence(name, partition, producer, sequence)
+            deliveries = [
+                await outbox.add(
+                    name, partition, key, value, timestamp, headers, own if codec is None else codec
+                )
+                for (_, (_, timestamp, key, value, headers)), own in records
+            ]
+            await outbox.flush()
+            for offset, delivery in zip(rest, deliveries, strict=True):
+                add_to_runs(written.setdefault(partition, []), offset, await delivery)
+    finally:
+        await outbox.close()
+    return written
+
+
+def _source_offsets(runs: Sequence[OffsetRun]) -> list[int]:
+    return [run.source + index for run in runs for index in range(run.length)]
+
+
+async def _read_records(
+    source: Target, topic: str, partition: int, offsets: Sequence[int]
+) -> list[tuple[Match, Compression]]:
+    """The records at these ascending offsets, with their codecs."""
+    cursor = format_cursor({partition: range(offsets[0], offsets[-1] + 1)})
+    scan = await TopicScan.prepare(source, RecordQuery(topic, cursor=cursor))
+    scan.trail = trail = CodecTrail()
+    wanted, records = set(offsets), []
+    async with aclosing(scan.matches()) as steps:
+        async for matches in steps:
+            for match in matches:
+                _, record = match
+                if record.offset in wanted:
+                    records.append((match, trail.advance(partition, record.offset)))
+    return records
+
+
+def content_of(match: Match, *, with_time: bool = True) -> bytes:
+    """A digest of a record's key, value, headers and timestamp."""
+    _, (_, timestamp, key, value, headers) = match
+    text = repr((timestamp if with_time else None, key, value, headers))
+    return hashlib.blake2b(text.encode(), digest_size=16).digest()
+
+
+async def read_contents(
+    target: Target,
+    topic: str,
+    partition: int,
+    offsets: range,
+    *,
+    with_times: bool = True,
+    uncommitted: bool = True,
+) -> dict[int, bytes]:
+    """A digest of each record by its offset. By default aborted records count, since they take offsets."""
+    query = RecordQuery(topic, cursor=format_cursor({partition: offsets}), uncommitted=uncommitted)
     scan = await TopicScan.prepare(target, query)
     require_online(topic, scan.resolved.offline)
     contents = {}
     async with aclosing(scan.matches()) as steps:
         async for matches in steps:
-            for _, (offset, timestamp, key, value, headers) in matches:
-                contents[offset] = hash(repr((timestamp if with_times else None, key, value, headers)))
+            for match in matches:
+                _, record = match
+                contents[record.offset] = content_of(match, with_time=with_times)
     return contents

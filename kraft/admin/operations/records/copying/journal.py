@@ -7,14 +7,21 @@ offsets of groups. A group's offsets could not serve as the journal, because the
 from __future__ import annotations
 
 import asyncio
-import hashlib
 from bisect import bisect_left
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
 
+from kafkawire.private.copy_journal import (
+    ID_PREFIX,
+    JOURNAL_TOPIC,
+    CopyCheckpoint,
+    OffsetRun,
+    OffsetSet,
+    journal_key,
+)
 from kraft.admin.operations.cluster.machines import most_replicas
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.records.query import RecordFilter, RecordPosition, RecordQuery
@@ -23,36 +30,15 @@ from kraft.admin.operations.records.scanning.scan import TopicScan
 from kraft.admin.operations.requests import repeat_until
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
-from kraft.admin.operations.topics.lookup import COPY_JOURNAL, fetch_topics, require_topic
+from kraft.admin.operations.topics.lookup import fetch_topics, require_topic
 from kraft.admin.operations.topics.offsets import LATEST
 from kraft.client.cluster import CachedTopic
 from kraft.client.consuming.offset_lookup import NO_EPOCH
 
-JOURNAL_TOPIC: Final = COPY_JOURNAL
 TRANSACTION_SECONDS: Final = 60.0
 _ABORT_SECONDS: Final = TRANSACTION_SECONDS + 20
 """The time within which a coordinator aborts the transaction of a killed copy."""
-_ID_PREFIX: Final = "kraft-copy-"
 _CONFIGS: Final = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
-
-
-class OffsetRun(NamedTuple):
-    """Records with consecutive offsets in both topics."""
-
-    source: int
-    destination: int
-    length: int
-
-
-class CopyCheckpoint(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A journal's entry: by partition, the next offset to read, and the records since the previous entry."""
-
-    positions: dict[int, int]
-    runs: dict[int, list[OffsetRun]]
-    epochs: dict[int, int] = msgspec.field(default_factory=dict)
-    """The source's leader epochs. An epoch that ends before its position reveals a truncated source."""
-    announced: dict[int, list[OffsetRun]] = msgspec.field(default_factory=dict)
-    """Records that the way back is about to write. Such an entry has no positions and no runs."""
 
 
 def copy_id(
@@ -65,18 +51,15 @@ def copy_id(
 
     A recreated topic makes another copy. On the way back, so do other offsets of the promotion.
     """
-    topics = [(each.name, each.topic_id.hex()) for each in (source, destination)]
     wanted = query.filter
     filtered = [query.key_decoding] if wanted.key is not None else []
     filtered += [query.value_decoding] if wanted.value or wanted.fields else []
     # A schema's path is left out, because a copy may continue on another machine.
     formats = [(each.format, each.schema_file is not None, each.message) for each in filtered]
-    identity = msgspec.json.encode(
-        [topics, wanted.key, wanted.value, sorted(wanted.headers), sorted(wanted.fields), formats]
+    conditions = [wanted.key, wanted.value, sorted(wanted.headers), sorted(wanted.fields), formats]
+    return journal_key(
+        (source.name, source.topic_id), (destination.name, destination.topic_id), promoted, conditions
     )
-    if promoted:
-        identity += msgspec.json.encode(sorted(promoted.items()))
-    return f"{_ID_PREFIX}{hashlib.sha256(identity).hexdigest()[:24]}"
 
 
 def add_to_runs(runs: list[OffsetRun], source: int, destination: int) -> None:
@@ -117,6 +100,10 @@ class CopyJournal:
         self.positions: dict[str, dict[int, int]] = {}
         self.epochs: dict[str, dict[int, int]] = {}
         self.last_runs: dict[str, dict[int, OffsetRun]] = {}
+        self.copied: dict[str, dict[int, OffsetSet]] = {}
+        """The destination's offsets that each copy has written, or that a mirror has copied."""
+        self.carried_ends: dict[str, dict[int, int]] = {}
+        """The destination's offset behind the last late record that the way back has found in its source."""
         self.written_at_ms: dict[str, int] = {}
         self.announcements: dict[str, CopyCheckpoint] = {}
         """The last entry of each copy that has announced records, and has not stated their offsets."""
@@ -152,7 +139,7 @@ class CopyJournal:
     async def read(self, on_entry: Callable[[str, CopyCheckpoint], None] | None = None) -> None:
         """Read the entries that have become visible since the previous call."""
         query = RecordQuery(
-            JOURNAL_TOPIC, (0,), RecordPosition("offset", self._offset), filter=RecordFilter(f"{_ID_PREFIX}*")
+            JOURNAL_TOPIC, (0,), RecordPosition("offset", self._offset), filter=RecordFilter(f"{ID_PREFIX}*")
         )
         scan = await TopicScan.prepare(self._target, query)
         async with aclosing(scan.matches()) as steps:
@@ -174,6 +161,11 @@ class CopyJournal:
             return
         self.announcements.pop(key, None)
         self.starts.setdefault(key, entry.positions)
+        for partition, written in entry.runs.items():
+            self.copied.setdefault(key, {}).setdefault(partition, OffsetSet()).add(written)
+        for partition, carried in entry.carried.items():
+            ends = self.carried_ends.setdefault(key, {})
+            ends[partition] = max(ends.get(partition, 0), *(run.destination + run.length for run in carried))
         positions, epochs = self.positions.setdefault(key, {}), self.epochs.setdefault(key, {})
         for each, position in entry.positions.items():
             if position > positions.get(each, -1):  # a replayed entry must not move the copy back

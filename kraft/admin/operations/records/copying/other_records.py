@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import aclosing
 
+from kafkawire.private.copy_journal import CopyCheckpoint, OffsetRun, OffsetSet
 from kraft.admin.operations.errors import FailureKind, OperationError
-from kraft.admin.operations.records.copying.journal import CopyCheckpoint, OffsetRun
 from kraft.admin.operations.records.query import RecordQuery
 from kraft.admin.operations.records.scanning.ranges import format_cursor, offsets_at
 from kraft.admin.operations.records.scanning.scan import TopicScan
@@ -29,6 +29,7 @@ class OtherRecords:
         self._ends: dict[PartitionKey, int] = {}
         self._markers: dict[PartitionKey, int] = {}
         """The offsets that the commit of a partition's last run has taken."""
+        self._carried: dict[PartitionKey, list[OffsetRun]] = {}
         self._begun: set[str] = set()
         self._announcing: set[str] = set()
         """The topics whose last entry is an announcement. The announced records end without a marker."""
@@ -49,13 +50,24 @@ class OtherRecords:
                     self._gaps.setdefault(key, []).append(gap)
                 self._ends[key] = run.destination + run.length
             self._markers[key] = int(has_marker)
+        for partition, runs in entry.carried.items():
+            self._carried.setdefault((topic, partition), []).extend(runs)
         self._announcing.discard(topic)
         self._begun.add(topic)
 
-    async def require_none(self, key: PartitionKey, skipped: range) -> None:
-        """Raise OperationError if a group would skip another producer's record."""
+    async def require_none(self, key: PartitionKey, skipped: range, read_at_source: int = 0) -> None:
+        """Raise OperationError if a group would skip another producer's record.
+
+        The group has read the source's records before `read_at_source`, which may include carried records.
+        """
         topic, partition = key
-        for gap in self._gaps.get(key, ()):
+        already_read = OffsetSet()
+        for run in self._carried.get(key, ()):
+            if run.source < read_at_source:
+                already_read.add([run._replace(length=min(run.length, read_at_source - run.source))])
+        behind_last_run = range(self._ends.get(key, 0), skipped.stop if key in self._carried else 0)
+        gaps = (*self._gaps.get(key, ()), behind_last_run)
+        for gap in (part for whole in gaps for part in already_read.missing_in(whole)):
             offsets = range(max(gap.start, skipped.start), min(gap.stop, skipped.stop))
             if offsets and (offset := await self._first_record(key, offsets)) is not None:
                 raise OperationError(
@@ -64,10 +76,14 @@ class OtherRecords:
                     f"Let the group read on, or move the group to {skipped.stop} with `kraft groups reset`.",
                 )
 
-    async def are_behind(self, topic: CachedTopic, last_runs: Mapping[int, OffsetRun]) -> bool:
-        """Whether a committed record lies behind a copy's last runs."""
+    async def are_behind(
+        self, topic: CachedTopic, last_runs: Mapping[int, OffsetRun], carried_ends: Mapping[int, int]
+    ) -> bool:
+        """Whether a committed record lies behind a copy's last runs, and behind the carried records."""
         ends = await offsets_at(self._receiver, topic, range(len(topic.partitions)), LATEST, stable=True)
         copied = {each: run.destination + run.length for each, run in last_runs.items()}
+        for partition, end in carried_ends.items():
+            copied[partition] = max(end, copied.get(partition, 0))
         cursor = format_cursor({each: range(copied.get(each, 0), end) for each, end in ends.items()})
         if cursor is None or not self._exactly_once:
             return False

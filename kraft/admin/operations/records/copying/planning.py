@@ -10,11 +10,12 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.compression import Compression
+from kafkawire.private.copy_journal import JOURNAL_TOPIC
 from kraft.admin.operations.cluster.machines import most_replicas
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
 from kraft.admin.operations.records.copying.deleted_records import notes_on_deleted
 from kraft.admin.operations.records.copying.group_offsets import GroupCopy, plan_groups
-from kraft.admin.operations.records.copying.journal import JOURNAL_TOPIC, CopyJournal, copy_id
+from kraft.admin.operations.records.copying.journal import CopyJournal, copy_id
 from kraft.admin.operations.records.copying.topic_configs import (
     INHERITED_KEYS,
     configs_of_copy,

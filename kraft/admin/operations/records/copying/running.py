@@ -12,8 +12,10 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.compression import Compression
-from kafkawire.errors import ErrorCode
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.copy_journal import CopyCheckpoint, OffsetRun
 from kraft.admin.operations.errors import FAILURES, FailureKind, OperationError, translated
+from kraft.admin.operations.records.copying.carried import CarriedRecords
 from kraft.admin.operations.records.copying.codecs import CodecTrail
 from kraft.admin.operations.records.copying.deleted_records import notes_on_deleted
 from kraft.admin.operations.records.copying.group_offsets import (
@@ -22,14 +24,8 @@ from kraft.admin.operations.records.copying.group_offsets import (
     commit_group,
     translate_groups,
 )
-from kraft.admin.operations.records.copying.interrupted import find_stored
-from kraft.admin.operations.records.copying.journal import (
-    CopyCheckpoint,
-    CopyJournal,
-    OffsetRun,
-    copy_id,
-    wait_until_stable,
-)
+from kraft.admin.operations.records.copying.interrupted import StoredPart, find_stored, write_rest
+from kraft.admin.operations.records.copying.journal import CopyJournal, copy_id, wait_until_stable
 from kraft.admin.operations.records.copying.older_records import OlderRecords
 from kraft.admin.operations.records.copying.other_records import OtherRecords
 from kraft.admin.operations.records.copying.planning import (
@@ -153,7 +149,7 @@ class CopyRun:
                 await self._take_over(copy, key, writer)
                 ranges = ranges_after(planned, self.journal.positions.get(key, {}))
                 if any(ranges.values()):
-                    is_complete = await self._transfer(copy, ranges, writer, seconds)
+                    is_complete = await self._transfer(copy, key, ranges, writer, seconds)
             await wait_until_stable(self._receiver, name, self._receiver.broker_timeout)
         self._copies[name] = key, TopicPair(copy.query.topic, name)
         if name in self.report.problems:
@@ -168,11 +164,12 @@ class CopyRun:
             return
         others = OtherRecords(self._receiver, exactly_once=self.report.exactly_once)
         earlier, results = {each.group_id: each for each in self.report.groups}, []
-        for group in await translate_groups(self._receiver, groups, dict(self._copies.values()), others):
+        translated = await translate_groups(self._receiver, groups, dict(self._copies.values()), others)
+        for original, group in zip(groups, translated, strict=True):
             if only_changed and earlier.get(group.group_id) == group:
                 results.append(group)
             elif group.offsets:
-                results.append(await commit_group(self._receiver, group, others))
+                results.append(await commit_group(self._receiver, group, others, original))
         self._update(groups=tuple(results))
 
     def fail(self, name: str, failure: OperationError) -> None:
@@ -224,16 +221,20 @@ class CopyRun:
         if copy.promoted:
             others = OtherRecords(self._receiver, exactly_once=self.report.exactly_once)
             old = await known_topic(self._receiver, copy.destination)
-            if await others.are_behind(old, self.journal.last_runs.get(key, {})):
+            last_runs, carried_ends = (
+                self.journal.last_runs.get(key, {}),
+                self.journal.carried_ends.get(key, {}),
+            )
+            if await others.are_behind(old, last_runs, carried_ends):
                 self.note(
-                    f"{old.name}: the destination took writes after the promotion, which the source lacks; "
-                    "if you carry them over, the way back stores them in the destination a second time"
+                    f"{old.name}: the destination took writes after the promotion, which the source may "
+                    "lack; the way back does not double the records that you carry over"
                 )
 
     async def _interrupted_entry(self, copy: TopicCopy, announcement: CopyCheckpoint) -> CopyCheckpoint:
         """The entry for the records that an interrupted run has stored after its announcement."""
         name = copy.destination
-        parts = await find_stored(self._source, copy.query.topic, self._receiver, name, announcement)
+        parts = await self._complete_portion(copy, announcement)
         for partition, part in parts.items():
             if not part.is_certain:
                 doubt = (
@@ -247,6 +248,28 @@ class CopyRun:
         runs = {partition: part.runs for partition, part in parts.items() if part.runs}
         positions = {partition: found[-1].source + found[-1].length for partition, found in runs.items()}
         return CopyCheckpoint(positions, runs, announcement.epochs)
+
+    async def _complete_portion(self, copy: TopicCopy, announcement: CopyCheckpoint) -> dict[int, StoredPart]:
+        """Find the stored records of an announcement, and write the others in the interrupted run's name.
+
+        After a refusal, the topics are compared again. If nothing has changed, the interrupted run's producer
+        is of no use, and this run's own producer will write the missing records.
+        """
+        topics = self._source, copy.query.topic, self._receiver, copy.destination
+        parts = await find_stored(*topics, announcement)
+        while True:
+            try:
+                written = await write_rest(*topics, announcement, parts, self._codec)
+                break
+            except KafkaError:
+                earlier, parts = parts, await find_stored(*topics, announcement)
+                if parts == earlier:
+                    return parts
+        for partition, runs in written.items():
+            stored = parts[partition].runs if partition in parts else []
+            parts[partition] = StoredPart([*stored, *runs], is_certain=True)
+            self._count(copy.destination, sum(run.length for run in runs), 0, 0)
+        return parts
 
     async def _create(self, copy: TopicCopy, new: NewTopicCopy) -> None:
         name = copy.destination
@@ -269,7 +292,7 @@ class CopyRun:
             self._update(created=(*self.report.created, name))
 
     async def _transfer(
-        self, copy: TopicCopy, ranges: dict[int, range], writer: CopyWriter, seconds: float
+        self, copy: TopicCopy, key: str, ranges: dict[int, range], writer: CopyWriter, seconds: float
     ) -> bool:
         scan = await TopicScan.prepare(self._source, replace(copy.query, cursor=format_cursor(ranges)))
         scan.trail = trail = CodecTrail()
@@ -281,6 +304,9 @@ class CopyRun:
         now, is_complete = asyncio.get_running_loop().time, True
         deadline, older = now() + seconds, OlderRecords(self._receiver, name, self.note)
         await older.load(self._source, copy.query.topic)
+        carried = CarriedRecords()
+        if copy.promoted:
+            await carried.load(self._receiver, name, self.journal.copied.get(key, {}))
         async with aclosing(older), aclosing(scan.matches()) as steps:
             async for matches in steps:
                 if scan.decoder.warnings and not self._plan.skip_undecodable:
@@ -288,12 +314,11 @@ class CopyRun:
                     raise OperationError(FailureKind.REFUSED, f"{name}: {scan.decoder.warnings[0]}", advice)
                 summed_up = trail.losses if copy.leads_back else ()
                 self.note(*(f"{name}: {warning}" for warning in scan.warnings if warning not in summed_up))
-                left_out += await self._send(matches, trail, older, writer)
+                left_out += await self._send(carried.without_carried(matches), trail, older, writer)
                 left = scan.total - scan.done
                 if writer.is_due or not left:
-                    self._count(
-                        name, await writer.commit(scan.positions, trail.epochs), uncounted - left, left_out
-                    )
+                    written = await writer.commit(scan.positions, trail.epochs, carried.take_found())
+                    self._count(name, written, uncounted - left, left_out)
                     uncounted, left_out = left, 0
                     for partition, position in scan.positions.items():  # a filter may match nothing for long
                         trail.advance(partition, position)

@@ -7,9 +7,10 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
+from kafkawire.private.copy_journal import JOURNAL_TOPIC
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.records.copying.group_offsets import GroupCopy, TopicPair, translate_groups
-from kraft.admin.operations.records.copying.journal import JOURNAL_TOPIC, CopyJournal, copy_id
+from kraft.admin.operations.records.copying.journal import CopyJournal, copy_id
 from kraft.admin.operations.records.copying.other_records import OtherRecords
 from kraft.admin.operations.records.copying.way_back import Promotions
 from kraft.admin.operations.records.query import RecordQuery

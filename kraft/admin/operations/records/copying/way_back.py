@@ -95,10 +95,7 @@ def check_old_topic(held: TopicRanges, promoted: Mapping[int, int], *, append: b
             raise OperationError(FailureKind.CONFLICT, reason, "Copy to a new topic with --as.")
         if kept.stop > offset:
             late = f"{name} took writes after the promotion, at offsets {offset} to {kept.stop - 1}"
-            if_carried = (
-                "records that you have carried over are then there twice, so move the groups from offset "
-                f"{offset} to {kept.stop} with `kraft groups reset`, and copy again"
-            )
+            if_carried = "records that you have carried over are not doubled"
             if not append:
                 advice = f"Stop its producers, and pass --append to copy behind those records; {if_carried}."
                 raise OperationError(FailureKind.CONFLICT, late, advice)

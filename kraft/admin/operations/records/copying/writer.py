@@ -8,6 +8,7 @@ The way back uses transactions for its entries alone; see `interrupted`.
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from itertools import zip_longest
@@ -17,14 +18,9 @@ import msgspec
 
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.copy_journal import JOURNAL_TOPIC, CopyCheckpoint, OffsetRun
 from kraft.admin.operations.errors import FailureKind, OperationError
-from kraft.admin.operations.records.copying.journal import (
-    JOURNAL_TOPIC,
-    TRANSACTION_SECONDS,
-    CopyCheckpoint,
-    OffsetRun,
-    add_to_runs,
-)
+from kraft.admin.operations.records.copying.journal import TRANSACTION_SECONDS, add_to_runs
 from kraft.admin.operations.records.known_topics import known_topic
 from kraft.admin.operations.records.producing import close_quietly, writing_options
 from kraft.admin.operations.records.scanning.merge import Match
@@ -33,7 +29,7 @@ from kraft.admin.operations.records.scanning.scan import payload_size
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.offsets import LATEST
 from kraft.client.producer import IdempotentProducer
-from kraft.client.producing.batches import Delivery
+from kraft.client.producing.batches import MAX_SEQUENCE, Delivery
 from kraft.client.transactions import Broken, Open, Ready, TransactionalProducer, TransactionOptions
 
 CHECKPOINT_RECORDS: Final = 10_000
@@ -109,12 +105,17 @@ class CopyWriter:
             )
             self._pending.append((partition, offset, delivery))
 
-    async def commit(self, positions: dict[int, int], epochs: dict[int, int] | None = None) -> int:
+    async def commit(
+        self,
+        positions: dict[int, int],
+        epochs: dict[int, int] | None = None,
+        carried: dict[int, list[OffsetRun]] | None = None,
+    ) -> int:
         """Store the queued records and the source's positions after them. Returns the number of records."""
         runs: dict[int, list[OffsetRun]] = {}
         for partition, offset, delivery in self._pending:
             add_to_runs(runs.setdefault(partition, []), offset, await delivery)
-        await self.store(CopyCheckpoint(positions, runs, epochs or {}))
+        await self.store(CopyCheckpoint(positions, runs, epochs or {}, carried=carried or {}))
         count = len(self._pending)
         self._pending, self._queued, self._size, self._committed_at = [], 0, 0, self._now()
         return count
@@ -154,20 +155,36 @@ class WayBackWriter(CopyWriter):
         super().__init__(target, topic, key)
         self._record_producer = IdempotentProducer(target.cluster, writing_options(target))
         self._waiting: list[tuple[list[Match], Sequence[Compression]]] = []
+        self._sent: Counter[int] = Counter()
+        """The records of each partition so far, which is the next sequence number."""
 
     async def _accept(self, matches: list[Match], codecs: Sequence[Compression]) -> None:
         if matches:
             self._waiting.append((matches, codecs))
 
-    async def commit(self, positions: dict[int, int], epochs: dict[int, int] | None = None) -> int:
+    async def commit(
+        self,
+        positions: dict[int, int],
+        epochs: dict[int, int] | None = None,
+        carried: dict[int, list[OffsetRun]] | None = None,
+    ) -> int:
         """See `CopyWriter`."""
         if self._waiting:
-            await self.store(CopyCheckpoint({}, {}, epochs or {}, await self._expected_runs()))
+            producer = await self._record_producer.identity()
+            announced = await self._expected_runs()
+            sequences = {partition: self._sent[partition] & MAX_SEQUENCE for partition in announced}
+            await self.store(
+                CopyCheckpoint(
+                    {}, {}, epochs or {}, announced, (producer.producer_id, producer.epoch), sequences
+                )
+            )
+            for partition, runs in announced.items():
+                self._sent[partition] += sum(run.length for run in runs)
             for matches, codecs in self._waiting:
                 await self._produce(self._record_producer, matches, codecs)
             self._waiting = []
             await self._record_producer.flush()
-        return await super().commit(positions, epochs)
+        return await super().commit(positions, epochs, carried)
 
     async def _expected_runs(self) -> dict[int, list[OffsetRun]]:
         """The offsets that the waiting records get, unless another producer writes meanwhile."""
