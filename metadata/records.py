@@ -495,7 +495,8 @@ class AutopilotRecord(msgspec.Struct, frozen=True):
 class MirrorRecord(msgspec.Struct, frozen=True):
     """A mirror's whole state (KIP-1279). `source` holds secrets.
 
-    `copied_access` has a digest of each ACL and quota that the mirror has created or adopted, and may delete.
+    `copied_access` has a digest of each ACL, quota, schema version and registry config that belongs to the
+    source. The mirror may delete only those.
     """
 
     name: str

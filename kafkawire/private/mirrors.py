@@ -279,6 +279,19 @@ class LateRecords(msgspec.Struct, frozen=True):
     end: int
 
 
+class RegistryEntry(msgspec.Struct, frozen=True):
+    """A version of a subject. With the version 0, the config of a subject or of a context."""
+
+    subject: str
+    version: int = 0
+    schema_id: int = 0
+
+    def __str__(self) -> str:
+        if self.version:
+            return f"version {self.version} of {self.subject}"
+        return f"the config of {self.subject or ':.:'}"
+
+
 class LateChanges(msgspec.Struct, frozen=True):
     """The differences between the promoted topics and the source.
 
@@ -290,6 +303,8 @@ class LateChanges(msgspec.Struct, frozen=True):
     groups: tuple[GroupProgress, ...] = ()
     deleted: tuple[str, ...] = ()
     unknown: tuple[str, ...] = ()
+    deleted_schemas: tuple[RegistryEntry, ...] = ()
+    """The copied entries that this registry has deleted since the promotion, and the source still has."""
 
 
 class MirrorProgress(msgspec.Struct, frozen=True):
@@ -311,6 +326,8 @@ class MirrorProgress(msgspec.Struct, frozen=True):
     """None unless the query `refreshes`. Brokers before 0.10.0 always leave it out."""
     skipped: dict[str, int] = {}
     """The offsets of each topic that the source had deleted before this broker could copy them."""
+    schema_warnings: tuple[str, ...] = ()
+    """Clauses on the copied schemas that this registry cannot parse, and on deletions that may not follow."""
 
 
 class MirrorTopics(msgspec.Struct, frozen=True):

@@ -6,6 +6,8 @@ import pytest
 
 from kraft.admin.operations.access.acl_selection import CLUSTER_NAME, Acl
 from kraft.admin.operations.mirrors.handover import lost_rights
+from kraft.admin.operations.mirrors.reversal import Reversal
+from kraft.admin.operations.target import Target
 from tests.mirrors.sides import MIRROR, running_side
 from tests.waiting import PATIENCE, equal_to, until
 
@@ -29,6 +31,10 @@ async def test_a_revoked_right_does_not_return_with_a_switch(tmp_path):
     ):
         await a.kraft("topics create orders retired -p 1")
         await a.append("orders", b"a")
+        await a.append("retired", b"old")
+        await a.kraft(f"schemas register dropped {schema}")
+        # A person has made this ACL at both sites.
+        await b.kraft("acls create --principal early --operation read --topic orders")
         for user in ("early", "late", "kept"):
             await a.kraft(f"acls create --principal {user} --operation read --topic orders")
             await a.kraft(f"quotas set --user {user} producer_byte_rate=1MiB")
@@ -37,7 +43,9 @@ async def test_a_revoked_right_does_not_return_with_a_switch(tmp_path):
         await b.has("orders", {0: b"a"})
         await until(lambda: access_of(b), equal_to(await access_of(a)))
 
-        await b.promote()
+        await b.kraft(f"mirrors promote {MIRROR} --execute --wait {PATIENCE:g}s")
+        await b.kraft("schemas delete dropped --permanent --execute --yes")
+        await a.kraft("groups reset alone --topic orders --to end --execute")
         await a.kraft(f"schemas register stray {schema}")
         await b.kraft("topics delete retired --execute")
         for user in ("early", "admin"):
@@ -49,8 +57,14 @@ async def test_a_revoked_right_does_not_return_with_a_switch(tmp_path):
         assert "delete ACL User:early allow read on topic orders" in preview.rows
         assert "delete quota user=early producer_byte_rate" in preview.rows
         assert "change quota user=kept producer_byte_rate from 1048576 to 52428800" in preview.rows
-        for warning in ("User:admin loses ALTER", "has the topic retired", "stray version 1"):
+        for warning in (
+            "User:admin loses ALTER",
+            "has the topic retired",
+            "has the group alone",
+            "stray version 1",
+        ):
             assert warning in preview.stderr
+        assert "would delete version 1 of dropped" in preview.stdout
         assert "early" in str(await access_of(a))
 
         await b.kraft(f"{reverse} {a.bootstrap} --execute")
@@ -63,7 +77,28 @@ async def test_a_revoked_right_does_not_return_with_a_switch(tmp_path):
 
         await a.kraft(f"{reverse} {b.bootstrap} --execute")
         assert await access_of(a) == await access_of(b) == wanted
-        assert "retired" in (await b.kraft("topics list")).stdout
+        assert await a.values("retired") == {0: b"old"}
+        assert (await b.kraft("schemas list -o name")).rows == ["stray"]
+
+
+@pytest.mark.cluster
+async def test_the_old_site_copies_no_acl_from_a_standby_that_still_follows_it(tmp_path):
+    async with (
+        running_side(tmp_path / "a", settings=ACLS) as a,
+        running_side(tmp_path / "b", settings=ACLS) as b,
+        Target(a.bootstrap, timeout=PATIENCE) as old,
+        Target(b.bootstrap, timeout=PATIENCE) as new,
+    ):
+        await a.kraft("acls create --principal revoked --operation read --topic orders")
+        await b.mirror(a, acls=True)
+        await until(lambda: access_of(b), (await access_of(a)).__eq__)
+        reversal = Reversal(new, old, MIRROR)
+        plan = await reversal.plan()
+        await b.kraft(f"mirrors pause {MIRROR}")  # holds the standby behind
+        await a.kraft("acls delete --principal revoked --execute")
+        await reversal.attach(plan)
+        await a.refresh()
+        assert "revoked" not in str(await access_of(a))
 
 
 def on_cluster(principal, permission="allow"):

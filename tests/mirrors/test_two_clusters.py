@@ -178,16 +178,20 @@ async def test_acls_and_quotas_follow_and_spare_the_clusters_own(source, copy):
         acls, quotas = str(await copy.json("acls list")), str(await copy.json("quotas list"))
         return [name in text for text in (acls, quotas) for name in ("theirs", "ours")]
 
-    for side, user in ((source, "theirs"), (copy, "ours")):
+    await copy.kraft("acls create --principal both --operation read --topic orders")
+    await copy.kraft("quotas set --user both producer_byte_rate=2MiB")
+    for side, user in ((source, "theirs"), (source, "both"), (copy, "ours")):
         await side.kraft(f"acls create --principal {user} --operation read --topic orders")
         await side.kraft(f"quotas set --user {user} producer_byte_rate=1MiB")
     await copy.mirror(source)
     assert await shown() == [False, True] * 2
     await copy.mirror(source, acls=True, quotas=True)
     await until(shown, all)
-    await source.kraft("acls delete --principal theirs --execute")
-    await source.kraft("quotas delete --user theirs producer_byte_rate")
-    await until(shown, equal_to([False, True] * 2))
+    for user in ("both", "theirs"):
+        await source.kraft(f"acls delete --principal {user} --execute")
+        await source.kraft(f"quotas delete --user {user} producer_byte_rate")
+    await until(shown, ([False, True] * 2).__eq__)
+    assert "both" not in str((await copy.json("acls list"), await copy.json("quotas list")))
 
 
 async def test_a_problem_stops_only_its_topic(source, copy):

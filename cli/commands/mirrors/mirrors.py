@@ -361,9 +361,10 @@ async def reverse(
     plan = await reversal.plan()
     session.warn(*plan.warnings)
     names = [each.topic for each in plan.cuts]
-    if not old.proceeds(
-        f"make {counted(len(names), 'topic')} of {there} follow this cluster", Impact.DESTROYS
-    ):
+    action = f"make {counted(len(names), 'topic')} of {there} follow this cluster"
+    if plan.deleted_schemas:
+        action += f", and delete {some_of([str(entry) for entry in plan.deleted_schemas])} there"
+    if not old.proceeds(action, Impact.DESTROYS):
         session.show(plan, lambda: views.reversal_preview(plan, there, will_save=not discard), names)
         return
     promotes = plan.promotes and session.proceeds(f"promote mirror {name}")
@@ -374,8 +375,12 @@ async def reverse(
         session.note("This cluster is promoted. Producers may write here now.")
     with session.progress("reversing", len(names), "topics") as bar:
         plan = replace(plan, cuts=await reversal.follow(bar.update, discards=discard))
-    if warnings := await reversal.hand_over(plan):
-        session.warn(*warnings)
+    deleted, warnings = await reversal.delete_schemas(plan)
+    session.warn(*warnings)
+    plan = replace(plan, deleted_schemas=deleted)
+    differences = await reversal.hand_over(plan)
+    if differences:
+        session.warn(*differences)
         plan = replace(plan, access=AccessChanges())  # the outcome lists only changes that were seen
     session.show(plan, lambda: views.reversal(plan, there), names)
 

@@ -160,7 +160,7 @@ def _late_records(late: Sequence[LateRecords]) -> Iterator[Block]:
         ]
         yield Heading("Only at the source")
         yield Table(("topic", "partition", "from offset", "records"), rows)
-        yield Remark("Unless `kraft copy` has written them, see docs/mirrors/moving.md#late-records.")
+        yield Remark("See docs/mirrors/moving.md#late-records.")
 
 
 def _group_differences(groups: Sequence[GroupProgress]) -> Iterator[Block]:
@@ -215,6 +215,8 @@ def reversal_preview(plan: ReversalPlan, old: str, *, will_save: bool) -> Iterat
     if plan.new_topics:
         yield f"would copy {some_of(plan.new_topics)} in full, as new topics of {old}"
     yield from (f"would let {old} follow this cluster", "")
+    for entry in plan.deleted_schemas:
+        yield f"would delete {entry} from the registry of {old}, as this cluster has done"
     if plan.access.count:
         yield f"would give {old} the ACLs and quotas of this cluster:"
         yield from (*_access_changes(plan.access), "")
@@ -243,6 +245,8 @@ def _access_changes(changes: AccessChanges) -> Iterator[str]:
 def reversal(plan: ReversalPlan, old: str) -> Iterator[Block]:
     """The outcome of a reversal."""
     yield from cuts(plan.cuts, will_save=False, empty="No record was cut.")
+    for entry in plan.deleted_schemas:
+        yield f"Deleted {entry} from the registry of {old}."
     if plan.access.count:
         yield f"The mirror's changes to the ACLs and quotas of {old}:"
         yield from _access_changes(plan.access)

@@ -117,6 +117,30 @@ async def test_a_promotion_waits_and_tells_of_late_records(old, new, name, monke
     )
 
 
+async def test_verify_goes_on_after_a_topic_that_was_deleted_and_promoted(old, new, name):
+    await old(f"topics create -p 1 {name}-gone")
+    await old.write(f"{name}-gone", "a")
+    await mirror(old, new, name)
+    await new.has(f"{name}-gone", {0: "a"})
+    await old(f"topics delete {name}-gone --execute")
+    await new.reports(name, "deleted")
+    await new(f"mirrors promote {name} {name}-gone --force --execute")
+    verified = await new("mirrors verify", name, status=1)
+    assert f"the source has deleted them: {name}-gone" in verified.stdout
+    assert f"{name} 2 0 0" in verified.rows
+    await new(f"mirrors promote {name} {EXECUTE}")
+
+
+async def test_a_group_that_the_source_deletes_loses_its_copied_offsets(old, new, name):
+    await mirror(old, new, name)
+    await new(f"mirrors alter {name} --refresh 200ms")
+    await commit_offsets(old.target, name, {(name, 0): 1})
+    await until(lambda: new("groups list -o name"), lambda seen: name in seen.rows)
+    await old("groups delete --execute", name)
+    await until(lambda: new("groups list -o name"), lambda seen: name not in seen.rows)
+    await new(f"mirrors promote {name} {EXECUTE}")
+
+
 async def test_a_forced_promotion_needs_no_source(new, name, offline_cli, tmp_path):
     async with two_brokers(tmp_path) as address, (lost := Site(address, offline_cli)).target:
         await mirror(lost, new, name)

@@ -200,6 +200,23 @@ async def test_a_carried_record_does_not_go_back_a_second_time(new, cli, target,
     assert [record.key for record in (await stored(target, name))[0]] == [b"k0", b"k2", b"k9", b"k4"]
     await cli.run(f"{copy} --groups")
     assert await unread_keys(target, name, name) == []
+    await cli.run(f"mirrors verify old -b {new.address}")
+
+
+@only_kraft
+async def test_late_records_are_told_from_those_of_the_way_back(new, cli, target, name):
+    async def late():
+        found = await cli.run_json(f"mirrors verify old -b {new.address}", status=None)
+        doctor = await cli.run(f"doctor --observe 0 -o json -b {new.address}", status=None)
+        assert ("mirror-late-records" in doctor.stdout) == bool(found["late"])
+        return [(records["partition"], records["start"], records["end"]) for records in found["late"]]
+
+    await promote(new)
+    await produce_records(new, name, numbered([4]))
+    await cli.run(f"copy {name} -b {new.address} --to {target.address} --execute")
+    assert await late() == []
+    await produce_records(target, name, numbered([10]))
+    assert await late() == [(0, 3, 4)]
 
 
 @only_kraft

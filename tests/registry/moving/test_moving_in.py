@@ -36,7 +36,7 @@ LOG = (
 
 @pytest.fixture
 async def old(tmp_path):
-    async with running_side(tmp_path / "old") as side:
+    async with running_side(tmp_path / "old", settings={"log.cleaner.backoff.ms": "100"}) as side:
         yield side
 
 
@@ -163,6 +163,37 @@ async def test_a_mirror_follows_deletes_that_respell_a_schema_and_prune_deletes_
     assert ours.get("/schemas/ids/2")["schema"] == first
     await write(old, tombstone("a", 1))
     await shows(ours, "/subjects?deleted=true", ["own"])
+
+
+async def test_a_mirror_names_an_unparsed_schema_and_follows_a_compacted_deletion(old, new):
+    async def records_left():
+        return sorted(await old.values("_schemas"))
+
+    await old.kraft(
+        "topics create _schemas -p 1 --config cleanup.policy=compact --config delete.retention.ms=0 "
+        f"--config segment.ms=1 --config min.cleanable.dirty.ratio=0 {PATIENTLY}"
+    )
+    ours = rest_of(new)
+    assert ours.register("own", '"long"') == 1
+    await write(old, schema("broken", 1, 30, "{ nonsense"), schema("gone", 1, 31))
+    await new.kraft(f"mirrors create old x --source {old.bootstrap} --schemas --execute {PATIENTLY}")
+    await until(lambda: new.json("mirrors describe old"), lambda seen: seen["schema_versions"] == 2)
+    await new.kraft(f"mirrors pause old {PATIENTLY}")
+    key, _ = schema("gone", 1, 31)  # compaction compares the bytes of keys
+    await write(old, (key, None))
+
+    async def compacted():
+        await write(old, entry("MODE", None, {"mode": "READONLY"}))  # rolls the segment
+        return {1, 2}.isdisjoint(await records_left())
+
+    await until(compacted)
+    await new.kraft(f"mirrors resume old {PATIENTLY}")
+    await shows(ours, "/subjects?deleted=true", ["broken", "own"])
+    for verb in ("describe", "verify"):
+        await until(
+            lambda verb=verb: new.kraft(f"mirrors {verb} old {PATIENTLY}"),
+            lambda seen: "'broken' with id 30 is stored unparsed" in seen.stderr,
+        )
 
 
 async def test_a_standby_has_the_schemas_and_gives_them_back(old, new):

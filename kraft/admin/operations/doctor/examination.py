@@ -40,7 +40,7 @@ from kraft.admin.operations.groups.listing import GroupList, list_groups
 from kraft.admin.operations.groups.members import SHARE, Roster, fetch_rosters
 from kraft.admin.operations.groups.observation import observe_groups
 from kraft.admin.operations.groups.stalls import StallTracker
-from kraft.admin.operations.mirrors.status import MirrorList, list_mirrors
+from kraft.admin.operations.mirrors.status import MirrorList, list_mirrors, with_late_changes
 from kraft.admin.operations.queues.depths import count_records, count_unopened
 from kraft.admin.operations.queues.listing import QueueReader
 from kraft.admin.operations.reassignment.status import ongoing_moves
@@ -93,6 +93,8 @@ RULES: Final = {
     "mirrors": _check(mirror_rules.problems, Source.MIRRORS),
     "mirror lag": _check(mirror_rules.lag, Source.MIRRORS),
     "mirrored keys": _check(mirror_rules.stale_keys, Source.MIRRORS),
+    "mirrored schemas": _check(mirror_rules.schema_warnings, Source.MIRRORS),
+    "late records": _check(mirror_rules.late_changes, Source.MIRRORS),
     "promotions": _check(mirror_rules.unfinished_changes, Source.MIRRORS),
     "clients": _check(client_rules.unsupported_clients, Source.CLIENTS),
     "transactions": _check(client_rules.transactions, Source.TOPICS, Source.TRANSACTIONS),
@@ -251,7 +253,11 @@ async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Covera
 
 
 async def _mirrors(target: Target) -> MirrorList:
-    return await list_mirrors(target) if (await visible_mirrors(target)).mirrors else MirrorList()
+    if not (await visible_mirrors(target)).mirrors:
+        return MirrorList()
+    listed = await list_mirrors(target)
+    compared = await asyncio.gather(*(with_late_changes(target, mirror) for mirror in listed.mirrors))
+    return MirrorList(tuple(compared), listed.gaps)
 
 
 async def _with_queues(

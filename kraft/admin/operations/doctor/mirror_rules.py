@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from kafkawire.private.mirrors import MirrorState
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, partly_covered
 from kraft.admin.operations.groups.progress import with_offsets
-from kraft.admin.operations.mirrors.obstacles import partitions_with_stale_keys
+from kraft.admin.operations.mirrors.obstacles import describe_differences, partitions_with_stale_keys
 from kraft.admin.operations.mirrors.status import MirroredTopic, MirrorStatus
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_age, format_duration
@@ -100,6 +100,39 @@ def stale_keys(evidence: Evidence) -> Iterator[Finding]:
                 f"The copy goes on. `kraft mirrors truncate {mirror.name} TOPIC` copies a partition anew."
             )
             yield _about(mirror, "mirror-missed-tombstones", predicate, partitions, advice)
+
+
+def schema_warnings(evidence: Evidence) -> Iterator[Finding]:
+    """Finds copied schemas that this registry cannot parse, and deletions that may not follow."""
+    for mirror in evidence.mirrors:
+        if mirror.schema_warnings:
+            predicate = f"has {counted(len(mirror.schema_warnings), 'warning')} on its schemas"
+            advice = "The copy goes on. See docs/registry/moving.md#problems."
+            yield _about(mirror, "mirror-schema-warnings", predicate, mirror.schema_warnings, advice)
+
+
+def late_changes(evidence: Evidence) -> Iterator[Finding]:
+    """Finds producers and groups that have worked on at the source after a promotion."""
+    for mirror in evidence.mirrors:
+        late = mirror.late
+        if late is None:
+            continue
+        if late.records:
+            count = sum(records.end - records.start for records in late.records)
+            predicate = f"lacks {counted(count, 'record')} that its source took after the promotion"
+            places = (f"{records.topic}-{records.partition} from {records.start}" for records in late.records)
+            advice = "Stop the source's producers, and see docs/mirrors/moving.md#late-records."
+            yield _about(mirror, "mirror-late-records", predicate, places, advice)
+        if late.groups:
+            predicate = f"has {counted(len(late.groups), 'group')} with later commits at its source"
+            advice = "Stop the members at the source. Here they will read those records again."
+            yield _about(
+                mirror, "mirror-late-commits", predicate, map(describe_differences, late.groups), advice
+            )
+        if late.unknown:
+            predicate = "is not fully compared with its source, which may have late records"
+            advice = f"If the source is gone for good, run `kraft mirrors delete {mirror.name}`."
+            yield _about(mirror, "mirror-not-compared", predicate, late.unknown, advice, "note")
 
 
 def _topics(mirror: MirrorStatus, state: MirrorState) -> list[MirroredTopic]:

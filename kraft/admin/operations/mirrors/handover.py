@@ -16,11 +16,9 @@ from kraft.admin.operations.access.acl_selection import CLUSTER_NAME, Acl
 from kraft.admin.operations.access.acls import list_acls
 from kraft.admin.operations.access.explanation import authorizer_settings, explain
 from kraft.admin.operations.access.quotas import QuotaHolder, list_quotas
-from kraft.admin.operations.errors import FailureKind, OperationError, translated
+from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.mirrors.obstacles import some_of
-from kraft.admin.operations.schemas.subjects import ask_for_each
 from kraft.admin.operations.target import Target
-from kraft.admin.operations.topics.lookup import fetch_topics
 
 _MIRROR_NEEDS_ON_CLUSTER: Final = ("describe", "describe-configs")
 _MIRROR_NEEDS_ON_TOPICS: Final = ("read", "describe-configs")
@@ -138,39 +136,3 @@ def lost_rights(
 
 def _in_capitals(operation: str) -> str:
     return operation.upper().replace("-", "_")
-
-
-async def leftover_warnings(new: Target, old: Target, settings: MirrorSettings) -> list[str]:
-    """Warnings on the topics and schemas that only the old site has.
-
-    The active site may have deleted them, or may never have got them. Records would be lost with them, so a
-    reversal deletes neither.
-    """
-    warnings = []
-    active = {topic.name for topic in await fetch_topics(new)}
-    covered = {topic.name for topic in await fetch_topics(old) if settings.covers_topic(topic.name)}
-    if topics := sorted(covered - active):
-        noun = "topic" if len(topics) == 1 else "topics"
-        warnings.append(
-            f"only {old.address} has the {noun} {some_of(topics)}. "
-            "Delete there what a switch back must not copy to this cluster."
-        )
-    try:
-        versions = sorted(await _versions(old) - await _versions(new)) if settings.schemas else []
-    except OperationError as error:
-        return [*warnings, f"the schemas of the two sites are not compared: {error.reason}"]
-    if versions:
-        named = some_of([f"{subject} version {number}" for subject, number in versions])
-        warnings.append(
-            f"only the registry of {old.address} has {named}. Unless this cluster still remembers "
-            "a deletion, a switch back copies such a version here."
-        )
-    return warnings
-
-
-async def _versions(site: Target) -> set[tuple[str, int]]:
-    """The subjects with their version numbers, also the soft-deleted versions."""
-    with translated():
-        subjects = await site.registry.subjects(deleted=True)
-    numbers = await ask_for_each(subjects, lambda subject: site.registry.versions(subject, deleted=True))
-    return {(subject, number) for subject, own in zip(subjects, numbers, strict=True) for number in own}

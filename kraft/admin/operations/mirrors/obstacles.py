@@ -101,6 +101,7 @@ def find_caveats(
             f"{some_of(stale)} may keep keys that the source has deleted, "
             "since the source may have purged their tombstones before the copy"
         )
+    yield from status.schema_warnings
     yield from status.blind_spots
     if status.late is not None and status.late.unknown:
         yield f"the promoted topics are not fully compared with the source: {some_of(status.late.unknown, 2)}"

@@ -2,8 +2,9 @@
 
 1. `attach` gives the old source a mirror of the same name, and closes its topics to producers.
 2. The caller promotes the copy, unless the copy is promoted.
-3. `follow` cuts each topic of the old source where the two sides part, and sets the cut records aside.
-4. `hand_over` lets the ACLs and quotas of the old source follow. It comes last, since it may revoke the
+3. `follow` truncates each topic of the old source where the two sides part, and sets those records aside.
+4. `delete_schemas` deletes the old source's schemas that the promoted copy has deleted.
+5. `hand_over` lets the ACLs and quotas of the old source follow. It comes last, since it may revoke the
    caller's own rights there.
 
 The metadata of both clusters hold all progress, so a new `Reversal` continues an interrupted reversal.
@@ -27,6 +28,7 @@ from kafkawire.private.mirrors import (
     MirrorSource,
     MirrorState,
     MirrorTopics,
+    RegistryEntry,
 )
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.mirrors.calls import ask, change_topics, wait_until_listed
@@ -35,9 +37,9 @@ from kraft.admin.operations.mirrors.comparison import find_common_end, offset_ra
 from kraft.admin.operations.mirrors.handover import (
     AccessChanges,
     compare_access,
-    leftover_warnings,
     lockout_warnings,
 )
+from kraft.admin.operations.mirrors.leftovers import delete_schemas, leftover_warnings
 from kraft.admin.operations.mirrors.obstacles import find_obstacles, some_of
 from kraft.admin.operations.mirrors.set_aside import SUFFIX
 from kraft.admin.operations.mirrors.source import mirror_source, source_warnings
@@ -66,6 +68,7 @@ class ReversalPlan(msgspec.Struct, frozen=True):
     cuts: tuple[TopicCut, ...]
     warnings: tuple[str, ...]
     access: AccessChanges = AccessChanges()
+    deleted_schemas: tuple[RegistryEntry, ...] = ()
 
 
 class _Pair(NamedTuple):
@@ -126,12 +129,15 @@ class Reversal:
         warnings += await lockout_warnings(
             self._old, access, mirror_user, [each.name for each in status.topics]
         )
-        warnings += await leftover_warnings(self._new, self._old, settings)
+        deleted_schemas = () if status.late is None else status.late.deleted_schemas
+        warnings += await leftover_warnings(self._new, self._old, settings, deleted_schemas)
         cuts = await self._cuts(pairs)
-        return ReversalPlan(self._name, settings, promotes, lacking, cuts, tuple(warnings), access)
+        return ReversalPlan(
+            self._name, settings, promotes, lacking, cuts, tuple(warnings), access, deleted_schemas
+        )
 
     async def _settings(self) -> MirrorSettings:
-        """Choose the settings and the login. A mirror that already runs at the old source keeps both."""
+        """Choose the settings and the login. A mirror that already runs at the old source keeps its own."""
         mirror = find_mirror(await read_listing(self._new), self._name)
         if self._old.cluster.cluster_id != mirror.source_cluster_id:
             reason = f"{self._old.address} is not the mirror's source"
@@ -147,8 +153,12 @@ class Reversal:
             raise
         if known is None:
             self._login = self._login or await mirror_source(self._new)
-        elif not known.is_stopped:
-            return known.settings
+        elif not known.is_stopped:  # `attach` may have held back the ACLs and quotas
+            return replace(
+                known.settings,
+                acls=known.settings.acls or mirror.settings.acls,
+                quotas=known.settings.quotas or mirror.settings.quotas,
+            )
         return replace(
             mirror.settings,
             excluded=tuple(dict.fromkeys((*mirror.settings.excluded, f"*{SUFFIX}"))),
@@ -188,8 +198,13 @@ class Reversal:
         return tuple(cuts)
 
     async def attach(self, plan: ReversalPlan) -> None:
-        """Take step 1. Returns when every broker of the old source refuses producers."""
-        await put_mirror(self._old, self._name, plan.settings, self._login)
+        """Take step 1. Returns when every broker of the old source refuses producers.
+
+        The old source copies no ACL and no quota until step 5. Before its promotion, the copy still follows
+        the old source, and is some seconds behind. It would hand back an ACL that was just revoked there.
+        """
+        settings = replace(plan.settings, acls=False, quotas=False) if plan.promotes else plan.settings
+        await put_mirror(self._old, self._name, settings, self._login)
         await ask(self._old, ATTACH_MIRROR_TOPICS, MirrorTopics(self._name, ()))  # starts a stopped mirror
         await self._close_topics()
 
@@ -215,10 +230,15 @@ class Reversal:
         await self._wait_for(pairs, MirrorState.MIRRORING)
         return tuple(done)
 
+    async def delete_schemas(self, plan: ReversalPlan) -> tuple[tuple[RegistryEntry, ...], list[str]]:
+        """Take step 4, for the entries that the plan names. Returns the deleted entries, and warnings."""
+        return await delete_schemas(self._old, plan.deleted_schemas)
+
     async def hand_over(self, plan: ReversalPlan) -> tuple[str, ...]:
-        """Take step 4. Returns warnings, unless both sides are seen to have the same ACLs and quotas."""
+        """Take step 5. Returns warnings, unless both sides are seen to have the same ACLs and quotas."""
         if not plan.settings.acls and not plan.settings.quotas:
             return ()
+        await put_mirror(self._old, self._name, plan.settings)
         try:
             await ask(self._old, ADOPT_MIRROR_ACCESS, self._name)
         except OperationError as error:

@@ -93,6 +93,8 @@ class MirrorStatus(msgspec.Struct, frozen=True):
     """Clauses on the things that the comparison with the source cannot see."""
     late: LateChanges | None = None
     """The differences in the promoted topics. None if the source was not asked."""
+    schema_warnings: tuple[str, ...] = ()
+    """Clauses on the copied schemas that this registry cannot parse, and on deletions that may not follow."""
 
     def select(self, words: Sequence[str]) -> tuple[MirroredTopic, ...]:
         """The topics with these names or patterns; all topics without a word. Raises OperationError."""
@@ -170,11 +172,15 @@ async def describe_mirror(target: Target, name: str, *, refreshes: bool = False)
 
 async def describe_with_late_changes(target: Target, name: str) -> MirrorStatus:
     """Describe a mirror. If it has promoted topics, give the source a short time to show its late changes."""
-    status = await describe_mirror(target, name)
+    return await with_late_changes(target, await describe_mirror(target, name))
+
+
+async def with_late_changes(target: Target, status: MirrorStatus) -> MirrorStatus:
+    """Add the late changes of the promoted topics to a status, as far as the source shows them in time."""
     if not any(topic.state is MirrorState.STOPPED and topic.stop_offsets for topic in status.topics):
         return status
     asked = await ask_each(
-        target, DESCRIBE_MIRROR, ProgressQuery(name, refreshes=True), target.broker_timeout
+        target, DESCRIBE_MIRROR, ProgressQuery(status.name, refreshes=True), target.broker_timeout
     )
     unknown = ("the source or a broker has not answered in time",) if asked.gaps else ()
     late = _merge_late(asked.responses, unknown) or LateChanges(
@@ -220,6 +226,7 @@ def merge_progress(
         schema_versions=max((each for each in counts if each is not None), default=None),
         blind_spots=_blind_spots(mirror.settings, shares),
         late=_merge_late(shares, ()),
+        schema_warnings=tuple(clause for share in shares.values() for clause in share.schema_warnings),
     )
 
 
@@ -233,7 +240,7 @@ def _blind_spots(settings: MirrorSettings, shares: Mapping[int, MirrorProgress])
 
 
 def _merge_late(shares: Mapping[int, MirrorProgress], unknown: tuple[str, ...]) -> LateChanges | None:
-    """Each broker reports all late records, and its own groups. The highest end of a partition counts."""
+    """Each broker reports all late records, and its own groups. The highest end of a range counts."""
     reports = [share.late for share in shares.values() if share.late is not None]
     if not reports and not unknown:
         return None
@@ -242,13 +249,14 @@ def _merge_late(shares: Mapping[int, MirrorProgress], unknown: tuple[str, ...]) 
     by_end = sorted(
         (records for late in reports for records in late.records), key=lambda records: records.end
     )
-    records = {(each.topic, each.partition): each for each in by_end}
+    records = {(late.topic, late.partition, late.start): late for late in by_end}
     groups = {group.group_id: group for late in reports for group in late.groups}
     return LateChanges(
         tuple(records[key] for key in sorted(records)),
         tuple(groups[key] for key in sorted(groups)),
         tuple(sorted({name for late in reports for name in late.deleted})),
         tuple(dict.fromkeys((*unknown, *(reason for late in reports for reason in late.unknown)))),
+        tuple(entry for late in reports for entry in late.deleted_schemas),
     )
 
 

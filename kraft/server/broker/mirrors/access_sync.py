@@ -1,12 +1,14 @@
 """Copies the source's ACLs and quotas. A mirror changes and deletes only its own entries.
 
-An entry is the mirror's own if the mirror has created it, or has adopted it at the end of a reversal.
+An entry is the mirror's own if the mirror has seen the entry at the source, even if somebody had created the
+same entry here by hand. The end of a reversal also makes all entries of this cluster the mirror's own.
 The metadata get an entry's digest before its creation, and lose the digest after its deletion.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import asyncio
+from collections.abc import Container, Iterable, Sequence
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
@@ -20,6 +22,7 @@ from kafkawire.protocol.configs.describe_client_quotas import DescribeClientQuot
 from kafkawire.protocol.security.describe_acls import DescribeAclsRequest
 from kraft.server.broker.mirrors.context import COMMAND_TIMEOUT, MirrorContext
 from kraft.server.broker.mirrors.source import SourceCluster, check, in_chunks
+from logstore.invariants import violated
 from metadata.controller.commands.acl_commands import (
     AclCreation,
     AclsReply,
@@ -78,8 +81,13 @@ class AccessSync:
             entries += self._local_acls()
         if self._mirror.settings.quotas:
             entries += self._local_quotas()
+        await self._own(entries)
+
+    async def _own(self, entries: Sequence[_Entry]) -> None:
+        """Store the digests of these entries."""
         for chunk in in_chunks(entries, ENTRIES_PER_COMMAND):
             await self._note(added=chunk)
+            await asyncio.sleep(0)
 
     def _local_acls(self) -> dict[AclCreation, None]:
         return dict.fromkeys(AclCreation(*each) for each in self._context.image.acls)
@@ -109,12 +117,13 @@ class AccessSync:
             for acl in each.acls
         )
         ours = self._local_acls()
-        for new in in_chunks([each for each in theirs if each not in ours], ENTRIES_PER_COMMAND):
-            await self._note(added=new)
+        await self._own(list(theirs))
+        for new in in_chunks([acl for acl in theirs if acl not in ours], ENTRIES_PER_COMMAND):
             await self._send(CreateAcls(tuple(new)))
-        revoked = [each for each in ours if each not in theirs and _digest(each) in self._copied]
+        revoked = [acl for acl in ours if acl not in theirs and _digest(acl) in self._copied]
         for gone in in_chunks(revoked, ENTRIES_PER_COMMAND):
-            if await self._send(DeleteAcls(tuple(AclFilter(*each) for each in gone))):
+            _check_deletable(gone, theirs, self._copied)
+            if await self._send(DeleteAcls(tuple(AclFilter(*acl) for acl in gone))):
                 await self._note(removed=gone)
 
     async def _copy_quotas(self) -> None:
@@ -129,17 +138,18 @@ class AccessSync:
             for value in entry.values
         }
         ours = self._local_quotas()
-        differing = (each for each in theirs | ours if theirs.get(each) != ours.get(each))
-        due = [each for each in differing if each not in ours or _digest(each) in self._copied]
-        for quotas in in_chunks(due, ENTRIES_PER_COMMAND):
-            ops: dict[QuotaEntity, list[QuotaOp]] = {}
-            for each in quotas:
-                ops.setdefault(each.entity, []).append(QuotaOp(each.key, theirs.get(each)))
-            await self._note(added=quotas)
-            if await self._send(
-                AlterClientQuotas(tuple(QuotaAlteration(key, tuple(each)) for key, each in ops.items()))
-            ):
-                await self._note(removed=[each for each in quotas if each not in theirs])
+        await self._own(list(theirs))
+        changed = [quota for quota, limit in theirs.items() if ours.get(quota) != limit]
+        revoked = [quota for quota in ours if quota not in theirs and _digest(quota) in self._copied]
+        for quotas in in_chunks(changed + revoked, ENTRIES_PER_COMMAND):
+            gone = [quota for quota in quotas if quota not in theirs]
+            _check_deletable(gone, theirs, self._copied)
+            operations: dict[QuotaEntity, list[QuotaOp]] = {}
+            for quota in quotas:
+                operations.setdefault(quota.entity, []).append(QuotaOp(quota.key, theirs.get(quota)))
+            alterations = (QuotaAlteration(entity, tuple(ops)) for entity, ops in operations.items())
+            if await self._send(AlterClientQuotas(tuple(alterations))):
+                await self._note(removed=gone)
 
     async def _note(self, added: Iterable[_Entry] = (), removed: Iterable[_Entry] = ()) -> None:
         new = tuple(each for each in map(_digest, added) if each not in self._copied)
@@ -157,6 +167,12 @@ class AccessSync:
             detail = f"this cluster refuses {len(refusals)} of the ACLs or quotas: {refusals[0]}"
             self.problems.append(MirrorProblem(ProblemKind.REFUSED, detail))
         return not refusals
+
+
+def _check_deletable(entries: Iterable[_Entry], at_source: Container[_Entry], own: Container[bytes]) -> None:
+    for entry in entries:
+        if entry in at_source or _digest(entry) not in own:
+            violated("a mirror deletes only its own ACLs and quotas that the source lacks", entry=entry)
 
 
 def _digest(entry: _Entry) -> bytes:

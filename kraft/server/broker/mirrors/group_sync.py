@@ -7,7 +7,7 @@ and `coordinator.group.moved_positions` compares them with the source's. `queue_
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -43,6 +43,7 @@ from kraft.server.broker.mirrors.source_groups import (
     read_group,
 )
 from kraft.server.broker.monitoring.high_watermarks import OffsetRange
+from logstore.invariants import violated
 from metadata.image import CONSUMER_OFFSETS, TopicImage
 from metadata.records import MirrorRecord
 
@@ -235,7 +236,9 @@ class GroupSurvey:
         if not missing:
             return
         self._missing[group_id] = missing
-        if confirmed := missing.intersection(self._known.missing.get(group_id, ())):
+        confirmed = missing.intersection(self._known.missing.get(group_id, ()))
+        if confirmed:
+            _check_deletable(group_id, confirmed, self._topics, offsets)
             with suppress(KafkaError):  # the next round tries again
                 if is_queue(group):
                     await drop_queue(self._context, group_id, (topic for topic, _ in confirmed))
@@ -318,3 +321,16 @@ class GroupSurvey:
 
     def _submit(self, command: MirrorOffsets) -> asyncio.Future[bool]:
         return self._context.groups.submit(command.group_id, lambda shard, *now: shard.mirror(command, *now))
+
+
+def _check_deletable(
+    group_id: str, partitions: set[SourcePartition], topics: Container[str], at_source: Sequence[NewOffset]
+) -> None:
+    kept = {(offset.topic, offset.partition) for offset in at_source if offset.offset != -1}
+    are_mirrored = all(topic in topics for topic, _ in partitions)
+    if not are_mirrored or not kept.isdisjoint(partitions):
+        violated(
+            "a mirror deletes only positions in its own topics that the source lacks",
+            group=group_id,
+            partitions=sorted(partitions),
+        )

@@ -8,6 +8,7 @@ from functools import partial
 
 from coordinator.group.shard import GroupShard
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.copy_journal import JOURNAL_TOPIC, journal_key
 from kafkawire.private.mirrors import (
     MAX_DIFFERENCES,
     GroupProgress,
@@ -37,6 +38,7 @@ from kraft.server.broker.mirrors.source_groups import (
     list_groups,
     read_group,
 )
+from kraft.server.broker.mirrors.way_back import WayBackJournal
 from metadata.image import INTERNAL_TOPICS
 from metadata.records import MirrorRecord
 
@@ -44,7 +46,10 @@ from metadata.records import MirrorRecord
 class LateSurvey:
     """One look at the source."""
 
-    def __init__(self, context: MirrorContext, source: SourceCluster, mirror: MirrorRecord) -> None:
+    def __init__(
+        self, context: MirrorContext, source: SourceCluster, mirror: MirrorRecord, journal: WayBackJournal
+    ) -> None:
+        self._journal = journal
         self._context = context
         self._source = source
         self._mirror = mirror
@@ -117,9 +122,40 @@ class LateSurvey:
         stops = {key: self._stop_offsets[key[0]].get(key[1], 0) for key in partitions}
         longer = [key for key in partitions if ends.get(key, 0) > stops[key]]
         starts = await self._source.offsets(longer, EARLIEST)
-        for key in longer:
-            if (start := max(stops[key], starts.get(key, 0))) < ends[key]:
-                self._records.append(LateRecords(*key, start, ends[key]))
+        beyond = {key: range(max(stops[key], starts.get(key, 0)), ends[key]) for key in longer}
+        if any(beyond.values()):
+            await self._find_late(beyond)
+
+    async def _find_late(self, beyond: Mapping[SourcePartition, range]) -> None:
+        """Of the source's offsets beyond the promotion, leave out those that the way back accounts for.
+
+        The ends were read first. The journal announces each record before its write, so it covers those ends.
+        """
+        keys = self._journal_keys()
+        try:
+            await self._journal.catch_up(keys.values())
+        except KafkaError as error:
+            self._unknown.append(
+                f"late records may be the way back's, since {JOURNAL_TOPIC} is unread: {error.message}"
+            )
+        for (topic, index), offsets in beyond.items():
+            late, is_unfinished = self._journal.split(keys.get(topic, ""), index, offsets)
+            if len(late) > MAX_DIFFERENCES:
+                self._unknown.append(f"{topic}-{index} has more late records than are listed")
+            self._records += (
+                LateRecords(topic, index, part.start, part.stop) for part in late[:MAX_DIFFERENCES]
+            )
+            if is_unfinished:
+                self._unknown.append(f"the way back has not finished its last records in {topic}-{index}")
+
+    def _journal_keys(self) -> dict[str, str]:
+        """The key of each promoted topic's way back."""
+        keys = {}
+        for name, stop_offsets in self._stop_offsets.items():
+            here, there = self._context.image.topics.get(name), self._source.client.topics.get(name)
+            if stop_offsets and here is not None and there is not None:
+                keys[name] = journal_key((name, here.topic_id.bytes), (name, there.topic_id), stop_offsets)
+        return keys
 
     async def _compare_groups(self) -> None:
         if not self._mirror.settings.groups or not any(self._stop_offsets.values()):

@@ -15,6 +15,7 @@ from kafkawire.errors import KafkaError
 from kafkawire.private.mirrors import (
     ComparedRange,
     GroupProgress,
+    LateChanges,
     MirrorPlan,
     MirrorProblem,
     MirrorProgress,
@@ -43,6 +44,7 @@ from kraft.server.broker.mirrors.source import (
     records_of,
 )
 from kraft.server.broker.mirrors.topic_sync import TopicSurvey
+from kraft.server.broker.mirrors.way_back import WayBackJournal
 from kraft.server.stepping.loading import when_at_hand
 from logstore.segments.loads import Load
 from metadata.controller.commands.mirror_commands import SourceTopic
@@ -69,6 +71,7 @@ class Mirror:
         self._copies = Copies(context, self.source, self._events)
         self._reports = Reports(context, record.name, self._copies)
         self._schemas = SchemaSync(context, self.source, record.name)
+        self._way_back = WayBackJournal(context.base, self.source)
         self._groups: Sequence[GroupProgress] = ()
         self._known_groups = KnownGroups()
         self._blind_spots: tuple[str, ...] = ()
@@ -171,6 +174,7 @@ class Mirror:
             self._schemas.versions,
             self._blind_spots,
             skipped=dict(self._copies.skipped),
+            schema_warnings=self._schemas.warnings,
         )
 
     def _partitions(self, ends: Mapping[SourcePartition, int] | None) -> Iterator[PartitionProgress]:
@@ -200,12 +204,20 @@ class Mirror:
             for _ in range(2 if led else 0):  # two brokers, since a deposed leader may name itself
                 await self.source.metadata(dict.fromkeys(name for name, _ in led))
             ends = await self.source.offsets(led, LATEST)
-        late = await LateSurvey(self._context, self.source, self._record).run()
+        late = await LateSurvey(self._context, self.source, self._record, self._way_back).run()
         if self._record.is_stopped and not late.unknown:
+            late = await self._with_deleted_schemas(late)
             with self._noted_in([]):
                 await self._probe(is_due=True)
         versions = await self._schemas.refresh()  # last, so that it covers the records up to `ends`
         return replace(self.progress(ends), schema_versions=versions, late=late)
+
+    async def _with_deleted_schemas(self, late: LateChanges) -> LateChanges:
+        try:
+            with self.source.contained():
+                return replace(late, deleted_schemas=await self._schemas.deleted_since_promotion())
+        except SourceError as error:
+            return replace(late, unknown=(f"the schemas are not compared: {error.message}",))
 
     async def adopt_access(self) -> None:
         """See ADOPT_MIRROR_ACCESS."""

@@ -12,18 +12,14 @@ from coordinator.schemas.values import Config, StoredSchema
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.mirrors import ProblemKind
 from kafkawire.private.registry_import import PutVersion
-from kafkawire.records import check_crc, records
-from kafkawire.steps import Steps
 from kraft.client.cluster import describe_topics
 from kraft.schemas.moving.schemas_topic import USUAL_TOPIC, SchemasTopic
 from kraft.schemas.moving.snapshot import Snapshot
 from kraft.server.broker.base import BrokerBase
-from kraft.server.broker.mirrors.source import EARLIEST, LATEST, SourceCluster, SourceError, check, records_of
+from kraft.server.broker.mirrors.source import SourceCluster, SourceError, check
+from kraft.server.broker.mirrors.source_log import SourceLog
 from metadata.image import SCHEMAS
-from replication.mirrors.comparison import source_headers
 
-FETCH_BYTES: Final = 1 << 20
-MAX_BATCH_BYTES: Final = 16 << 20
 _LIMIT: Final = "schema.registry.max.bytes"
 
 
@@ -46,9 +42,9 @@ async def find_registry_log(source: SourceCluster, named: str) -> RegistryLog | 
                     ProblemKind.SCHEMAS, f"{name} has several partitions, so it is no registry's"
                 )
             return RegistryLog(name, topic.topic_id, topic.partitions[0].leader_epoch)
-        for each in response.topics:
-            if each.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                check(each.error_code, f"the registry's topic {name}")
+        for answer in response.topics:
+            if answer.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                check(answer.error_code, f"the registry's topic {name}")
     if not is_kraft_node:
         raise SourceError(ProblemKind.SCHEMAS, f"the source has no topic {name}: pass --schemas-topic")
     return None
@@ -92,54 +88,43 @@ class _OwnTopic:
 
 
 class SourceRegistry:
-    """The registry in `log`, up to `offset`."""
+    """The registry in `log`, up to `offset`. `reads` counts the completed calls of `catch_up`."""
 
     def __init__(self, base: BrokerBase, source: SourceCluster, log: RegistryLog | None) -> None:
         self.log = log
-        self.offset = -1
+        self.reads = 0
         self._base = base
-        self._source = source
         self._topic = log.topic if log else ""
         self._reader = _OwnTopic() if self._topic == SCHEMAS else SchemasTopic()
+        self._records = SourceLog(base, source, self._topic, self._take)
         self.snapshot = self._reader.snapshot
+
+    @property
+    def offset(self) -> int:
+        return self._records.offset
+
+    @property
+    def has_all_records(self) -> bool:
+        """See `SourceLog`."""
+        return self._records.has_all_records
 
     def problem(self) -> str:
         """See `SchemasTopic.problem`."""
-        return (reason := self._reader.problem()) and f"in the source's {self._topic}, {reason}"
+        reason = self._reader.problem()
+        return f"in the source's {self._topic}, {reason}" if reason else ""
 
     async def catch_up(self) -> None:
         """Read up to the log's present end."""
-        if self.log is None:
-            return
-        end = await self._offset_at(LATEST)
-        if self.offset < end:
-            self.offset = max(self.offset, await self._offset_at(EARLIEST))
-        while (before := self.offset) < end:
-            result = await self._source.read(self._topic, 0, before, FETCH_BYTES)
-            check(result.error_code, f"the registry's topic {self._topic}")
-            try:
-                await self._base.turns.finish(self._replay(records_of(result)))
-            except KafkaError as error:
-                raise SourceError(
-                    ProblemKind.SCHEMAS, f"{self._topic} cannot be read: {error.message}"
-                ) from None
-            if self.offset == before:
-                raise SourceError(ProblemKind.UNREACHABLE, f"{self._topic} has no batch at offset {before}")
+        try:
+            if self.log is not None:
+                await self._records.catch_up()
+        except SourceError:
+            raise
+        except KafkaError as error:
+            raise SourceError(ProblemKind.SCHEMAS, f"{self._topic} cannot be read: {error.message}") from None
+        self.reads += 1
 
-    async def _offset_at(self, timestamp: int) -> int:
-        for offset in (await self._source.offsets([(self._topic, 0)], timestamp)).values():
-            return offset
-        raise SourceError(ProblemKind.UNREACHABLE, f"no leader of the source answers for {self._topic}")
-
-    def _replay(self, batches: memoryview) -> Steps[None]:
-        limit = self._base.configuration.number(_LIMIT)
-        for at, header in source_headers(batches):
-            if self.snapshot.size > limit:
-                raise KafkaError(ErrorCode.POLICY_VIOLATION, f"its schemas exceed {_LIMIT}")
-            if not check_crc(batches, at, header):
-                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batch at {header.base_offset} is damaged")
-            for record in () if header.is_control else records(batches, at, limit=MAX_BATCH_BYTES):
-                if record.offset >= self.offset:
-                    self._reader.take(record.offset, record.key, record.value)
-                yield
-            self.offset = max(self.offset, header.next_offset)
+    def _take(self, offset: int, key: bytes | None, value: bytes | None) -> None:
+        if self.snapshot.size > self._base.configuration.number(_LIMIT):
+            raise KafkaError(ErrorCode.POLICY_VIOLATION, f"its schemas exceed {_LIMIT}")
+        self._reader.take(offset, key, value)

@@ -46,6 +46,7 @@ from metadata.records import MirrorRecord
 
 METADATA_WAIT = 1.0
 """Seconds to wait for a mirror that another broker may just have created."""
+_HIDDEN_SCHEMA_WARNING = "the copy of the schemas has a warning, whose text needs ALTER on the cluster"
 
 
 class MirrorCalls:
@@ -178,6 +179,7 @@ class MirrorCalls:
                 groups=tuple(each for each in self._visible_groups(late.groups) if each.differences),
                 deleted=tuple(filter(self._is_visible, late.deleted)),
                 unknown=("the reason needs ALTER on the cluster",) if late.unknown else (),
+                deleted_schemas=(),
             )
         return replace(
             progress,
@@ -187,6 +189,7 @@ class MirrorCalls:
             ),
             groups=self._visible_groups(progress.groups),
             late=late,
+            schema_warnings=(_HIDDEN_SCHEMA_WARNING,) if progress.schema_warnings else (),
         )
 
     def _visible_groups(self, groups: tuple[GroupProgress, ...]) -> tuple[GroupProgress, ...]:
