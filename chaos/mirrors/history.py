@@ -66,7 +66,7 @@ class MirrorHistory:
         self._old = Side(0, plan.less("power-cut") if self._story == UNCLEAN else plan, streams, self._trace)
         self._new = Side(1, plan, streams, self._trace)
         self._sides = self._old, self._new
-        self._promises: dict[Side, dict[bytes, bool]] = {each: {} for each in self._sides}
+        self._promises: dict[Side, dict[bytes, bool]] = {side: {} for side in self._sides}
         self._clients: list[SimulatedClient] = []
         self._steps = [self._story]
         self._is_stormy = False
@@ -105,7 +105,7 @@ class MirrorHistory:
 
     def result(self, problem: str | None) -> ClusterResult:
         """Build the history's result."""
-        old, new = (each.faults for each in self._sides)
+        old, new = (side.faults for side in self._sides)
         return ClusterResult(
             self._plan.seed,
             problem,
@@ -113,7 +113,7 @@ class MirrorHistory:
             sum(map(len, self._promises.values())),
             self._simulator.callbacks_run,
             self._simulator.now - self._simulator.began,
-            (*(f"{each}#0" for each in self._steps), *old.happened, *new.happened),
+            (*(f"{step}#0" for step in self._steps), *old.happened, *new.happened),
             (),
             tuple((old.exercised + new.exercised).items()),
         )
@@ -137,14 +137,14 @@ class MirrorHistory:
         """Let a replica lead that has missed records which the copy has."""
         old, new = self._sides
         name = TOPIC, 0
-        self._stop([each for each in self._clients if isinstance(each, operators.SourceOperator)])
+        self._stop([client for client in self._clients if isinstance(client, operators.SourceOperator)])
         stale = old.image.topics.by_name[TOPIC].partitions[0].replicas[0]
         old.faults.keep_down(stale)
         self._run_for(self._rng.uniform(1.5, 3.0))
         old.ledger.unclean.add(name)
         old.faults.keep_down(*old.brokers)
         self._until("the source keeps a leader", lambda: not old.image.active_brokers())
-        old.faults.keep_down(*(each for each in old.brokers if each != stale))
+        old.faults.keep_down(*(broker for broker in old.brokers if broker != stale))
         self._until("the stale broker does not return", lambda: bool(old.image.active_brokers()))
         if self._rng.random() < 0.5:  # the source's end then passes the copy's unseen
             new.faults.cut_other_side()
@@ -169,11 +169,14 @@ class MirrorHistory:
         old, new = self._sides
         if self._story == PLANNED:
             self._stop(
-                [*applications, *(each for each in self._clients if isinstance(each, operators.CopyOperator))]
+                [
+                    *applications,
+                    *(client for client in self._clients if isinstance(client, operators.CopyOperator)),
+                ]
             )
             self._do(new, "see equal ends", partial(operators.await_equal_ends, old.partitions()))
-        for each in menders:
-            each.stop()
+        for mender in menders:
+            mender.stop()
         self._do(new, "promote", partial(call, calls.STOP_MIRROR_TOPICS, calls.MirrorTopics(MIRROR)))
 
     def _go_on(self, old_applications: list[SimulatedClient]) -> None:
@@ -181,8 +184,16 @@ class MirrorHistory:
         old, new = self._sides
         self._start_applications(new, old)
         # The old side's transactions go on, and meet the reversal.
-        self._stop([each for each in old_applications if not isinstance(each, workloads.TransactionWriter)])
-        self._until("the promotion does not end", lambda: not any(each.is_read_only for each in new.topics()))
+        self._stop(
+            [
+                application
+                for application in old_applications
+                if not isinstance(application, workloads.TransactionWriter)
+            ]
+        )
+        self._until(
+            "the promotion does not end", lambda: not any(topic.is_read_only for topic in new.topics())
+        )
         self._until("the promoted side takes no record", lambda: bool(self._promises[new]))
         if self._story == PLANNED:
             _require(verdicts.left_behind(new, old, self._promises[old]))
@@ -199,9 +210,9 @@ class MirrorHistory:
         old, new = self._sides
         self._steps.append(REVERSAL)
         self._create_mirror(old, new)
-        topics = calls.MirrorTopics(MIRROR, tuple(each.name for each in old.topics()))
+        topics = calls.MirrorTopics(MIRROR, tuple(topic.name for topic in old.topics()))
         self._do(old, "attach the topics", partial(call, calls.ATTACH_MIRROR_TOPICS, topics))
-        for topic, state in sorted(new.image.topics.of_mirror(MIRROR), key=lambda each: each[0].name):
+        for topic, state in sorted(new.image.topics.of_mirror(MIRROR), key=lambda pair: pair[0].name):
             cuts = {
                 index: state.stop_offsets.get(index, 0)
                 for name, index in old.partitions()
@@ -214,7 +225,7 @@ class MirrorHistory:
 
     def _settle(self) -> None:
         self._heal()
-        self._stop([each for each in self._clients if not isinstance(each, operators.Mender)])
+        self._stop([client for client in self._clients if not isinstance(client, operators.Mender)])
         self._await(lambda: chain(*map(verdicts.unsettled, self._sides)))
 
     def _heal(self) -> None:
@@ -226,14 +237,14 @@ class MirrorHistory:
 
     def _start(self, *clients: SimulatedClient) -> list[SimulatedClient]:
         self._clients += clients
-        for each in clients:
-            each.start()
+        for client in clients:
+            client.start()
         return list(clients)
 
     def _stop(self, clients: list[SimulatedClient]) -> None:
-        for each in clients:
-            each.stop()
-        self._await(lambda: (f"{each.name} does not finish" for each in clients if not each.done))
+        for client in clients:
+            client.stop()
+        self._await(lambda: (f"{client.name} does not finish" for client in clients if not client.done))
 
     def _do(self, side: Side, what: str, job: Callable[[ClusterClient], Awaitable[object]]) -> None:
         self._trace.note("operator:", what)
@@ -255,7 +266,7 @@ class MirrorHistory:
 
     def _run_for(self, seconds: float) -> None:
         self._simulator.run(self._simulator.now + seconds)
-        self._clients = [each for each in self._clients if not each.done]  # raises a client's error
+        self._clients = [client for client in self._clients if not client.done]  # raises a client's error
         if self._simulator.callbacks_run > MAX_CALLBACKS:
             raise ViolationError(f"more than {MAX_CALLBACKS} callbacks: a process is in a busy loop")
 

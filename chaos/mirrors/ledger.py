@@ -92,7 +92,7 @@ class Ledger:
             stored = batches_of(replica.log, 0, replica.log.end_offset)
             shared = [batch.next_offset for batch, _ in last.batches.values() if batch in stored]
             end = max([replica.high_watermark, *shared])
-            kept = {base: each for base, each in last.batches.items() if base < end}
+            kept = {base: batch for base, batch in last.batches.items() if base < end}
             self.branches[name].append(Branch(fork, kept))
         elif current is not None and current.leader_epoch == epoch and replica.log.end_offset < last.end:
             raise ViolationError(f"{last.end} is committed, and the new leader is {replica!r}")
@@ -100,7 +100,7 @@ class Ledger:
     def committed(self, leader: LocalReplica) -> None:
         """Take the batches below a leader's high watermark."""
         branches = reversed(self.branches[leader.topic, leader.index])
-        branch = next(each for each in branches if each.first_epoch <= leader.leader_epoch)
+        branch = next(branch for branch in branches if branch.first_epoch <= leader.leader_epoch)
         for batch, content in batches_of(leader.log, branch.end, leader.high_watermark).items():
             branch.batches[batch.base] = batch, content
             if leader.topic == CONSUMER_OFFSETS:
@@ -108,7 +108,7 @@ class Ledger:
                     self._take_offset(key, offset, is_copied=is_copied)
 
     def _take_offset(self, key: OffsetKey, offset: int, *, is_copied: bool) -> None:
-        end = max(each.end for each in self.branches[key.topic, key.partition])
+        end = max(branch.end for branch in self.branches[key.topic, key.partition])
         if is_copied and key in self.moved:
             raise ViolationError(f"{key} has moved, and was set from {self.offsets[key]} to {offset}")
         if is_copied and offset > end:

@@ -52,7 +52,7 @@ def _end_of_batch(log: Log, start: int, _fetched: int) -> int:
 
 def _clamping(wrong_range: Callable[[int, int], tuple[int, int]]) -> Replacement:
     async def ranges(self: MirrorContext, topics: Any) -> object:
-        return {name: wrong_range(*each) for name, each in (await _ranges(self, topics)).items()}
+        return {name: wrong_range(*offsets) for name, offsets in (await _ranges(self, topics)).items()}
 
     return MirrorContext, "ranges", ranges
 
@@ -67,14 +67,16 @@ async def _close_when_answered(self: SourceCluster) -> None:
 
 async def _copy_caught_up(self: GroupSurvey, group: Any, offsets: Any, ranges: Any) -> None:
     caught_up = [
-        each for each in offsets if each.offset >= ranges.get((each.topic, each.partition), (0, 0))[1]
+        offset
+        for offset in offsets
+        if offset.offset >= ranges.get((offset.topic, offset.partition), (0, 0))[1]
     ]
     await _copy(self, group, caught_up, ranges)
 
 
 def _keep_the_first_offsets(command: Any, stored: Any, *args: Any) -> object:
     due, has_moved = due_offsets(command, stored, *args)
-    return tuple(each for each in due if each.partition not in stored.get(each.topic, ())), has_moved
+    return tuple(offset for offset in due if offset.partition not in stored.get(offset.topic, ())), has_moved
 
 
 def _stop_without_aborts(replica: LocalReplica, *args: Any, **options: Any) -> object:

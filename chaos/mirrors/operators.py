@@ -46,7 +46,7 @@ async def call(
 async def _describe(cluster: ClusterClient, *, refreshes: bool) -> list[MirrorProgress]:
     await cluster.metadata(())
     query = calls.ProgressQuery(MIRROR, refreshes)
-    asked = (call(calls.DESCRIBE_MIRROR, query, cluster, each) for each in cluster.brokers)
+    asked = (call(calls.DESCRIBE_MIRROR, query, cluster, broker) for broker in cluster.brokers)
     return list(await asyncio.gather(*asked))
 
 
@@ -54,14 +54,17 @@ async def await_equal_ends(partitions: list[PartitionName], cluster: ClusterClie
     """Wait as a planned promotion does."""
     while True:
         shares = await _describe(cluster, refreshes=True)
-        found = [each for one in shares for each in one.partitions]
+        found = [partition for one in shares for partition in one.partitions]
         # The operator keeps the own offsets of a group that commits on both sides.
-        groups = {each.state for one in shares for each in one.groups if not each.differences}
+        groups = {group.state for one in shares for group in one.groups if not group.differences}
         is_sound = calls.GroupState.BEHIND not in groups and not any(one.problems for one in shares)
         if (
             is_sound
-            and {(each.topic, each.partition) for each in found} >= set(partitions)
-            and all(each.end == each.source_end and each.open_transaction is None for each in found)
+            and {(progress.topic, progress.partition) for progress in found} >= set(partitions)
+            and all(
+                progress.end == progress.source_end and progress.open_transaction is None
+                for progress in found
+            )
         ):
             return
         await asyncio.sleep(0.5)
@@ -140,9 +143,11 @@ class Mender(SideClient):
         if self.side.image.mirrors[MIRROR].settings.is_paused:
             await call(calls.PUT_MIRROR, PutMirror(MIRROR, SETTINGS), cluster)
             exercised["mirrors resumed"] += 1
-        if not any(self._cuts((TOPIC, each)) for each in self.indexes()):
+        if not any(self._cuts((TOPIC, index)) for index in self.indexes()):
             return
-        for problem in [each for one in await _describe(cluster, refreshes=False) for each in one.problems]:
+        for problem in [
+            problem for one in await _describe(cluster, refreshes=False) for problem in one.problems
+        ]:
             if problem.topic == TOPIC and (index := problem.partition) is not None:
                 cut = self._cuts((TOPIC, index)).get(problem.kind)
                 if cut is not None and not self.stopping.is_set():
@@ -157,6 +162,6 @@ class Mender(SideClient):
         cuts: dict[ProblemKind, int] = {}
         if name in source.unclean:
             theirs = source.branches[name][-1]
-            lost = (base for base, each in ours.batches.items() if not theirs.has(*each, compacts=False))
+            lost = (base for base, batch in ours.batches.items() if not theirs.has(*batch, compacts=False))
             cuts[ProblemKind.DIVERGED] = next(lost, ours.end)
         return cuts

@@ -50,7 +50,9 @@ class PrefixWatch:
             "replicate": self._changed,
             "_note_queued_copy": self._changed,
         }
-        wrapped = [(LocalReplica, name, self._observed(name, each)) for name, each in observers.items()]
+        wrapped = [
+            (LocalReplica, name, self._observed(name, observer)) for name, observer in observers.items()
+        ]
         return replaced([WATCHABLE_REPLICAS, *wrapped])
 
     def _observed(self, name: str, observe: Callable[..., object]) -> Callable[..., Any]:
@@ -108,8 +110,10 @@ class PrefixWatch:
                 if not compacts and gap_end > max(offset, source.ledger.starts[name]):
                     raise ViolationError(f"the offsets from {offset} to {gap_end} are missing in {replica!r}")
                 if batch.records:
-                    branches = [each for each in branches if each.has(batch, content, compacts=compacts)]
-                if not any(each.end >= batch.next_offset for each in branches):
+                    branches = [
+                        branch for branch in branches if branch.has(batch, content, compacts=compacts)
+                    ]
+                if not any(branch.end >= batch.next_offset for branch in branches):
                     raise ViolationError(f"{replica!r} is no prefix of its source at {batch}")
                 source.faults.exercised["copied batches checked"] += 1
             offset = batch.next_offset

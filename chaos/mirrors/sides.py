@@ -67,7 +67,7 @@ class SideFaults(full_disks.FullDisks):
         self._actions["cut-sides"] = lambda: self._disconnect_for_a_while(self._links_between())
 
     def _links_between(self) -> list[tuple[int, int]]:
-        others = [each for each in range(2 * IDS) if each not in self._machines]
+        others = [number for number in range(2 * IDS) if number not in self._machines]
         return [(own, other) for own in self._machines for other in others]
 
     def cut_other_side(self) -> None:
@@ -109,7 +109,7 @@ class Side(WatchedCluster):
         shape, self.rates = _draw(plan)
         trace.note(shape, self.rates)
         self.brokers = tuple(range(number * IDS + 1, number * IDS + 1 + shape.brokers))
-        self.bootstrap = ",".join(f"{host(each)}:{KAFKA_PORT}" for each in self.brokers)
+        self.bootstrap = ",".join(f"{host(broker)}:{KAFKA_PORT}" for broker in self.brokers)
         self.ledger = Ledger()
         self.trace = trace
         super().__init__(simulator.checks)
@@ -127,7 +127,7 @@ class Side(WatchedCluster):
             cluster_id=f"simulated-side-{number}",
         )
         nodes = (*site.controllers, *self.brokers)
-        self.machines = {each: Machine(site, each, DiskConditions()) for each in nodes}
+        self.machines = {node: Machine(site, node, DiskConditions()) for node in nodes}
         self.faults: SideFaults = SideFaults(
             self.machines, streams, plan, shape, self.rates, trace, lambda: self.image
         )
@@ -147,8 +147,10 @@ class Side(WatchedCluster):
 
     def topics(self) -> list[TopicImage]:
         """The clients' topics."""
-        return sorted((each for each in self.image.topics if not each.internal), key=lambda each: each.name)
+        return sorted(
+            (topic for topic in self.image.topics if not topic.internal), key=lambda topic: topic.name
+        )
 
     def partitions(self) -> list[PartitionName]:
         """The partitions of the clients' topics."""
-        return [(each.name, index) for each in self.topics() for index in range(len(each.partitions))]
+        return [(topic.name, index) for topic in self.topics() for index in range(len(topic.partitions))]

@@ -34,7 +34,7 @@ def uncopied(copy: Side, source: Side) -> Iterator[str]:
         process = copy.machines[broker_id].process
         if process is not None and process.broker is not None:
             for progress in process.broker.context.mirrors.progress().values():
-                yield from (f"broker {broker_id} reports {each}" for each in progress.problems)
+                yield from (f"broker {broker_id} reports {problem}" for problem in progress.problems)
     if copy.partitions() != source.partitions():
         yield f"the copy has the partitions {copy.partitions()}"
         return
@@ -59,7 +59,7 @@ def uncopied(copy: Side, source: Side) -> Iterator[str]:
 def wrong_configs(copy: Side, source: Side) -> Iterator[str]:
     """Topics that the mirror has created with other configs than it should."""
     for topic in copy.topics():
-        found, original = (each.image.configs.topic(topic.name) for each in (copy, source))
+        found, original = (side.image.configs.topic(topic.name) for side in (copy, source))
         if any(found.get(key) != (None if key == THROTTLED else value) for key, value in original.items()):
             yield f"{topic.name} has the configs {dict(found)}"
 
@@ -71,24 +71,24 @@ def wrong_answers(side: Side, origin: Side) -> Iterator[str]:
         for replica in side.replicas(name):
             start, end = replica.log.start_offset, replica.log.last_stable_offset(replica.high_watermark)
             found = [
-                each
-                for each in stored_records(read_committed(replica, start, end, 1000))
-                if each.offset >= start
+                record
+                for record in stored_records(read_committed(replica, start, end, 1000))
+                if record.offset >= start
             ]
-            expected = [each for each in visible if start <= each.offset < end]
+            expected = [record for record in visible if start <= record.offset < end]
             side.faults.exercised["replicas compared"] += 1
             if replica.log.config.compacts:
                 side.faults.exercised["compacted replicas compared"] += len(found) < len(expected)
-                yield from (f"{replica!r} {each}" for each in wrong_keys(found, expected))
+                yield from (f"{replica!r} {key}" for key in wrong_keys(found, expected))
             elif found != expected:
-                offsets = sorted({each.offset for each in set(found) ^ set(expected)})
+                offsets = sorted({key.offset for key in set(found) ^ set(expected)})
                 yield f"{replica!r} wrongly shows or hides the offsets {offsets}"
 
 
 def broken_promises(side: Side, promises: Mapping[bytes, bool]) -> Iterator[str]:
     """Acknowledged values that are lost, hidden or repeated, and aborted values that show."""
     shown = Counter(
-        each.value for name in side.partitions() for each in side.ledger.branches[name][-1].visible()
+        record.value for name in side.partitions() for record in side.ledger.branches[name][-1].visible()
     )
     for value, is_committed in promises.items():
         if shown[value] != is_committed:
@@ -108,14 +108,20 @@ def left_behind(copy: Side, source: Side, promises: Mapping[bytes, bool]) -> Ite
             yield f"the planned promotion has left {key} at {found}, and not at {offset}"
     for name in source.partitions():
         arrived = set(copy.ledger.branches[name][-1].visible())
-        for each in source.ledger.branches[name][-1].visible():
-            if each.value in promises and each.offset >= source.ledger.starts[name] and each not in arrived:
-                yield f"the planned promotion has left {each} of {name} behind"
+        for record in source.ledger.branches[name][-1].visible():
+            if (
+                record.value in promises
+                and record.offset >= source.ledger.starts[name]
+                and record not in arrived
+            ):
+                yield f"the planned promotion has left {record} of {name} behind"
 
 
 def wrong_reads(side: Side, reads: Mapping[PartitionName, list[StoredRecord]]) -> Iterator[str]:
     """Records that a `read_committed` consumer should never have got."""
     for name, read in reads.items():
-        visible = {each for branch in side.ledger.branches[name] for each in branch.visible()}
+        visible = {record for branch in side.ledger.branches[name] for record in branch.visible()}
         side.faults.exercised["records read at a copy"] += len(read)
-        yield from (f"{each} of {name} was read, and never committed" for each in read if each not in visible)
+        yield from (
+            f"{record} of {name} was read, and never committed" for record in read if record not in visible
+        )

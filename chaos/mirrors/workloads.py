@@ -81,7 +81,7 @@ class BatchWriter(SideClient):
                     await self.pause(0.4)
 
     def _busy(self) -> list[int]:
-        return [self.rng.choice([each for each in self.indexes() if each != IDLE])]
+        return [self.rng.choice([index for index in self.indexes() if index != IDLE])]
 
     async def _send(
         self, producer: IdempotentProducer | TransactionalProducer, indexes: Sequence[int]
@@ -123,8 +123,8 @@ class Committer(SideClient):
         group = self.rng.choice(self._groups)
         share = self.rng.random() / 2 if group == LAGGING else 1
         ends = {
-            TopicPartition(TOPIC, each): int(self.side.ledger.end((TOPIC, each)) * share)
-            for each in self.indexes()
+            TopicPartition(TOPIC, index): int(self.side.ledger.end((TOPIC, index)) * share)
+            for index in self.indexes()
         }
         coordinator = Coordinator(cluster, CoordinatorType.GROUP, group)
         try:
@@ -144,10 +144,10 @@ class CommittedReader(SideClient):
     async def session(self, cluster: ClusterClient) -> None:
         names = self.side.partitions()
         async with Consumer(cluster, ConsumerOptions(committed_only=True, max_wait=FETCH_WAIT)) as consumer:
-            consumer.assign(await consumer.offsets([TopicPartition(*each) for each in names], EARLIEST))
+            consumer.assign(await consumer.offsets([TopicPartition(*name) for name in names], EARLIEST))
             while names and names == self.side.partitions() and not self.stopping.is_set():
                 for fetched in await consumer.poll(0.5):
                     self.reads[fetched.partition] += [
-                        StoredRecord(each.offset, each.key, each.value) for each in fetched.records
+                        StoredRecord(record.offset, record.key, record.value) for record in fetched.records
                     ]
                 await self.pause(0.3)

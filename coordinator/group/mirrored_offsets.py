@@ -72,18 +72,18 @@ def due_offsets(
 ) -> tuple[tuple[NewOffset, ...], bool]:
     """The offsets to store, and whether the group reads any of the partitions in this cluster."""
     due, has_moved = [], False
-    for each in command.offsets:
-        known = stored.get(each.topic, {}).get(each.partition)
-        if known is not None and known.committed_ms < command.since_ms[each.topic]:
+    for offset in command.offsets:
+        known = stored.get(offset.topic, {}).get(offset.partition)
+        if known is not None and known.committed_ms < command.since_ms[offset.topic]:
             known = None
         # A copied offset would win over an earlier commit whose transaction is still open.
-        is_pending = OffsetKey(command.group_id, each.topic, each.partition) in pending
-        if is_pending or in_use(each.topic) or (known is not None and known.leader_epoch != MIRRORED):
+        is_pending = OffsetKey(command.group_id, offset.topic, offset.partition) in pending
+        if is_pending or in_use(offset.topic) or (known is not None and known.leader_epoch != MIRRORED):
             has_moved = True
         elif (
             known is None
-            or (known.offset, known.metadata) != (each.offset, each.metadata)
+            or (known.offset, known.metadata) != (offset.offset, offset.metadata)
             or now_ms - known.committed_ms > RENEWAL_MS
         ):
-            due.append(each._replace(leader_epoch=MIRRORED))
+            due.append(offset._replace(leader_epoch=MIRRORED))
     return tuple(due), has_moved

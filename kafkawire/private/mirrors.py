@@ -131,13 +131,13 @@ class MirrorSettings(msgspec.Struct, frozen=True):
 
     def covers_topic(self, name: str) -> bool:
         """No wildcard matches a leading `__`, which marks a cluster's own topics."""
-        wanted = (each for each in self.topics if each.startswith("__") or not name.startswith("__"))
-        return any(fnmatchcase(name, each) for each in wanted) and not any(
-            fnmatchcase(name, each) for each in self.excluded
+        wanted = (pattern for pattern in self.topics if pattern.startswith("__") or not name.startswith("__"))
+        return any(fnmatchcase(name, pattern) for pattern in wanted) and not any(
+            fnmatchcase(name, pattern) for pattern in self.excluded
         )
 
     def covers_group(self, group_id: str) -> bool:
-        return any(each == group_id or fnmatchcase(group_id, each) for each in self.groups)
+        return any(pattern == group_id or fnmatchcase(group_id, pattern) for pattern in self.groups)
 
 
 class PutMirror(msgspec.Struct, frozen=True):

@@ -82,7 +82,7 @@ def compare(
 ) -> RangeComparison:
     """Compare two reads from `start` on, as far as both reach. `theirs` is not empty."""
     end = min(end, theirs[-1].next_offset, ours[-1].next_offset if ours else end)
-    their_ends, equal = [each.next_offset for each in theirs], 0
+    their_ends, equal = [header.next_offset for header in theirs], 0
     for batch in ours:
         first = max(start, batch.base_offset)
         if first >= end:

@@ -226,7 +226,8 @@ class PartitionCopy:
         self, records: memoryview, start: int, end: int, now: float, now_ms: int
     ) -> Generator[Busy | None, None, None]:
         """Take the response to a fetch at `position`, in steps. `start` and `end` are the source's range."""
-        if (position := self._position) is None or not self.is_current:
+        position = self._position
+        if position is None or not self.is_current:
             return
         self._note_range(start, end, now)
         try:

@@ -24,7 +24,7 @@ FOLDERS = ("mirror-source", "mirror-copy")
 async def make(directory: Path) -> None:
     """Write the folders."""
     async with AsyncExitStack() as stack:
-        sites = Sites(*[await own_site(stack, directory / each) for each in FOLDERS])
+        sites = Sites(*[await own_site(stack, directory / name) for name in FOLDERS])
         for topic in ("running", "promoted"):
             await sites.fill(topic)
         await sites.source.scraped.commit("billing", "running", 1)
@@ -46,15 +46,15 @@ async def check(
 ) -> None:
     """The mirror goes on from a new address, and still takes the group's offset for its own."""
     logs = (directory / FOLDERS[1]).glob("*/promoted-0/*.log")
-    producer_ids = {each.producer_id for log in logs for _, each in headers(log.read_bytes())}
+    producer_ids = {header.producer_id for log in logs for _, header in headers(log.read_bytes())}
     assert (RESET_PRODUCER_ID in producer_ids) == has_reset_marker
     async with AsyncExitStack() as stack:
-        sites = Sites(*[await own_site(stack, directory / each, settings, wall_ahead_ms) for each in FOLDERS])
+        sites = Sites(*[await own_site(stack, directory / name, settings, wall_ahead_ms) for name in FOLDERS])
         listing = await visible_mirrors(sites.copy)
-        assert [(each.name, each.settings.is_paused) for each in listing.mirrors] == [("old", True)]
+        assert [(mirror.name, mirror.settings.is_paused) for mirror in listing.mirrors] == [("old", True)]
         stored = listing.mirrors[0].settings
         assert (stored.schemas, stored.schemas_topic) == (has_schemas, SCHEMAS * has_schemas)
-        assert {each.name: (each.state, each.stop_offsets) for each in listing.topics} == {
+        assert {topic.name: (topic.state, topic.stop_offsets) for topic in listing.topics} == {
             "running": (MirrorState.MIRRORING, {}),
             "promoted": (MirrorState.STOPPED, {0: 3}),
         }

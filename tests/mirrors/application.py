@@ -118,7 +118,7 @@ class Member(Reader):
         await super().read_up_to(total)
         await until(
             lambda: asyncio.to_thread(self._consumer.commit, offsets=self._positions, asynchronous=False),
-            lambda results: not any(each.error for each in results),
+            lambda results: not any(result.error for result in results),
             despite=(KafkaException,),
         )
 

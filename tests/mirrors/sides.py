@@ -83,7 +83,9 @@ class Side:
 
     async def problems(self):
         return {
-            each.topic: each.kind.value for progress in await self.refresh() for each in progress.problems
+            problem.topic: problem.kind.value
+            for progress in await self.refresh()
+            for problem in progress.problems
         }
 
     async def promote(self, *topics):
@@ -92,19 +94,19 @@ class Side:
 
         async def listed():
             found = [
-                each for listing in await self.ask_each(LIST_MIRRORS, Nothing()) for each in listing.topics
+                topic for listing in await self.ask_each(LIST_MIRRORS, Nothing()) for topic in listing.topics
             ]
-            return [each for each in found if not topics or each.name in topics]
+            return [topic for topic in found if not topics or topic.name in topics]
 
-        found = await until(listed, lambda found: all(each.state is MirrorState.STOPPED for each in found))
-        return {each.name: each.stop_offsets for each in found}
+        found = await until(listed, lambda found: all(topic.state is MirrorState.STOPPED for topic in found))
+        return {topic.name: topic.stop_offsets for topic in found}
 
     async def at_leader(self, topic, index, key, request):
         await self.client.refresh([topic])
         return await self.client.call((await self.client.leader(topic, index)).node_id, key, request)
 
     async def append(self, topic, *values, index=0, timestamp=-1, **producer):
-        batch = memoryview(build_batch([(timestamp, b"key", each) for each in values], **producer))
+        batch = memoryview(build_batch([(timestamp, b"key", value) for value in values], **producer))
         request = ProduceRequest(None, -1, 60_000, [ProducePartition(topic, index, batch)])
         response = await until(
             lambda: self.at_leader(topic, index, ApiKey.PRODUCE, request),
@@ -127,7 +129,9 @@ class Side:
         while data := (await self.fetch(topic, offset, index)).records.view:
             for at, header in headers(data):
                 if not header.is_control:
-                    found |= {each.offset: each.value for each in records(data, at) if each.offset >= offset}
+                    found |= {
+                        record.offset: record.value for record in records(data, at) if record.offset >= offset
+                    }
                 offset = header.next_offset
         return found
 

@@ -54,7 +54,7 @@ VALIDATING = {
 
 
 def test_validation_follows_only_with_the_schemas():
-    source = [SourceConfig(*each, is_own=True) for each in VALIDATING.items()]
+    source = [SourceConfig(*config, is_own=True) for config in VALIDATING.items()]
     assert plan_configs(source, ConfigLayers())[:2] == ({}, tuple(VALIDATING))
     assert plan_configs(source, ConfigLayers(), has_schemas=True)[:2] == (VALIDATING, ())
 

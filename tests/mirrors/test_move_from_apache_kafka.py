@@ -49,7 +49,9 @@ async def without_a_leader(copy):
 async def only_a_transaction_is_in_the_way(copy):
     await until(
         lambda: copy.json("mirrors promote old"),
-        lambda preview: ["transaction is open" in each["reason"] for each in preview["obstacles"]] == [True],
+        lambda preview: (
+            ["transaction is open" in obstacle["reason"] for obstacle in preview["obstacles"]] == [True]
+        ),
     )
 
 
@@ -96,5 +98,5 @@ async def test_every_record_is_read_once_at_its_old_offset(kafka, copy, writer):
             await read(leaving=0)
 
     assert len({value for _, _, value in writer.committed}) == 240
-    for each in (member, reader):
-        assert sorted(each.seen, key=itemgetter(0)) == sorted(writer.committed)
+    for client in (member, reader):
+        assert sorted(client.seen, key=itemgetter(0)) == sorted(writer.committed)

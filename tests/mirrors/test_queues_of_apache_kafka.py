@@ -35,10 +35,11 @@ async def test_a_drained_queue_repeats_no_task(apache_kafka, tmp_path, monkeypat
 
         async def synced_start():
             await until(
-                copy.refresh, lambda found: [each.state.value for each in found[0].groups] == ["synced"]
+                copy.refresh, lambda found: [group.state.value for group in found[0].groups] == ["synced"]
             )
             return [
-                each["start_offset"] for each in (await copy.json(f"queues describe {name}"))["partitions"]
+                partition["start_offset"]
+                for partition in (await copy.json(f"queues describe {name}"))["partitions"]
             ]
 
         await copy.kraft(f"mirrors create old {name} --group {name} --source {source} --execute")

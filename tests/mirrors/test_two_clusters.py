@@ -96,7 +96,7 @@ async def test_topics_partitions_and_configs_follow(source, copy):
     await copy.has("orders", {0: b"d"}, index=1)
     await copy.refresh()
     admin = Admin(copy.client, PATIENCE)
-    assert [each.name for each in await admin.topics()] == ["later", "orders"]
+    assert [topic.name for topic in await admin.topics()] == ["later", "orders"]
     assert await admin.topic_configs("orders") == {"max.message.bytes": "5000", "retention.ms": "999000000"}
 
     await source.kraft("configs unset --topic orders max.message.bytes")
@@ -118,7 +118,7 @@ async def test_groups_follow_until_they_move_and_queues_follow(source, copy):
     async def committed(**expected):
         await until(
             copy.refresh,
-            lambda found: {each.group_id: each.state.value for each in found[0].groups} == expected,
+            lambda found: {group.group_id: group.state.value for group in found[0].groups} == expected,
         )
         request = OffsetFetchRequest(
             groups=[OffsetFetchRequest.OffsetFetchRequestGroup("billing", topics=None)]
@@ -136,13 +136,17 @@ async def test_groups_follow_until_they_move_and_queues_follow(source, copy):
     await source.kraft("queues create mail --topic orders")
     await reset(source, "mail", 2)
     assert await committed(billing="behind", mail="synced") == (2, -1)
-    assert [each["start_offset"] for each in (await copy.json("queues describe mail"))["partitions"]] == [2]
+    assert [
+        partition["start_offset"] for partition in (await copy.json("queues describe mail"))["partitions"]
+    ] == [2]
     refused = await copy.kraft(f"mirrors promote {MIRROR} --execute --wait 0", status=1)
     assert "billing has worked on at the source: orders-0 at 2 here and at 3 there" in refused.stderr
     await reset(copy, "billing", 3)
     await reset(source, "mail", 1)
     assert await committed(billing="moved", mail="synced") == (3, -1)
-    assert [each["start_offset"] for each in (await copy.json("queues describe mail"))["partitions"]] == [1]
+    assert [
+        partition["start_offset"] for partition in (await copy.json("queues describe mail"))["partitions"]
+    ] == [1]
 
     await reset(source, "audit", 1)
     await committed(audit="synced", billing="moved", mail="synced")
@@ -153,7 +157,9 @@ async def test_groups_follow_until_they_move_and_queues_follow(source, copy):
 async def test_a_group_without_a_coordinator_at_the_source_is_not_taken_for_deleted(copy, tmp_path):
     async def shown():
         (progress,) = await copy.refresh()
-        return [each.group_id for each in progress.groups], [each.detail for each in progress.problems]
+        return [group.group_id for group in progress.groups], [
+            problem.detail for problem in progress.problems
+        ]
 
     settings = {"offsets.topic.num.partitions": "1", "offsets.topic.replication.factor": "1"}
     async with running_side(tmp_path / "source", brokers=2, settings=settings) as source:

@@ -39,7 +39,7 @@ async def list_all(session: Invocation) -> None:
     """List the mirrors with their lag."""
     found = await list_mirrors(session.target)
     session.warn(*found.gaps)
-    session.show(found, lambda: views.listing(found), (each.name for each in found.mirrors))
+    session.show(found, lambda: views.listing(found), (mirror.name for mirror in found.mirrors))
 
 
 @noun.command(
@@ -60,7 +60,7 @@ async def describe(session: Invocation, name: options.Name, topics: options.Topi
     session.show(
         {**asdict(status), "obstacles": obstacles},
         lambda: views.description(status, obstacles, has_partitions=bool(topics)),
-        (each.name for each in status.topics),
+        (topic.name for topic in status.topics),
     )
 
 
@@ -108,12 +108,13 @@ async def create(
     login = await mirror_source(cluster)
     plan = await plan_mirror(session.target, name, settings, login, cluster)
     session.warn(*plan.warnings)
-    if is_done := session.proceeds(f"create mirror {name}"):
+    is_done = session.proceeds(f"create mirror {name}")
+    if is_done:
         await put_mirror(session.target, name, settings, login)
         session.done(f"created mirror {name}")
         plan = await wait_for_topics(session.target, plan)
     session.show(
-        plan, lambda: views.creation(plan, settings, is_done=is_done), (each.name for each in plan.topics)
+        plan, lambda: views.creation(plan, settings, is_done=is_done), (topic.name for topic in plan.topics)
     )
 
 
@@ -174,9 +175,10 @@ def _warn_of_idle_settings(
     if find_mirror(listing, name).is_stopped:
         session.warn(f"mirror {name} is promoted, and copies nothing")
     copied = (
-        each.name for each in listing.topics if (each.mirror, each.state) == (name, MirrorState.MIRRORING)
+        topic.name for topic in listing.topics if (topic.mirror, topic.state) == (name, MirrorState.MIRRORING)
     )
-    if kept := sorted(each for each in copied if not settings.covers_topic(each)):
+    kept = sorted(topic for topic in copied if not settings.covers_topic(topic))
+    if kept:
         session.warn(f"the mirror still copies {some_of(kept)}, until you promote or delete the copy")
 
 
@@ -242,14 +244,15 @@ async def promote(
         await promotion.look()
     report = promotion.report
     session.warn(*report.warnings)
-    names = [each.name for each in report.topics]
+    names = [topic.name for topic in report.topics]
     action = f"promote {counted(len(names), 'topic')} of mirror {name}{' by force' * force}"
     if not session.proceeds(action, Impact.DESTROYS if force else Impact.ALTERS):
         session.show(report, lambda: views.promotion_preview(report, is_forced=force), names)
         return 0
     report = await _promote(session, promotion, wait_ms)
-    session.show(report, lambda: views.promotion(report), (each.name for each in report.topics))
-    if late := sum(each.end - each.start for each in report.late):
+    session.show(report, lambda: views.promotion(report), (topic.name for topic in report.topics))
+    late = sum(records.end - records.start for records in report.late)
+    if late:
         line = f"The topics are promoted, but lack {counted(late, 'record')} that the source took meanwhile."
         session.terminal.note(Styled(f"{line} See docs/mirrors/moving.md#late-records.", "bold red"))
     return FAILURE if late else 0
@@ -260,17 +263,19 @@ async def _promote(session: Invocation, promotion: Promotion, wait_ms: int) -> P
     said, most = set(promotion.report.warnings), 0
 
     def warn(report: PromotionReport) -> None:
-        session.warn(*(each for each in report.warnings if each not in said))
+        session.warn(*(warning for warning in report.warnings if warning not in said))
         said.update(report.warnings)
 
     def on_look(report: PromotionReport) -> None:
         nonlocal most
         warn(report)
-        for each in report.obstacles[:1]:
-            if wait_ms and each.remedy not in said:
-                session.note(f"waiting up to {format_duration(wait_ms)}: {each.reason}. {each.remedy}")
-                said.add(each.remedy)
-        most = max(most, lag := sum(each.lag or 0 for each in report.topics))
+        for obstacle in report.obstacles[:1]:
+            if wait_ms and obstacle.remedy not in said:
+                session.note(
+                    f"waiting up to {format_duration(wait_ms)}: {obstacle.reason}. {obstacle.remedy}"
+                )
+                said.add(obstacle.remedy)
+        most = max(most, lag := sum(topic.lag or 0 for topic in report.topics))
         bar.update(most - lag, most or None)
 
     with session.progress("catching up") as bar:
@@ -292,7 +297,7 @@ async def verify(session: Invocation, name: options.Name, topics: options.Topics
     """
     with session.progress("comparing") as bar:
         found = await verify_mirror(session.target, name, topics or (), bar.update)
-    differing = [*(each.name for each in found.topics if each.differences), *found.without_source]
+    differing = [*(topic.name for topic in found.topics if topic.differences), *found.without_source]
     differing += (records.topic for records in found.late)
     differing += (difference.topic for group in found.groups for difference in group.differences)
     session.warn(*found.warnings)
@@ -315,8 +320,8 @@ async def truncate(
     Ends the problems diverged and missed-tombstones. The cut records go to TOPIC.set-aside first.
     """
     plan = await plan_cuts(session.target, name, topics)
-    names = [each.topic for each in plan.cuts]
-    removed = sum(len(each.removed) for cut in plan.cuts for each in cut.partitions)
+    names = [truncation.topic for truncation in plan.cuts]
+    removed = sum(len(partition.removed) for cut in plan.cuts for partition in cut.partitions)
     if names and session.proceeds(f"cut {counted(removed, 'offset')} of {some_of(names)}", Impact.DESTROYS):
         done = []
         for cut in plan.cuts:
@@ -360,7 +365,7 @@ async def reverse(
     reversal, there = Reversal(session.target, old.target, name, login), old.context.name
     plan = await reversal.plan()
     session.warn(*plan.warnings)
-    names = [each.topic for each in plan.cuts]
+    names = [truncation.topic for truncation in plan.cuts]
     action = f"make {counted(len(names), 'topic')} of {there} follow this cluster"
     if plan.deleted_schemas:
         action += f", and delete {some_of([str(entry) for entry in plan.deleted_schemas])} there"

@@ -25,7 +25,7 @@ def complete_mirrors(ctx: typer.Context) -> list[str]:
     """The cluster's mirrors, for the shell's completion."""
 
     async def names(target: Target) -> list[str]:
-        return [each.name for each in (await read_listing(target)).mirrors]
+        return [mirror.name for mirror in (await read_listing(target)).mirrors]
 
     return live_names(ctx, names)
 
@@ -33,7 +33,7 @@ def complete_mirrors(ctx: typer.Context) -> list[str]:
 def _complete_topics(ctx: typer.Context) -> list[str]:
     async def names(target: Target) -> list[str]:
         topics = (await read_listing(target)).topics
-        return [each.name for each in topics if ctx.params.get("name") in (None, each.mirror)]
+        return [topic.name for topic in topics if ctx.params.get("name") in (None, topic.mirror)]
 
     return live_names(ctx, names)
 
@@ -117,7 +117,8 @@ def other_cluster(
     options = ConnectionOptions(command_config=config, timeout=session.target.timeout)
     if cluster is None and ADDRESS in options.given_settings():
         return session.beside(options)
-    if not (cluster := cluster or default):
+    cluster = cluster or default
+    if not cluster:
         advice = f"Pass {flag} HOST:PORT, {flag} CONTEXT, or {flag}-config with {ADDRESS} in the file."
         raise invalid("the other cluster is not named", advice)
     if ":" in cluster:
@@ -129,12 +130,14 @@ def edited(
     patterns: Sequence[str], added: list[str] | None, removed: list[str] | None = None
 ) -> tuple[str, ...]:
     """The patterns after a change. Raises OperationError."""
-    for each in removed or ():
-        if each not in patterns:
-            raise invalid(f"the mirror has no pattern {each!r}", "See `kraft mirrors describe`.")
+    for pattern in removed or ():
+        if pattern not in patterns:
+            raise invalid(f"the mirror has no pattern {pattern!r}", "See `kraft mirrors describe`.")
     if "" in (added or ()):
         raise invalid("a name is empty", "Give a name, or a pattern like 'orders.*'.")
-    return tuple(dict.fromkeys((*(each for each in patterns if each not in (removed or ())), *(added or ()))))
+    return tuple(
+        dict.fromkeys((*(pattern for pattern in patterns if pattern not in (removed or ())), *(added or ())))
+    )
 
 
 def tuned(

@@ -27,10 +27,17 @@ def listing(found: MirrorList) -> Iterator[Block]:
     """A row for each mirror."""
     rows = [
         (
-            *(each.name, each.state, each.source, count(len(each.topics)), count(each.lag), age(each.lag_ms)),
-            count(len(each.problems), "red" if each.problems else ""),
+            *(
+                mirror.name,
+                mirror.state,
+                mirror.source,
+                count(len(mirror.topics)),
+                count(mirror.lag),
+                age(mirror.lag_ms),
+            ),
+            count(len(mirror.problems), "red" if mirror.problems else ""),
         )
-        for each in found.mirrors
+        for mirror in found.mirrors
     ]
     header = ("mirror", "state", "source", "topics", "lag", "behind", "problems")
     yield Table(header, rows, Remark("No mirrors. `kraft mirrors create` makes one."), optional=("source",))
@@ -60,57 +67,67 @@ def description(
     own = {"mirror": status.name, "state": status.state, "source": source, "login": login or None}
     copied = {"schema versions": status.schema_versions} if status.settings.schemas else {}
     yield from (Fields({**own, **settings_fields(status.settings), **copied}), "", _topics(status.topics))
-    if skipped := [(each.name, count(each.skipped)) for each in status.topics if each.skipped]:
+    skipped = [(topic.name, count(topic.skipped)) for topic in status.topics if topic.skipped]
+    if skipped:
         yield from ("", Table(("topic", "offsets deleted at the source before the copy"), skipped))
     if has_partitions:
         yield from _partitions(status.topics)
     if status.groups:
         rows = [
-            (each.group_id, "queue" if each.is_queue else "group", each.state.value, each.is_active_at_source)
-            for each in status.groups
+            (
+                group.group_id,
+                "queue" if group.is_queue else "group",
+                group.state.value,
+                group.is_active_at_source,
+            )
+            for group in status.groups
         ]
         yield from ("", Table(("group", "kind", "offsets", "active at source"), rows))
     if status.late is not None:
         yield from (*_late_records(status.late.records), *_group_differences(status.late.groups))
         if status.late.deleted:
             yield from ("", f"The source has deleted {some_of(status.late.deleted)}.")
-    if obstacles or any(each.state is MirrorState.MIRRORING for each in status.topics):
+    if obstacles or any(topic.state is MirrorState.MIRRORING for topic in status.topics):
         yield from _verdict(obstacles)
     elif status.problems:
-        yield from _with_remedies("Problems", [(each.summary, each.remedy) for each in status.problems])
+        yield from _with_remedies(
+            "Problems", [(problem.summary, problem.remedy) for problem in status.problems]
+        )
 
 
 def _topics(topics: Sequence[MirroredTopic]) -> Table:
     rows = [
-        (each.name, each.state.value, count(each.partition_count), count(each.lag), age(each.lag_ms))
-        for each in topics
+        (topic.name, topic.state.value, count(topic.partition_count), count(topic.lag), age(topic.lag_ms))
+        for topic in topics
     ]
     return Table(("topic", "state", "partitions", "lag", "behind"), rows, "No topic is being copied.")
 
 
 def _partitions(topics: Sequence[MirroredTopic]) -> Iterator[Block]:
-    if copied := [
+    copied = [
         (
             topic.name,
-            each.partition,
-            each.leader,
-            each.end,
-            each.source_end,
-            count(each.lag),
-            age(each.lag_ms),
+            partition.partition,
+            partition.leader,
+            partition.end,
+            partition.source_end,
+            count(partition.lag),
+            age(partition.lag_ms),
         )
         for topic in topics
-        for each in topic.partitions
-    ]:
+        for partition in topic.partitions
+    ]
+    if copied:
         yield from ("", Table(("topic", "partition", "leader", "end", "source end", "lag", "behind"), copied))
-    if stopped := [(topic.name, *each) for topic in topics for each in sorted(topic.stop_offsets.items())]:
+    stopped = [(topic.name, *stop) for topic in topics for stop in sorted(topic.stop_offsets.items())]
+    if stopped:
         yield from ("", Table(("topic", "partition", "promoted at offset"), stopped))
 
 
 def _verdict(obstacles: Sequence[Obstacle], title: str = "In the way of a promotion") -> Iterator[Block]:
     if not obstacles:
         yield from ("", Styled("Nothing stands in the way of a promotion.", "green"))
-    yield from _with_remedies(title, [(each.reason, each.remedy) for each in obstacles])
+    yield from _with_remedies(title, [(obstacle.reason, obstacle.remedy) for obstacle in obstacles])
 
 
 def _with_remedies(title: str, items: Sequence[tuple[str, str]]) -> Iterator[Block]:
@@ -124,12 +141,12 @@ def _with_remedies(title: str, items: Sequence[tuple[str, str]]) -> Iterator[Blo
 
 def creation(plan: MirrorCreation, settings: MirrorSettings, *, is_done: bool) -> Iterator[Block]:
     """The topics of a new mirror, and all that stays at the source."""
-    rows = [(each.name, count(each.partitions), ",".join(each.left_out) or None) for each in plan.topics]
+    rows = [(topic.name, count(topic.partitions), ",".join(topic.left_out) or None) for topic in plan.topics]
     yield Table(("topic", "partitions", "configs left out"), rows, "No topics yet.")
     if settings.schemas:
         yield from ("", "The registry follows the source's, and takes no other schema until the promotion.")
-    yield from _with_remedies("Problems", [(each.summary, each.remedy) for each in plan.problems])
-    left = [(f"{each.kind}: {some_of(each.names, _SHOWN)}", each.remedy) for each in plan.left_behind]
+    yield from _with_remedies("Problems", [(problem.summary, problem.remedy) for problem in plan.problems])
+    left = [(f"{item.kind}: {some_of(item.names, _SHOWN)}", item.remedy) for item in plan.left_behind]
     yield from _with_remedies("Will not come along", left)
     if is_done:
         yield from ("", f"Created mirror {plan.name}. `kraft mirrors describe {plan.name}` shows its lag.")
@@ -144,7 +161,7 @@ def promotion_preview(report: PromotionReport, *, is_forced: bool) -> Iterator[B
 
 def promotion(report: PromotionReport) -> Iterator[Block]:
     """The outcome of a promotion."""
-    names = [each.name for each in report.topics]
+    names = [topic.name for topic in report.topics]
     yield (
         f"Promoted {some_of(names)}. Producers may write here now."
         if names
@@ -156,7 +173,8 @@ def promotion(report: PromotionReport) -> Iterator[Block]:
 def _late_records(late: Sequence[LateRecords]) -> Iterator[Block]:
     if late:
         rows = [
-            (each.topic, each.partition, each.start, count(each.end - each.start, "red")) for each in late
+            (records.topic, records.partition, records.start, count(records.end - records.start, "red"))
+            for records in late
         ]
         yield Heading("Only at the source")
         yield Table(("topic", "partition", "from offset", "records"), rows)
@@ -166,9 +184,15 @@ def _late_records(late: Sequence[LateRecords]) -> Iterator[Block]:
 def _group_differences(groups: Sequence[GroupProgress]) -> Iterator[Block]:
     if groups:
         rows = [
-            (group.group_id, each.topic, each.partition, None if each.here < 0 else each.here, each.source)
+            (
+                group.group_id,
+                difference.topic,
+                difference.partition,
+                None if difference.here < 0 else difference.here,
+                difference.source,
+            )
             for group in groups
-            for each in group.differences
+            for difference in group.differences
         ]
         yield Heading("Groups that have worked on at the source")
         yield Table(("group", "topic", "partition", "offset here", "at the source"), rows)
@@ -176,12 +200,16 @@ def _group_differences(groups: Sequence[GroupProgress]) -> Iterator[Block]:
 
 def verification(found: Verification) -> Iterator[Block]:
     """The counts of each topic, and the differences."""
-    rows = [(each.name, count(each.equal), count(each.skipped), count(each.lag)) for each in found.topics]
+    rows = [
+        (topic.name, count(topic.equal), count(topic.skipped), count(topic.lag)) for topic in found.topics
+    ]
     yield from (
         Table(("topic", "equal offsets", "deleted or compacted", "not copied yet"), rows, "No topics."),
         "",
     )
-    differences = [(topic.name, *each) for topic in found.topics for each in topic.differences.items()]
+    differences = [
+        (topic.name, *difference) for topic in found.topics for difference in topic.differences.items()
+    ]
     is_complete = not (found.late or found.groups or found.without_source or found.warnings)
     verdict = "No differences." if is_complete else "No differences in the compared records."
     yield Table(("topic", "partition", "differs at offset"), differences, verdict)
@@ -193,23 +221,23 @@ def verification(found: Verification) -> Iterator[Block]:
 def cuts(topics: Sequence[TopicCut], *, will_save: bool, empty: str) -> Iterator[Block]:
     """The offsets that cuts remove, and the topics that keep their records."""
     rows = [
-        (topic.topic, each.partition, each.offset, count(len(each.removed)))
+        (topic.topic, partition.partition, partition.offset, count(len(partition.removed)))
         for topic in topics
-        for each in topic.partitions
-        if each.offset < each.end
+        for partition in topic.partitions
+        if partition.offset < partition.end
     ]
     yield Table(("topic", "partition", "cut at", "offsets removed"), rows, empty)
     for topic in topics:
         if topic.saved_in:
             yield f"Saved {counted(topic.saved, 'record')} in {topic.saved_in}."
-        elif will_save and any(each.removed for each in topic.partitions):
+        elif will_save and any(partition.removed for partition in topic.partitions):
             yield f"would first save the records in {set_aside_name(topic.topic)}"
 
 
 def reversal_preview(plan: ReversalPlan, old: str, *, will_save: bool) -> Iterator[Block]:
     """The steps of a reversal."""
     if plan.cuts:
-        yield f"would close {some_of([each.topic for each in plan.cuts])} to producers at {old}"
+        yield f"would close {some_of([truncation.topic for truncation in plan.cuts])} to producers at {old}"
     if plan.promotes:
         yield "would wait until nothing is missing here, and promote this cluster"
     if plan.new_topics:

@@ -24,17 +24,17 @@ def _state(word: str) -> Styled:
 
 
 def _kinds(problems: Sequence[Problem]) -> Styled:
-    return Styled(",".join(dict.fromkeys(each.kind.value for each in problems)), "bold red")
+    return Styled(",".join(dict.fromkeys(problem.kind.value for problem in problems)), "bold red")
 
 
 _MIRRORS: Final[Sequence[Column[MirrorStatus]]] = (
-    Column("MIRROR", lambda each: each.name),
-    Column("STATE", lambda each: _state(each.state)),
-    numbers("TOPICS", lambda each: len(each.topics)),
-    numbers("LAG", lambda each: each.lag),
-    Column("BEHIND", lambda each: age(each.lag_ms), lambda each: each.lag_ms),
-    Column("PROBLEMS", lambda each: _kinds(each.problems)),
-    Column("SOURCE", lambda each: each.source, optional=True),
+    Column("MIRROR", lambda row: row.name),
+    Column("STATE", lambda row: _state(row.state)),
+    numbers("TOPICS", lambda row: len(row.topics)),
+    numbers("LAG", lambda row: row.lag),
+    Column("BEHIND", lambda row: age(row.lag_ms), lambda row: row.lag_ms),
+    Column("PROBLEMS", lambda row: _kinds(row.problems)),
+    Column("SOURCE", lambda row: row.source, optional=True),
 )
 
 
@@ -45,7 +45,7 @@ class MirrorsView(TableView[MirrorStatus]):
     empty = "No mirrors. A mirror copies another cluster's topics with their offsets; n creates one."
 
     def __init__(self, navigator: Navigator) -> None:
-        super().__init__(navigator, "mirrors", _MIRRORS, lambda each: each.name)
+        super().__init__(navigator, "mirrors", _MIRRORS, lambda row: row.name)
 
     async def load(self) -> None:
         """Describe the mirrors."""
@@ -59,7 +59,8 @@ class MirrorsView(TableView[MirrorStatus]):
     def actions(self) -> Iterator[KeyAction]:
         """Open, change and create."""
         go = self.navigator
-        if mirror := self.pane.selected:
+        mirror = self.pane.selected
+        if mirror:
             name = mirror.name
             yield KeyAction("enter", "topics", lambda: go.push(MirrorView(go, name)))
             yield from _actions(go, mirror)
@@ -80,28 +81,29 @@ class MirrorView(TableView[MirroredTopic]):
         self._problems: dict[str | None, list[Problem]] = {}
         """By topic. None has the problems that belong to no row."""
         columns: list[Column[MirroredTopic]] = [
-            Column("TOPIC", lambda each: each.name),
-            Column("STATE", lambda each: _state(each.state.value)),
-            numbers("PARTITIONS", lambda each: each.partition_count),
-            numbers("LAG", lambda each: each.lag),
-            Column("BEHIND", lambda each: age(each.lag_ms), lambda each: each.lag_ms),
-            Column("PROBLEMS", lambda each: _kinds(self._problems.get(each.name, ()))),
+            Column("TOPIC", lambda row: row.name),
+            Column("STATE", lambda row: _state(row.state.value)),
+            numbers("PARTITIONS", lambda row: row.partition_count),
+            numbers("LAG", lambda row: row.lag),
+            Column("BEHIND", lambda row: age(row.lag_ms), lambda row: row.lag_ms),
+            Column("PROBLEMS", lambda row: _kinds(self._problems.get(row.name, ()))),
         ]
-        super().__init__(navigator, f"mirror {name}", columns, lambda each: each.name)
+        super().__init__(navigator, f"mirror {name}", columns, lambda row: row.name)
 
     async def load(self) -> None:
         """Describe the mirror."""
         mirror = self._mirror = await describe_mirror(self.navigator.target, self._name)
         self.loaded, self.gaps = mirror.topics, mirror.gaps
-        self._problems = {None: [], **{each.name: [] for each in mirror.topics}}
+        self._problems = {None: [], **{topic.name: [] for topic in mirror.topics}}
         for problem in mirror.problems:
             self._problems.get(problem.topic, self._problems[None]).append(problem)
 
     def summary(self, width: int) -> list[Strip]:
         """The totals, and the problems that belong to no row."""
-        if (mirror := self._mirror) is None:
+        mirror = self._mirror
+        if mirror is None:
             return []
-        groups = Counter(each.state.value for each in mirror.groups)
+        groups = Counter(group.state.value for group in mirror.groups)
         return facts(
             {
                 "state": _state(mirror.state),
@@ -121,7 +123,8 @@ class MirrorView(TableView[MirroredTopic]):
     def actions(self) -> Iterator[KeyAction]:
         """Open a topic, and change the mirror."""
         go = self.navigator
-        if topic := self.pane.selected:
+        topic = self.pane.selected
+        if topic:
             name = topic.name
             yield KeyAction("enter", "partitions", lambda: go.push(PartitionsView(go, name)))
         if self._mirror is not None:
@@ -131,8 +134,8 @@ class MirrorView(TableView[MirroredTopic]):
 def _explained(problems: Sequence[Problem], width: int) -> list[Strip]:
     """The first problem of each kind, with its remedy."""
     lines = []
-    for kind, number in Counter(each.kind for each in problems).items():
-        first = next(each for each in problems if each.kind is kind)
+    for kind, number in Counter(problem.kind for problem in problems).items():
+        first = next(problem for problem in problems if problem.kind is kind)
         lines += paragraph(first.summary + f" (and {number - 1:,} more)" * (number > 1), width, "red")
         lines += paragraph(first.remedy, width)
     return lines

@@ -83,7 +83,8 @@ class _TopicSync:
         """Raises KafkaError."""
         source, image = self._source, self.view.image
         self._check_running()
-        if (topic := image.topics.get(source.name)) is None:
+        topic = image.topics.get(source.name)
+        if topic is None:
             yield from self._create()
             return
         if topic.topic_id == source.empty_topic_id and topic.mirrored is None:
@@ -112,8 +113,9 @@ class _TopicSync:
         usual, named = default_factor(self.view), self._check_running().settings.replication_factor
         possible = min(source.replication_factor, count_machines(self.view.brokers_for_new_replicas()))
         factor = named or max(possible, usual)
-        configs = [ConfigEntry(*each) for each in source.configs.items() if each[1] is not None]
-        if (min_isr := min(source.min_isr, factor)) > self.view.rules_with({}).min_isr:
+        configs = [ConfigEntry(*config) for config in source.configs.items() if config[1] is not None]
+        min_isr = min(source.min_isr, factor)
+        if min_isr > self.view.rules_with({}).min_isr:
             configs.append(ConfigEntry(MIN_ISR, str(min_isr)))
         asked = factor if named or factor > usual else -1  # the autopilot lets an unnamed factor grow
         creation = CreateTopics((NewTopic(source.name, source.partitions, asked, configs=tuple(configs)),))
@@ -136,12 +138,12 @@ class _TopicSync:
     def _as_mirrored(self, records: _Records) -> _Records:
         """Mark a new topic in the step that creates it, so that no producer comes first."""
         self._check_running()
-        ids = (each.topic_id for each in records if isinstance(each, TopicRecord))
-        states = (prepared(each, self._name, self._source, self._now_ms) for each in ids)
+        ids = (record.topic_id for record in records if isinstance(record, TopicRecord))
+        states = (prepared(topic_id, self._name, self._source, self._now_ms) for topic_id in ids)
         epochs = 0, self.view.image.leader_epoch_floor
         return [
             *records,
-            *(replace(each, state=MirrorState.MIRRORING, source_epochs=epochs) for each in states),
+            *(replace(state, state=MirrorState.MIRRORING, source_epochs=epochs) for state in states),
         ]
 
     def _if_following(self, records: _Records) -> _Records:

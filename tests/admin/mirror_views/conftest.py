@@ -13,7 +13,7 @@ from tests.waiting import PATIENCE, equal_to, until
 async def sites(tmp_path, offline_cli, monkeypatch) -> AsyncIterator[Sites]:
     """The source has the topic `orders`. Commands go to the copy."""
     async with AsyncExitStack() as stack:
-        both = Sites(*[await own_site(stack, tmp_path / each) for each in Sites._fields])
+        both = Sites(*[await own_site(stack, tmp_path / field) for field in Sites._fields])
         monkeypatch.setenv("KRAFT_BOOTSTRAP", both.copy.address)
         monkeypatch.setenv("KRAFT_TIMEOUT", f"{PATIENCE}")
         await both.fill("orders")

@@ -59,7 +59,7 @@ class Sites(NamedTuple):
         """Wait until these topics of the copy have these end offsets."""
         await until(
             lambda: list_topics(self.copy),
-            lambda seen: ends.items() <= {(each.name, each.written) for each in seen.topics},
+            lambda seen: ends.items() <= {(topic.name, topic.written) for topic in seen.topics},
             despite=(OperationError,),
         )
 
@@ -76,9 +76,9 @@ async def send(target: Target, topic: str, *texts: str) -> None:
 
 async def values(target: Target, topic: str) -> list[str]:
     async with target.client.topic(topic, value=str).read(until_end=True) as records:
-        return [each.value async for each in records]
+        return [record.value async for record in records]
 
 
 async def committed(target: Target, group_id: str) -> list[int | None]:
     group = await find_group(target, group_id)
-    return [each.committed for each in group.offsets] if group else []
+    return [offset.committed for offset in group.offsets] if group else []

@@ -40,7 +40,7 @@ def findings(state=MirrorState.MIRRORING, lag_ms=0, problems=(), stopped_ms=None
     ],
 )
 def test_each_state_has_its_finding(given, expected):
-    assert [f"{each.severity} {each.rule}" for each in findings(**given)] == expected
+    assert [f"{finding.severity} {finding.rule}" for finding in findings(**given)] == expected
 
 
 def test_problems_of_one_kind_are_one_finding_that_explains_the_lag():
@@ -55,7 +55,9 @@ async def test_the_clients_of_a_mirrored_topic_count_from_its_promotion(troubled
     async def rules() -> set[str]:
         found = (await offline_cli.run_json(DOCTOR, status=None))["findings"]
         return {
-            each["rule"] for each in found if each["rule"].startswith(("mirror-t", "group", "queue", "hang"))
+            finding["rule"]
+            for finding in found
+            if finding["rule"].startswith(("mirror-t", "group", "queue", "hang"))
         }
 
     await (await open_transaction(troubled.source, "checkout", "orders")).close()

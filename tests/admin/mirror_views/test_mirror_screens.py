@@ -14,8 +14,8 @@ async def test_the_metrics_follow_a_mirror(troubled):
     scraped = troubled.copy.scraped
     await scraped.shows("kraft_mirror_lag_seconds", [0])
     samples = await scraped.shows("kraft_mirror_lag", [0])
-    assert {each.name: set(each.labels) for each in samples.all if "mirror" in each.name} == {
-        each.strimzi.name: set(each.strimzi.labels) for each in metrics_of(MirrorMetrics).values()
+    assert {sample.name: set(sample.labels) for sample in samples.all if "mirror" in sample.name} == {
+        metric.strimzi.name: set(metric.strimzi.labels) for metric in metrics_of(MirrorMetrics).values()
     }
     assert samples("kraft_mirror_problems", mirror="old", kind="topic-exists") == [1]
     assert samples("kraft_mirror_copied_bytes_total")[0] > 0
@@ -30,8 +30,8 @@ async def test_the_metrics_follow_a_mirror(troubled):
 async def test_the_api_shows_and_pauses_a_mirror(troubled):
     async with console_of(troubled.copy, writable=True) as api:
         (mirror,) = (await api.get("mirrors"))["mirrors"]
-        assert [(each["name"], each["partitions"]) for each in mirror["topics"]] == [("orders", [])]
-        assert [(await api.get(f"topics/{each}"))["mirror"] for each in ("orders", "taken")] == ["old", None]
+        assert [(topic["name"], topic["partitions"]) for topic in mirror["topics"]] == [("orders", [])]
+        assert [(await api.get(f"topics/{name}"))["mirror"] for name in ("orders", "taken")] == ["old", None]
         for is_paused, state in ((True, "paused"), (False, "mirroring")):
             await api.post("mirrors/old/pause", is_paused=is_paused)
             assert (await api.get("mirrors/old"))["state"] == state

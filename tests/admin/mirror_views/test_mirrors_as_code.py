@@ -21,12 +21,12 @@ from tests.waiting import until
 async def test_an_export_keeps_each_setting_and_names_a_file_for_the_login(tmp_path):
     settings = MirrorSettings(("*", "no"), ("010",), ("a, b",), True, True, 1025, 2, True, 1500, True, "_old")
     source = MirrorSource("a:1,[::1]:2", mechanism="PLAIN", username="ann", password="s3cret")
-    for each in (settings, replace(settings, groups=(), throttle=1 << 20, refresh_ms=60_000)):
-        present = mirror_resource(ListedMirror("old", source, "id", each))
+    for variant in (settings, replace(settings, groups=(), throttle=1 << 20, refresh_ms=60_000)):
+        present = mirror_resource(ListedMirror("old", source, "id", variant))
         text = as_yaml(document_of(Inventory({present.key: present}, {Kind.MIRROR})))
         assert "s3cret" not in text
         (wanted,) = read_inventory([(f"{tmp_path}/c.yaml", text)]).resources.values()
-        assert (wanted.values, mirror_settings(wanted.values, is_paused=True)) == (present.values, each)
+        assert (wanted.values, mirror_settings(wanted.values, is_paused=True)) == (present.values, variant)
     with pytest.raises(OperationError, match=r"c\.yaml:\d+: cannot read .*old\.properties"):
         await source_of(wanted)
     (tmp_path / "old.properties").write_text(

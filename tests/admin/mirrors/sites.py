@@ -20,7 +20,7 @@ from tests.waiting import PATIENCE, until
 @asynccontextmanager
 async def two_brokers(directory):
     roles = {1: "controller,broker", 2: "broker"}
-    nodes = tuple(NodePlan(*each, reserve_port(), reserve_port()) for each in roles.items())
+    nodes = tuple(NodePlan(*role, reserve_port(), reserve_port()) for role in roles.items())
     async with forked_cluster(ClusterPlan(nodes, directory), BROKER_SETTINGS | STEADY_SETTINGS) as cluster:
         await cluster.start(PATIENCE)
         await applied_everywhere(nodes)
@@ -49,7 +49,7 @@ class Site:
         return [record async for matches in scan.matches() for _, record in matches]
 
     async def values(self, topic):
-        return {each.offset: each.value.decode() for each in await self.records(topic)}
+        return {record.offset: record.value.decode() for record in await self.records(topic)}
 
     async def has(self, topic, values):
         await until(lambda: self.values(topic), lambda seen: seen == values, despite=(OperationError,))
@@ -58,6 +58,6 @@ class Site:
         """Wait until the mirror has exactly these problems, and return the problems."""
         found = await until(
             lambda: self.json("mirrors describe", mirror),
-            lambda seen: tuple(each["kind"] for each in seen["problems"]) == kinds,
+            lambda seen: tuple(problem["kind"] for problem in seen["problems"]) == kinds,
         )
         return found["problems"]

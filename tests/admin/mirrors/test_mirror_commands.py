@@ -53,10 +53,10 @@ async def test_a_move_from_the_preview_to_the_deletion(old, new, name):
     await old("configs set consumer.session.timeout.ms=50000 --group", name)
     create = f"mirrors create {name} {name}* typo --exclude *-no --source {old.address}"
     plan = await new.json(create)
-    assert [each["name"] for each in plan["topics"]] == [name, f"{name}-empty"]
-    left = {each["kind"] for each in plan["left_behind"] if name in str(each["names"])}
+    assert [topic["name"] for topic in plan["topics"]] == [name, f"{name}-empty"]
+    left = {item["kind"] for item in plan["left_behind"] if name in str(item["names"])}
     assert left == {"users", "quotas", "group configs"}
-    assert ["'typo'" in each for each in plan["warnings"]] == [True]
+    assert ["'typo'" in warning for warning in plan["warnings"]] == [True]
     assert name not in (await new("mirrors list")).stdout
 
     assert f"{name}-taken: this cluster's topic has records" in (await new(create, "--execute")).stdout
@@ -169,7 +169,7 @@ async def test_a_reversal_sets_records_aside_and_can_be_reversed(old, new, name)
     await old.has(name, FIRST | {2: "new"})
     assert (await new.json(f"{reverse} {EXECUTE}"))["cuts"] == []
     assert [
-        (each.value, *dict(each.headers).values()) for each in await old.records(f"{name}.set-aside")
+        (record.value, *dict(record.headers).values()) for record in await old.records(f"{name}.set-aside")
     ] == [
         (b"alone", b"2"),
         (b"undecided", b"3", b"true"),
@@ -182,7 +182,7 @@ async def test_a_reversal_sets_records_aside_and_can_be_reversed(old, new, name)
     await old.write(name, "home")
     await new.has(name, FIRST | {2: "new", 3: "last", 4: "home"})
     assert (await old.json("mirrors describe", name))["late"]["records"] == []
-    assert [each["equal"] for each in (await new.json("mirrors verify", name))["topics"]] == [5]
+    assert [topic["equal"] for topic in (await new.json("mirrors verify", name))["topics"]] == [5]
 
 
 async def test_an_unfinished_reversal_can_be_given_up_or_continued(old, new, name):

@@ -40,7 +40,7 @@ ADDRESS = {"bootstrap.servers": "localhost:9092"}
 def status_of(*partitions, gaps=(), **more):
     """A mirror of the topics `a` and `b`, of which `b` is complete."""
     mirror = ListedMirror("old", MirrorSource("localhost:9092"), "id", MirrorSettings())
-    topics = [ListedTopic(each, "old", MirrorState.MIRRORING, 1, ("id",), "") for each in "ab"]
+    topics = [ListedTopic(name, "old", MirrorState.MIRRORING, 1, ("id",), "") for name in "ab"]
     shares = {
         1: MirrorProgress(partitions, **more),
         2: MirrorProgress((replace(COMPLETE, topic="b"),), **more),
@@ -76,7 +76,7 @@ def test_an_obstacle_holds_up_only_its_own_topic(status, lag, words):
 
 def test_a_silent_broker_or_a_problem_of_the_mirror_holds_up_each_topic():
     status = status_of(COMPLETE, gaps=("silent",), problems=(MirrorProblem(ProblemKind.LOGIN, "refused"),))
-    assert [each.reason for each in find_obstacles(status, ["b"])] == ["refused", "silent"]
+    assert [obstacle.reason for obstacle in find_obstacles(status, ["b"])] == ["refused", "silent"]
 
 
 def test_repeated_tasks_and_blind_spots_are_named_and_hold_up_nothing():

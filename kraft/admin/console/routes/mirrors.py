@@ -24,8 +24,8 @@ async def get_mirrors(call: ApiCall) -> MirrorList:
     """List the mirrors with their lag, topics, groups and problems, but without partitions."""
     listed = await list_mirrors(call.target)
     brief = (
-        replace(each, topics=tuple(replace(it, partitions=()) for it in each.topics))
-        for each in listed.mirrors
+        replace(mirror, topics=tuple(replace(topic, partitions=()) for topic in mirror.topics))
+        for mirror in listed.mirrors
     )
     return replace(listed, mirrors=tuple(brief))
 

@@ -38,7 +38,8 @@ _ADDRESSES: Final = re.compile(r"[\w.:%\[\]-]+(, *[\w.:%\[\]-]+)*")
 
 def read_mirror(name: str, node: Node) -> Resource:
     """The mirror of an entry."""
-    if "password" in (entries := node.entries(f"mirror {name}")):
+    entries = node.entries(f"mirror {name}")
+    if "password" in entries:
         advice = f"Name a file of client properties with {_LOGIN}."
         raise entries["password"].place.mistake("a password does not belong into this file", advice)
     fields = node.fields(f"mirror {name}", (SOURCE, _LOGIN, *_FIELDS), {"exclude": "excluded"})
@@ -73,7 +74,8 @@ def _setting(key: str, node: Node) -> Any:
 def _values(address: str, settings: MirrorSettings) -> dict[str, str]:
     values, defaults = {SOURCE: address.replace(" ", "")}, MirrorSettings()
     for key, field in _FIELDS.items():
-        if (value := getattr(settings, field)) != getattr(defaults, field) or key == "topics":
+        value = getattr(settings, field)
+        if value != getattr(defaults, field) or key == "topics":
             values[key] = _text(key, value)
     return values
 

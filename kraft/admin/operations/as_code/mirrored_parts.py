@@ -20,21 +20,23 @@ def without_mirrored(steps: Iterable[Step], listing: MirrorListing) -> tuple[lis
     """The steps that no mirror undoes, and the warnings of the other steps."""
     topics, kept, warnings = read_only_topics(listing), [], []
     copiers = {
-        kind: each.name
-        for each in listing.mirrors
+        kind: mirror.name
+        for mirror in listing.mirrors
         for kind, copies in (
-            (Kind.ACL, each.settings.acls),
-            (Kind.QUOTA, each.settings.quotas),
-            (Kind.SUBJECT, each.settings.schemas),
+            (Kind.ACL, mirror.settings.acls),
+            (Kind.QUOTA, mirror.settings.quotas),
+            (Kind.SUBJECT, mirror.settings.schemas),
         )
-        if copies and not each.is_stopped
+        if copies and not mirror.is_stopped
     }
     for step in steps:
         resource = step.resource
         if resource.kind is Kind.TOPIC and resource.name in topics:
-            if local := tuple(each for each in step.values if _is_local(resource, each.key)):
+            local = tuple(change for change in step.values if _is_local(resource, change.key))
+            if local:
                 kept.append(step._replace(values=local))
-            if copied := [each.key for each in step.values if each not in local]:
+            copied = [change.key for change in step.values if change not in local]
+            if copied:
                 warnings.append(
                     f"{resource.place}: {resource.label} gets its {', '.join(copied)} "
                     f"from mirror {topics[resource.name].mirror} until the promotion"
@@ -56,8 +58,8 @@ def _is_local(topic: Resource, key: str) -> bool:
 
 def refused_deletions(deletions: Iterable[Step], listing: MirrorListing) -> Iterator[OperationError]:
     """An error for each deletion of a mirror that has read-only topics."""
-    in_use = {each.mirror for each in read_only_topics(listing).values()}
-    for name in (each.resource.name for each in deletions if each.resource.name in in_use):
+    in_use = {topic.mirror for topic in read_only_topics(listing).values()}
+    for name in (deletion.resource.name for deletion in deletions if deletion.resource.name in in_use):
         advice = f"Add the mirror to the file, or run `kraft mirrors promote {name}` first."
         yield OperationError(
             FailureKind.CONFLICT, f"the plan deletes mirror {name}, which has topics", advice

@@ -20,16 +20,19 @@ LONG_PAUSE_MS: Final = 3_600_000
 
 def without_copied_readers(evidence: Evidence) -> Evidence:
     """Leave out the positions in mirrored topics that nobody uses here: their readers run at the source."""
-    if not (mirrored := evidence.mirrored_topics):
+    mirrored = evidence.mirrored_topics
+    if not mirrored:
         return evidence
     groups = [
-        each
-        if each.is_active
-        else with_offsets(each, (it for it in each.offsets if it.topic not in mirrored))
-        for each in evidence.groups
+        group
+        if group.is_active
+        else with_offsets(group, (offset for offset in group.offsets if offset.topic not in mirrored))
+        for group in evidence.groups
     ]
     queues = [
-        it for it in evidence.queues if it.workers or not it.topics or not mirrored.issuperset(it.topics)
+        queue
+        for queue in evidence.queues
+        if queue.workers or not queue.topics or not mirrored.issuperset(queue.topics)
     ]
     unread = {name: count for name, count in evidence.topics_without_queues.items() if name not in mirrored}
     return replace(evidence, groups=groups, queues=queues, topics_without_queues=unread)
@@ -38,11 +41,13 @@ def without_copied_readers(evidence: Evidence) -> Evidence:
 def problems(evidence: Evidence) -> Iterator[Finding]:
     """Finds the problems that the brokers report: one finding for each mirror and kind."""
     for mirror in evidence.mirrors:
-        for kind in dict.fromkeys(each.kind for each in mirror.problems):
-            found = [each for each in mirror.problems if each.kind is kind]
-            advice = partly_covered(found[0].remedy, 1, len({each.remedy for each in found}), "topic")
+        for kind in dict.fromkeys(problem.kind for problem in mirror.problems):
+            found = [problem for problem in mirror.problems if problem.kind is kind]
+            advice = partly_covered(found[0].remedy, 1, len({problem.remedy for problem in found}), "topic")
             predicate = f"has {counted(len(found), 'problem')}: {kind.value}"
-            yield _about(mirror, f"mirror-{kind.value}", predicate, (each.summary for each in found), advice)
+            yield _about(
+                mirror, f"mirror-{kind.value}", predicate, (problem.summary for problem in found), advice
+            )
 
 
 def lag(evidence: Evidence) -> Iterator[Finding]:
@@ -50,11 +55,15 @@ def lag(evidence: Evidence) -> Iterator[Finding]:
     limit = evidence.limits.stuck_after_ms
     for mirror in evidence.mirrors:
         topics = _topics(mirror, MirrorState.MIRRORING)
-        explained = {each.topic for each in mirror.problems}
-        behind = [each for each in topics if _delay(each) > limit and explained.isdisjoint((None, each.name))]
+        explained = {problem.topic for problem in mirror.problems}
+        behind = [
+            topic for topic in topics if _delay(topic) > limit and explained.isdisjoint((None, topic.name))
+        ]
         if mirror.state == "paused":
             advice = f"Run `kraft mirrors resume {mirror.name}` before the source deletes uncopied records."
-            severity: Severity = "warning" if any(_delay(it) > LONG_PAUSE_MS for it in topics) else "note"
+            severity: Severity = (
+                "warning" if any(_delay(topic) > LONG_PAUSE_MS for topic in topics) else "note"
+            )
             yield _about(mirror, "mirror-paused", "is paused", map(_delayed, topics), advice, severity)
         elif behind:
             remedy = (
@@ -71,15 +80,17 @@ def unfinished_changes(evidence: Evidence) -> Iterator[Finding]:
     """Finds topics that take records neither from their source nor from producers."""
     latest = evidence.now_ms - evidence.limits.stuck_after_ms
     for mirror in evidence.mirrors:
-        if stuck := [
-            it.name for it in _topics(mirror, MirrorState.STOPPING) if (it.stopped_ms or 0) <= latest
-        ]:
+        stuck = [
+            topic.name for topic in _topics(mirror, MirrorState.STOPPING) if (topic.stopped_ms or 0) <= latest
+        ]
+        if stuck:
             predicate = (
                 f"has not finished the promotion of {counted(len(stuck), 'topic')}: producers are refused"
             )
             advice = "The promotion ends when each partition has a leader, in-sync replicas and disk space."
             yield _about(mirror, "mirror-promotion-stuck", predicate, stuck, advice, "critical")
-        if waiting := [each.name for each in _topics(mirror, MirrorState.PREPARING)]:
+        waiting = [topic.name for topic in _topics(mirror, MirrorState.PREPARING)]
+        if waiting:
             predicate = f"has {counted(len(waiting), 'read-only topic')} whose reversal is unfinished"
             advice = (
                 "Unless `kraft mirrors reverse` still runs, run it again. "
@@ -136,12 +147,12 @@ def late_changes(evidence: Evidence) -> Iterator[Finding]:
 
 
 def _topics(mirror: MirrorStatus, state: MirrorState) -> list[MirroredTopic]:
-    return [each for each in mirror.topics if each.state is state]
+    return [topic for topic in mirror.topics if topic.state is state]
 
 
 def _delay(topic: MirroredTopic) -> int:
     """The longest known delay of a partition, in milliseconds."""
-    return max((each.lag_ms or 0 for each in topic.partitions), default=0)
+    return max((partition.lag_ms or 0 for partition in topic.partitions), default=0)
 
 
 def _delayed(topic: MirroredTopic) -> str:

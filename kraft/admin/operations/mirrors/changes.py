@@ -35,7 +35,7 @@ async def put_mirror(
     """Create a mirror, or replace its settings. Returns when every broker has the settings."""
 
     def shows(listing: MirrorListing) -> bool:
-        return any((each.name, each.settings) == (name, settings) for each in listing.mirrors)
+        return any((mirror.name, mirror.settings) == (name, settings) for mirror in listing.mirrors)
 
     if settings.schemas or settings.schemas_topic:
         await _require_own_registry(target)
@@ -72,13 +72,12 @@ async def delete_mirror(target: Target, name: str, *, validate_only: bool = Fals
     """Forget a mirror and its login. Its topics stay, and must be promoted."""
     listing = await read_listing(target)
     find_mirror(listing, name)
-    if copied := sum(
-        each.mirror == name and each.state is not MirrorState.STOPPED for each in listing.topics
-    ):
+    copied = sum(topic.mirror == name and topic.state is not MirrorState.STOPPED for topic in listing.topics)
+    if copied:
         reason = f"mirror {name!r} still copies {counted(copied, 'topic')}"
         raise OperationError(FailureKind.CONFLICT, reason, f"Run `kraft mirrors promote {name}` first.")
     if not validate_only:
         await ask(target, DELETE_MIRROR, name)
         await wait_until_listed(
-            target, lambda listed: all(each.name != name for each in listed.mirrors), "the deletion"
+            target, lambda listed: all(mirror.name != name for mirror in listed.mirrors), "the deletion"
         )

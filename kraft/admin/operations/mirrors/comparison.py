@@ -80,10 +80,12 @@ async def verify_mirror(
     status = (await describe_mirror(target, name, refreshes=True)).narrowed(words)
     late, chosen = status.late or LateChanges(), status.topics
     gone = {
-        each.topic for each in status.problems if each.kind in (ProblemKind.DELETED, ProblemKind.RECREATED)
+        problem.topic
+        for problem in status.problems
+        if problem.kind in (ProblemKind.DELETED, ProblemKind.RECREATED)
     }.union(late.deleted)
-    topics = [each for each in chosen if each.name not in gone]
-    ranges = await offset_ranges(target, (each.name for each in topics))
+    topics = [topic for topic in chosen if topic.name not in gone]
+    ranges = await offset_ranges(target, (topic.name for topic in topics))
     for topic in topics:
         if topic.state is MirrorState.STOPPING:
             reason = f"topic {topic.name!r} is being promoted"
@@ -93,7 +95,7 @@ async def verify_mirror(
             ranges[topic.name] = {
                 index: range(own[index].start, end) for index, end in topic.stop_offsets.items()
             }
-    done, total, verified = 0, sum(len(span) for each in ranges.values() for span in each.values()), []
+    done, total, verified = 0, sum(len(span) for spans in ranges.values() for span in spans.values()), []
     for topic in topics:
         equal, skipped, differences = 0, 0, dict[int, int]()
         for index, span in sorted(ranges[topic.name].items()):
@@ -106,8 +108,8 @@ async def verify_mirror(
                 on_progress(done + offset - span.start, total)
             done += len(span)
         verified.append(VerifiedTopic(topic.name, equal, skipped, topic.lag, differences))
-    without_source = tuple(each.name for each in chosen if each.name in gone)
-    groups = groups_with_differences((*status.groups, *late.groups), {each.name for each in chosen})
+    without_source = tuple(topic.name for topic in chosen if topic.name in gone)
+    groups = groups_with_differences((*status.groups, *late.groups), {topic.name for topic in chosen})
     return Verification(
         name, tuple(verified), without_source, late.records, groups, tuple(_unchecked(status))
     )
@@ -118,11 +120,12 @@ def _unchecked(status: MirrorStatus) -> Iterator[str]:
     yield from find_caveats(status, status.topics)
     yield from status.gaps
     yield from (problem.summary for problem in status.problems if problem.topic is None)
-    if behind := [
+    behind = [
         group.group_id
         for group in status.groups
         if group.state is GroupState.BEHIND and not group.differences and names.intersection(group.topics)
-    ]:
+    ]
+    if behind:
         yield f"the offsets of {some_of(behind)} are not copied yet"
     if status.late is None:
         yield "late records and groups' offsets are not compared: the brokers are older than 0.10.0"

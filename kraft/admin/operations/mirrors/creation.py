@@ -35,16 +35,18 @@ async def plan_mirror(
     target: Target, name: str, settings: MirrorSettings, source: MirrorSource, cluster: Target
 ) -> MirrorCreation:
     """Let a broker look at the source. `cluster` is the caller's own way to the source, which may fail."""
-    if any(each.name == name for each in (await read_listing(target)).mirrors):
+    if any(mirror.name == name for mirror in (await read_listing(target)).mirrors):
         advice = f"Choose another name, or use `kraft mirrors alter {name}`."
         raise OperationError(FailureKind.CONFLICT, f"mirror {name!r} exists", advice)
     plan = await put_mirror(target, name, settings, source, validate_only=True)
     left_behind, gaps = await find_left_behind(cluster, settings, plan)
-    found = {each.name for each in plan.topics} | {each.topic for each in plan.problems if each.topic}
+    found = {topic.name for topic in plan.topics} | {
+        problem.topic for problem in plan.problems if problem.topic
+    }
     unmatched = (
         f"the source shows no topic for {pattern!r}. The mirror copies such a topic when it appears."
         for pattern in settings.topics
-        if pattern not in found and not any(fnmatchcase(each, pattern) for each in found)
+        if pattern not in found and not any(fnmatchcase(topic, pattern) for topic in found)
     )
     return MirrorCreation(
         name,
@@ -61,13 +63,13 @@ async def plan_mirror(
 async def wait_for_topics(target: Target, plan: MirrorCreation) -> MirrorCreation:
     """Have a stored mirror create its topics now. Returns the topics that exist, and the problems."""
     status = await describe_mirror(target, plan.name, refreshes=True)
-    troubled = {each.topic for each in status.problems}
-    names = {each.name for each in status.topics}
+    troubled = {problem.topic for problem in status.problems}
+    names = {topic.name for topic in status.topics}
     if None not in troubled:
-        names |= {each.name for each in plan.topics} - troubled
+        names |= {topic.name for topic in plan.topics} - troubled
     await wait_until_listed(
-        target, lambda listing: names <= {each.name for each in listing.topics}, f"mirror {plan.name!r}"
+        target, lambda listing: names <= {topic.name for topic in listing.topics}, f"mirror {plan.name!r}"
     )
     return replace(
-        plan, topics=tuple(each for each in plan.topics if each.name in names), problems=status.problems
+        plan, topics=tuple(topic for topic in plan.topics if topic.name in names), problems=status.problems
     )

@@ -130,7 +130,8 @@ def lost_rights(
             yield f"the mirror's login {login} loses {_in_capitals(operation)} on the cluster"
     affected = [name for name in topics if any(acl.covers("topic", name) for acl in changed)]
     for operation in _MIRROR_NEEDS_ON_TOPICS:
-        if names := [name for name in affected if is_lost(login, operation, "topic", name)]:
+        names = [name for name in affected if is_lost(login, operation, "topic", name)]
+        if names:
             yield f"the mirror's login {login} loses {_in_capitals(operation)} on {some_of(names)}"
 
 

@@ -71,7 +71,8 @@ class _Survey:
         self._settings = settings
 
     def add(self, kind: str, names: Iterable[str], remedy: str) -> None:
-        if distinct := tuple(sorted(set(names))):
+        distinct = tuple(sorted(set(names)))
+        if distinct:
             self.found.append(LeftBehind(kind, distinct, remedy))
 
     async def run(self) -> None:
@@ -96,11 +97,11 @@ class _Survey:
                 self.gaps.append(f"{kind} are not listed: {error.reason}")
 
     async def _schemas(self) -> None:
-        topics = {each.name for each in await fetch_topics(self._source)}
+        topics = {topic.name for topic in await fetch_topics(self._source)}
         self.add("schemas", topics & {USUAL_TOPIC, "__kraft_schemas"}, "--schemas copies the registry.")
 
     async def _users(self) -> None:
-        users = (each.user for each in await list_credentials(self._source))
+        users = (credential.user for credential in await list_credentials(self._source))
         self.add("users", users, "No cluster reveals passwords. Create the users with `kraft users set`.")
 
     async def _tokens(self) -> None:
@@ -108,31 +109,33 @@ class _Survey:
         response = await ask_any(self._source, key, request, DescribeDelegationTokenResponse)
         if response.error_code not in _WITHOUT_TOKENS:
             check(response.error_code)
-        owners = (f"{each.principal_type}:{each.principal_name}" for each in response.tokens)
+        owners = (f"{token.principal_type}:{token.principal_name}" for token in response.tokens)
         self.add("delegation tokens", owners, "These owners need new tokens of this cluster.")
 
     async def _groups(self) -> None:
         listed = await list_groups(self._source, lag=False)
         self.gaps += listed.gaps
-        types = {each.group_id: each.type for each in listed.groups}
+        types = {group.group_id: group.type for group in listed.groups}
         covered = list(filter(self._settings.covers_group, types))
         self.add("groups", types.keys() - covered, "Name them with --group, if they read these topics.")
-        streams = (each for each in covered if types[each] == "streams")
+        streams = (group_id for group_id in covered if types[group_id] == "streams")
         self.add("streams groups", streams, "Only their offsets come along. Set group.protocol=classic.")
         if covered and await api_version(self._source, ApiKey.LIST_GROUPS) >= _GROUP_TYPES_SINCE:
             configs = await describe_configs(self._source, ConfigScope.GROUP, covered)
-            configured = (each.name for each in configs.resources if each.values(ConfigScope.GROUP))
+            configured = (
+                resource.name for resource in configs.resources if resource.values(ConfigScope.GROUP)
+            )
             self.add("group configs", configured, "Set them with `kraft configs set --group`.")
 
     async def _transactions(self) -> None:
         listed = await list_transactions(self._source)
         self.gaps += listed.gaps
-        ids = (each.transactional_id for each in listed.transactions)
+        ids = (transaction.transactional_id for transaction in listed.transactions)
         self.add("transactional ids", ids, "Their producers must end each transaction at the source.")
 
     async def _acls(self) -> None:
-        self.add("ACLs", (each.principal for each in await list_acls(self._source)), "--acls copies them.")
+        self.add("ACLs", (acl.principal for acl in await list_acls(self._source)), "--acls copies them.")
 
     async def _quotas(self) -> None:
-        entities = (str(each.entity) for each in await list_quotas(self._source))
+        entities = (str(quota.entity) for quota in await list_quotas(self._source))
         self.add("quotas", entities, "--quotas copies them.")

@@ -34,15 +34,17 @@ def some_of(names: Sequence[str], limit: int = _NAMED) -> str:
 def find_obstacles(status: MirrorStatus, names: Sequence[str] = ()) -> tuple[Obstacle, ...]:
     """The obstacles for the named topics, or else for the whole mirror."""
     topics = [
-        each for each in status.select(names) if each.state in (MirrorState.PREPARING, MirrorState.MIRRORING)
+        topic
+        for topic in status.select(names)
+        if topic.state in (MirrorState.PREPARING, MirrorState.MIRRORING)
     ]
     if not topics and (names or status.state == "stopped"):
         return ()
-    chosen = {each.name for each in topics}
+    chosen = {topic.name for topic in topics}
     found = [
-        Obstacle(each.summary, each.remedy)
-        for each in status.problems
-        if not names or each.topic is None or each.topic in chosen
+        Obstacle(problem.summary, problem.remedy)
+        for problem in status.problems
+        if not names or problem.topic is None or problem.topic in chosen
     ]
     if status.state == "paused":
         found.append(Obstacle("the mirror is paused", f"Run `kraft mirrors resume {status.name}`."))
@@ -52,11 +54,12 @@ def find_obstacles(status: MirrorStatus, names: Sequence[str] = ()) -> tuple[Obs
     found += _of_partitions(topics)
     if status.settings.schemas and status.schema_versions is None:
         found.append(Obstacle("the schemas are not all copied yet", "Wait, and see `kraft doctor`."))
-    if behind := [
+    behind = [
         group.group_id
         for group in status.groups
         if group.state is GroupState.BEHIND and not group.differences and chosen & {*group.topics}
-    ]:
+    ]
+    if behind:
         remedy = "Wait. If an offset lies beyond the source's end, reset the group at the source."
         found.append(Obstacle(f"the offsets of {some_of(behind)} are not copied yet", remedy))
     return tuple(found)
@@ -65,9 +68,9 @@ def find_obstacles(status: MirrorStatus, names: Sequence[str] = ()) -> tuple[Obs
 def describe_differences(group: GroupProgress) -> str:
     """A clause with a group's offsets on both sides."""
     places = [
-        f"{each.topic}-{each.partition} at {'no offset' if each.here < 0 else f'{each.here:,}'} here "
-        f"and at {each.source:,} there"
-        for each in group.differences
+        f"{difference.topic}-{difference.partition} at {'no offset' if difference.here < 0 else f'{difference.here:,}'} here "
+        f"and at {difference.source:,} there"
+        for difference in group.differences
     ]
     kind = "queue" if group.is_queue else "group"
     return f"{kind} {group.group_id} has worked on at the source: {some_of(places)}"
@@ -115,31 +118,39 @@ def partitions_with_stale_keys(topics: Sequence[MirroredTopic]) -> list[str]:
 def copied_partitions(topics: Sequence[MirroredTopic]) -> dict[str, MirroredPartition]:
     """The reported partitions of the MIRRORING topics, by names like `orders-0`."""
     return {
-        f"{topic.name}-{each.partition}": each
+        f"{topic.name}-{partition.partition}": partition
         for topic in topics
         if topic.state is MirrorState.MIRRORING
-        for each in topic.partitions
+        for partition in topic.partitions
     }
 
 
 def _of_partitions(topics: Sequence[MirroredTopic]) -> Iterator[Obstacle]:
     partitions = copied_partitions(topics).items()
-    if names := [each.name for each in topics if each.state is MirrorState.PREPARING]:
+    names = [topic.name for topic in topics if topic.state is MirrorState.PREPARING]
+    if names:
         remedy = "Run `kraft mirrors reverse` at the source again."
         yield Obstacle(f"the reversal of {some_of(names)} is unfinished", remedy)
-    if names := [f"{topic.name}-{index}" for topic in topics for index in topic.unreported]:
+    names = [f"{topic.name}-{index}" for topic in topics for index in topic.unreported]
+    if names:
         yield Obstacle(f"no leader reports {some_of(names)}", "See `kraft doctor`.")
-    if names := [name for name, each in partitions if each.source_end is None]:
+    names = [name for name, partition in partitions if partition.source_end is None]
+    if names:
         yield Obstacle(f"the source's end of {some_of(names)} is unknown", "Check the source's leaders.")
-    if names := [
-        name for name, each in partitions if each.source_end is not None and each.source_end < each.end
-    ]:
+    names = [
+        name
+        for name, partition in partitions
+        if partition.source_end is not None and partition.source_end < partition.end
+    ]
+    if names:
         remedy = "Stop the source's producers, and check the source's leaders."
         yield Obstacle(f"the copy of {some_of(names)} is ahead of the source's last known end", remedy)
-    if lags := {name: each.lag for name, each in partitions if each.lag}:
+    lags = {name: partition.lag for name, partition in partitions if partition.lag}
+    if lags:
         reason = f"the copy lacks {counted(sum(lags.values()), 'record')} of {some_of(list(lags))}"
         yield Obstacle(reason, "Stop the source's producers, and wait.")
-    if names := [name for name, each in partitions if each.open_transaction is not None]:
+    names = [name for name, partition in partitions if partition.open_transaction is not None]
+    if names:
         remedy = "Let the producer finish, or run `kraft transactions abort` at the source."
         yield Obstacle(f"a transaction is open in {some_of(names)}", remedy)
 
@@ -147,10 +158,11 @@ def _of_partitions(topics: Sequence[MirroredTopic]) -> Iterator[Obstacle]:
 def forced_losses(topics: Sequence[MirroredTopic]) -> Iterator[str]:
     """Clauses on the records that a promotion without the source gives up."""
     partitions = copied_partitions(topics).items()
-    if any(each.state is MirrorState.MIRRORING for each in topics):
+    if any(topic.state is MirrorState.MIRRORING for topic in topics):
         yield "records and commits since the last contact with the source may be missing"
-    if lags := [f"{name} ({each.lag:,})" for name, each in partitions if each.lag]:
+    lags = [f"{name} ({partition.lag:,})" for name, partition in partitions if partition.lag]
+    if lags:
         yield f"records of the source are missing in {some_of(lags)}"
-    for name, each in partitions:
-        if each.open_transaction is not None:
-            yield f"the open transactions of {name} from offset {each.open_transaction} on get aborted"
+    for name, partition in partitions:
+        if partition.open_transaction is not None:
+            yield f"the open transactions of {name} from offset {partition.open_transaction} on get aborted"

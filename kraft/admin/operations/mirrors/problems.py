@@ -58,13 +58,13 @@ def with_remedies(mirror: str, problems: Iterable[MirrorProblem]) -> tuple[Probl
     """Each problem once, beginning with the problems of the whole mirror."""
     return tuple(
         Problem(
-            each.kind,
-            each.detail,
-            REMEDIES[each.kind].format(mirror=mirror, topic=each.topic or "TOPIC"),
-            each.topic,
-            each.partition,
+            problem.kind,
+            problem.detail,
+            REMEDIES[problem.kind].format(mirror=mirror, topic=problem.topic or "TOPIC"),
+            problem.topic,
+            problem.partition,
         )
-        for each in sorted(
-            set(problems), key=lambda each: (each.topic or "", each.partition or 0, each.detail)
+        for problem in sorted(
+            set(problems), key=lambda problem: (problem.topic or "", problem.partition or 0, problem.detail)
         )
     )

@@ -75,15 +75,15 @@ class Promotion:
         await asyncio.sleep(self._next_look - self._now())
         self._next_look = self._now() + LOOK_INTERVAL
         status = await describe_mirror(self._target, self._name, refreshes=not self._is_forced)
-        self._earlier = {each.name for each in status.topics if each.state is MirrorState.STOPPED}
+        self._earlier = {topic.name for topic in status.topics if topic.state is MirrorState.STOPPED}
         chosen = status.select(self._words)
         if self._words:  # a pattern must not take a topic that appears after the checks
-            self._words = [each.name for each in chosen]
-        topics = tuple(each for each in chosen if each.name not in self._earlier)
+            self._words = [topic.name for topic in chosen]
+        topics = tuple(topic for topic in chosen if topic.name not in self._earlier)
         warnings = list(forced_losses(topics) if self._is_forced else self._activity(status, topics))
         warnings += find_caveats(status, topics, waits=not self._is_forced)
         if self._is_forced:
-            stale = groups_with_differences(status.groups, {each.name for each in topics})
+            stale = groups_with_differences(status.groups, {topic.name for topic in topics})
             warnings += map(describe_differences, stale)
         if status.settings.schemas and status.state != "stopped":
             if self._words:
@@ -96,20 +96,26 @@ class Promotion:
 
     def _activity(self, status: MirrorStatus, topics: Sequence[MirroredTopic]) -> Iterator[str]:
         before = copied_partitions(self.report.topics)
-        ends = {name: each.source_end for name, each in before.items() if each.source_end is not None}
-        if written := [
+        ends = {
+            name: partition.source_end
+            for name, partition in before.items()
+            if partition.source_end is not None
+        }
+        written = [
             topic.name
             for topic in topics
             if any(
-                (each.source_end or 0) > ends.get(f"{topic.name}-{each.partition}", 2**63)
-                for each in topic.partitions
+                (partition.source_end or 0) > ends.get(f"{topic.name}-{partition.partition}", 2**63)
+                for partition in topic.partitions
             )
-        ]:
+        ]
+        if written:
             yield f"the source still takes writes in {some_of(written)}. Later records stay there."
-        names = {each.name for each in topics}
-        if active := [
-            each.group_id for each in status.groups if each.is_active_at_source and names & {*each.topics}
-        ]:
+        names = {topic.name for topic in topics}
+        active = [
+            group.group_id for group in status.groups if group.is_active_at_source and names & {*group.topics}
+        ]
+        if active:
             yield f"the source still has members of {some_of(active)}. Later commits stay there."
 
     async def wait(self, seconds: float, on_look: Callable[[PromotionReport], None]) -> None:
@@ -138,13 +144,13 @@ class Promotion:
 
         def shows(listing: MirrorListing) -> bool:
             copied = {
-                each.name
-                for each in listing.topics
-                if each.mirror == name and each.state is not MirrorState.STOPPED
+                topic.name
+                for topic in listing.topics
+                if topic.mirror == name and topic.state is not MirrorState.STOPPED
             }
             if named:
                 return not copied & named
-            return not copied and all(each.is_stopped for each in listing.mirrors if each.name == name)
+            return not copied and all(mirror.is_stopped for mirror in listing.mirrors if mirror.name == name)
 
         await retry_while_unavailable(target, request)
         await wait_until_listed(target, shows, "the promotion")
@@ -152,12 +158,13 @@ class Promotion:
     async def check_source(self) -> None:
         """Read the stop offsets, and find the records that the source has beyond those offsets."""
         status = await describe_mirror(self._target, self._name, refreshes=not self._is_forced)
-        topics = tuple(each for each in status.select(self._words) if each.name not in self._earlier)
+        topics = tuple(topic for topic in status.select(self._words) if topic.name not in self._earlier)
         warnings, late, unknown = [*self.report.warnings, *self._activity(status, topics)], [], []
         for topic in () if self._is_forced else topics:
-            ends = {each.partition: each.source_end for each in topic.partitions}
+            ends = {partition.partition: partition.source_end for partition in topic.partitions}
             for index, stop_offset in sorted(topic.stop_offsets.items()):
-                if (end := ends.get(index)) is None:
+                end = ends.get(index)
+                if end is None:
                     unknown.append(f"{topic.name}-{index}")
                 elif end > stop_offset:
                     late.append(LateRecords(topic.name, index, stop_offset, end))

@@ -106,28 +106,29 @@ class Reversal:
             reason = f"mirror {self._name!r} at {self._old.address} would copy a third cluster"
             raise invalid(reason, "Give --source this cluster's address, as the brokers there need it.")
         status = await describe_mirror(self._new, self._name, refreshes=True)
-        states = {each.state for each in status.topics}
+        states = {topic.state for topic in status.topics}
         has_stale_groups = any(group.differences for group in status.groups)
         if status.problems or has_stale_groups or status.state == "paused" or MirrorState.PREPARING in states:
-            for each in find_obstacles(status):  # a failed promotion would leave both sides read-only
-                raise OperationError(FailureKind.CONFLICT, each.reason, each.remedy)
+            for obstacle in find_obstacles(status):  # a failed promotion would leave both sides read-only
+                raise OperationError(FailureKind.CONFLICT, obstacle.reason, obstacle.remedy)
         pairs = await self._pending()
         warnings = list(source_warnings(self._login) if self._login else ())
-        if newer := [
+        newer = [
             name
             for name, (copy, _, state) in pairs.items()
             if state and state.stop_offsets and 0 < (copy.stopped_ms or 0) < (state.stopped_ms or 0)
-        ]:
+        ]
+        if newer:
             advice = "To keep its records in place, run this command at that cluster instead."
             warnings.append(f"{self._old.address} has the newer promotion of {some_of(newer)}. {advice}")
         promotes = status.state != "stopped" or bool(states - {MirrorState.STOPPED})
-        planned = {each.name for each in seen.topics}
-        lacking = tuple(sorted(planned - {each.name for each in await fetch_topics(self._old, planned)}))
+        planned = {topic.name for topic in seen.topics}
+        lacking = tuple(sorted(planned - {topic.name for topic in await fetch_topics(self._old, planned)}))
         access = await compare_access(self._new, self._old, settings)
         mirror_user = find_mirror(await read_listing(self._new), self._name).source.username
         warnings += access.gaps
         warnings += await lockout_warnings(
-            self._old, access, mirror_user, [each.name for each in status.topics]
+            self._old, access, mirror_user, [topic.name for topic in status.topics]
         )
         deleted_schemas = () if status.late is None else status.late.deleted_schemas
         warnings += await leftover_warnings(self._new, self._old, settings, deleted_schemas)
@@ -143,7 +144,9 @@ class Reversal:
             reason = f"{self._old.address} is not the mirror's source"
             raise invalid(reason, f"Give --to the cluster of {mirror.source.bootstrap}.")
         try:
-            known = {each.name: each for each in (await read_listing(self._old)).mirrors}.get(self._name)
+            known = {mirror.name: mirror for mirror in (await read_listing(self._old)).mirrors}.get(
+                self._name
+            )
         except OperationError as error:
             if error.kind is FailureKind.UNSUPPORTED:
                 error.reason = (
@@ -170,9 +173,11 @@ class Reversal:
     async def _pending(self) -> dict[str, _Pair]:
         """The mirror's topics that the old source has, and that do not follow there yet."""
         copies = {
-            each.name: each for each in (await read_listing(self._new)).topics if each.mirror == self._name
+            topic.name: topic
+            for topic in (await read_listing(self._new)).topics
+            if topic.mirror == self._name
         }
-        states = {each.name: each for each in (await read_listing(self._old)).topics}
+        states = {topic.name: topic for topic in (await read_listing(self._old)).topics}
         pairs = {}
         for topic in await fetch_topics(self._old, copies):
             name, state, count = topic.name, states.get(topic.name), len(topic.partitions)
@@ -220,9 +225,9 @@ class Reversal:
         """Take step 3, also for the topics that have joined since step 1. `on_progress` counts topics."""
         closed = await self._close_topics()
         # The old source's mirror takes an empty topic by itself, and that topic then needs no cut.
-        pairs, done = {name: each for name, each in (await self._pending()).items() if name in closed}, []
+        pairs, done = {name: pair for name, pair in (await self._pending()).items() if name in closed}, []
         for cut in await self._cuts(pairs):
-            partitions = tuple([await self._compared(cut.topic, each) for each in cut.partitions])
+            partitions = tuple([await self._compared(cut.topic, partition) for partition in cut.partitions])
             done.append(
                 await apply_cut(self._old, self._name, TopicCut(cut.topic, partitions), discards=discards)
             )
@@ -270,8 +275,8 @@ class Reversal:
 
     async def _wait_for(self, names: Collection[str], *states: MirrorState) -> None:
         def shows(listing: MirrorListing) -> bool:
-            if any(each.is_stopped for each in listing.mirrors if each.name == self._name):
+            if any(mirror.is_stopped for mirror in listing.mirrors if mirror.name == self._name):
                 return False  # the registry is still open
-            return {each.name for each in listing.topics if each.state in states}.issuperset(names)
+            return {topic.name for topic in listing.topics if topic.state in states}.issuperset(names)
 
         await wait_until_listed(self._old, shows, f"the change at {self._old.address}")

@@ -44,7 +44,8 @@ async def set_aside(target: Target, topic: str, ranges: Mapping[int, range]) -> 
         return 0
     async with TopicWriter(target, await _prepare(target, topic)) as writer:
         for marks in ((), ((UNDECIDED_HEADER, b"true"),)):
-            if (cursor := format_cursor(ranges)) is None:
+            cursor = format_cursor(ranges)
+            if cursor is None:
                 break
             scan = await TopicScan.prepare(target, RecordQuery(topic, cursor=cursor, uncommitted=bool(marks)))
             require_online(topic, scan.resolved.offline)

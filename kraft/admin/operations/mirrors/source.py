@@ -58,10 +58,10 @@ def _with_tls(source: MirrorSource, settings: ClientSettings) -> MirrorSource:
 
 def _hashed_certificates(directory: Path) -> str:
     """The certificates that OpenSSL would find in a directory."""
-    paths = sorted(each for each in directory.iterdir() if re.fullmatch(r"[0-9a-f]{8}\.\d+", each.name))
+    paths = sorted(path for path in directory.iterdir() if re.fullmatch(r"[0-9a-f]{8}\.\d+", path.name))
     if not paths:
         raise invalid(f"{directory} has no hashed certificate", "Name the authority's file.")
-    return "\n".join(read_trust_store(each, None) for each in paths)
+    return "\n".join(read_trust_store(path, None) for path in paths)
 
 
 async def _with_sasl(source: MirrorSource, settings: ClientSettings) -> MirrorSource:

@@ -98,7 +98,7 @@ class MirrorStatus(msgspec.Struct, frozen=True):
 
     def select(self, words: Sequence[str]) -> tuple[MirroredTopic, ...]:
         """The topics with these names or patterns; all topics without a word. Raises OperationError."""
-        known = {each.name: each for each in self.topics}
+        known = {topic.name: topic for topic in self.topics}
         names = matching("mirrored topic", words, known)
         for name in names:
             if name not in known:
@@ -133,7 +133,10 @@ def groups_with_differences(
 ) -> tuple[GroupProgress, ...]:
     """The groups that have differences in these topics, each with only those differences."""
     narrowed = (
-        replace(group, differences=tuple(each for each in group.differences if each.topic in topics))
+        replace(
+            group,
+            differences=tuple(difference for difference in group.differences if difference.topic in topics),
+        )
         for group in groups
     )
     return tuple(group for group in narrowed if group.differences)
@@ -149,17 +152,17 @@ def find_mirror(listing: MirrorListing, name: str) -> ListedMirror:
     for mirror in listing.mirrors:
         if mirror.name == name:
             return mirror
-    raise not_found("mirror", name, (each.name for each in listing.mirrors))
+    raise not_found("mirror", name, (mirror.name for mirror in listing.mirrors))
 
 
 async def list_mirrors(target: Target) -> MirrorList:
     """Describe all mirrors, without asking their sources. A cluster without mirrors gets one call."""
     listing = await read_listing(target)
     mirrors = []
-    for mirror in sorted(listing.mirrors, key=lambda each: each.name):
+    for mirror in sorted(listing.mirrors, key=lambda named: named.name):
         asked = await ask_each(target, DESCRIBE_MIRROR, ProgressQuery(mirror.name), target.broker_timeout)
         mirrors.append(merge_progress(mirror, listing.topics, asked.responses, asked.gaps))
-    return MirrorList(tuple(mirrors), tuple(dict.fromkeys(gap for each in mirrors for gap in each.gaps)))
+    return MirrorList(tuple(mirrors), tuple(dict.fromkeys(gap for mirror in mirrors for gap in mirror.gaps)))
 
 
 async def describe_mirror(target: Target, name: str, *, refreshes: bool = False) -> MirrorStatus:
@@ -198,14 +201,14 @@ def merge_progress(
     """Merge the `shares` of the brokers. If two leaders report a partition, the higher end counts."""
     reported: dict[str, dict[int, MirroredPartition]] = {}
     for broker_id, share in shares.items():
-        for each in share.partitions:
-            known = reported.setdefault(each.topic, {})
-            if each.partition not in known or known[each.partition].end < each.end:
-                known[each.partition] = _partition(broker_id, each)
-    own = sorted((each for each in listed if each.mirror == mirror.name), key=lambda each: each.name)
+        for partition in share.partitions:
+            known = reported.setdefault(partition.topic, {})
+            if partition.partition not in known or known[partition.partition].end < partition.end:
+                known[partition.partition] = _partition(broker_id, partition)
+    own = sorted((topic for topic in listed if topic.mirror == mirror.name), key=lambda named: named.name)
     skipped = sum((Counter(share.skipped) for share in shares.values()), Counter[str]())
-    topics = tuple(_topic(each, reported.get(each.name, {}), skipped[each.name]) for each in own)
-    groups = {each.group_id: each for share in shares.values() for each in share.groups}
+    topics = tuple(_topic(topic, reported.get(topic.name, {}), skipped[topic.name]) for topic in own)
+    groups = {group.group_id: group for share in shares.values() for group in share.groups}
     counts = (share.schema_versions for share in shares.values())
     return MirrorStatus(
         name=mirror.name,
@@ -216,14 +219,16 @@ def merge_progress(
         mechanism=mirror.source.mechanism,
         username=mirror.source.username,
         settings=mirror.settings,
-        lag=_total(sum, [each.lag for each in topics]),
-        lag_ms=_total(max, [each.lag_ms for each in topics]),
+        lag=_total(sum, [topic.lag for topic in topics]),
+        lag_ms=_total(max, [topic.lag_ms for topic in topics]),
         copied_bytes=sum(share.copied_bytes for share in shares.values()),
         topics=topics,
-        groups=tuple(groups[each] for each in sorted(groups)),
-        problems=with_remedies(mirror.name, (each for share in shares.values() for each in share.problems)),
+        groups=tuple(groups[group_id] for group_id in sorted(groups)),
+        problems=with_remedies(
+            mirror.name, (problem for share in shares.values() for problem in share.problems)
+        ),
         gaps=gaps,
-        schema_versions=max((each for each in counts if each is not None), default=None),
+        schema_versions=max((count for count in counts if count is not None), default=None),
         blind_spots=_blind_spots(mirror.settings, shares),
         late=_merge_late(shares, ()),
         schema_warnings=tuple(clause for share in shares.values() for clause in share.schema_warnings),

@@ -66,16 +66,16 @@ async def plan_cuts(target: Target, name: str, words: Sequence[str]) -> MirrorTr
 
 async def apply_cut(target: Target, name: str, cut: TopicCut, *, discards: bool = False) -> TopicCut:
     """Set the records aside, unless the caller `discards` them. Then cut, and let the topic follow."""
-    ranges = {each.partition: each.removed for each in cut.partitions}
+    ranges = {partition.partition: partition.removed for partition in cut.partitions}
     saved = 0 if discards else await set_aside(target, cut.topic, ranges)
-    offsets = {each.partition: each.offset for each in cut.partitions}
+    offsets = {partition.partition: partition.offset for partition in cut.partitions}
     await ask(target, TRUNCATE_MIRROR_TOPIC, TopicTruncation(name, cut.topic, offsets))
     return replace(cut, saved=saved, saved_in=set_aside_name(cut.topic) if saved else None)
 
 
 async def wait_for_cuts(target: Target, plan: MirrorTruncation) -> None:
     """Wait, within the timeout, until no leader reports the problems from before the cuts."""
-    topics = [each.topic for each in plan.cuts]
+    topics = [truncation.topic for truncation in plan.cuts]
     await repeat_until(
         lambda: describe_mirror(target, plan.name), lambda status: not _stuck(status, topics), target.timeout
     )

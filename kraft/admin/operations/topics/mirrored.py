@@ -27,7 +27,7 @@ async def visible_mirrors(target: Target) -> MirrorListing:
 
 def read_only_topics(listing: MirrorListing) -> dict[str, ListedTopic]:
     """The topics that are not promoted, by name."""
-    return {each.name: each for each in listing.topics if each.state is not MirrorState.STOPPED}
+    return {topic.name: topic for topic in listing.topics if topic.state is not MirrorState.STOPPED}
 
 
 def turns_tiering_on(value: str | None) -> bool:

@@ -90,7 +90,7 @@ class AccessSync:
             await asyncio.sleep(0)
 
     def _local_acls(self) -> dict[AclCreation, None]:
-        return dict.fromkeys(AclCreation(*each) for each in self._context.image.acls)
+        return dict.fromkeys(AclCreation(*acl) for acl in self._context.image.acls)
 
     def _local_quotas(self) -> dict[_Quota, float]:
         stored = self._context.image.client_quotas
@@ -105,16 +105,16 @@ class AccessSync:
         check(response.error_code, "its ACLs")
         theirs = dict.fromkeys(
             AclCreation(
-                each.resource_type,
-                each.resource_name,
-                each.pattern_type,
+                resource.resource_type,
+                resource.resource_name,
+                resource.pattern_type,
                 acl.principal,
                 acl.host,
                 acl.operation,
                 acl.permission_type,
             )
-            for each in response.resources
-            for acl in each.acls
+            for resource in response.resources
+            for acl in resource.acls
         )
         ours = self._local_acls()
         await self._own(list(theirs))
@@ -131,7 +131,7 @@ class AccessSync:
         check(response.error_code, "its quotas")
         theirs = {
             _Quota(
-                quota_entity(QuotaEntityPart(each.entity_type, each.entity_name) for each in entry.entity),
+                quota_entity(QuotaEntityPart(part.entity_type, part.entity_name) for part in entry.entity),
                 value.key,
             ): value.value
             for entry in response.entries or ()
@@ -152,7 +152,7 @@ class AccessSync:
                 await self._note(removed=gone)
 
     async def _note(self, added: Iterable[_Entry] = (), removed: Iterable[_Entry] = ()) -> None:
-        new = tuple(each for each in map(_digest, added) if each not in self._copied)
+        new = tuple(digest for digest in map(_digest, added) if digest not in self._copied)
         command = NoteCopiedAccess(self._mirror.name, new, tuple(map(_digest, removed)))
         if command.added or command.removed:
             await self._context.command(command)
@@ -162,7 +162,7 @@ class AccessSync:
         reply = await self._context.base.controller.call(command, COMMAND_TIMEOUT)
         assert isinstance(reply, AclsReply | AlterClientQuotasReply)
         results = reply.results if isinstance(reply, AclsReply) else reply.entries
-        refusals = [each.error_message for each in results if each.error_code]
+        refusals = [result.error_message for result in results if result.error_code]
         if refusals:
             detail = f"this cluster refuses {len(refusals)} of the ACLs or quotas: {refusals[0]}"
             self.problems.append(MirrorProblem(ProblemKind.REFUSED, detail))

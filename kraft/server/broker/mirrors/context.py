@@ -74,4 +74,8 @@ class MirrorContext(msgspec.Struct, frozen=True):
             for index, partition in enumerate(topic.partitions):
                 by_leader.setdefault(partition.leader, []).append((topic_id, index))
         found = await HighWatermarks(self.base.replicas, self.base.broker_links.peer).ask_each(by_leader)
-        return {(names[key], index): (each[0], each[1]) for (key, index), each in found.items() if each}
+        return {
+            (names[key], index): (offsets[0], offsets[1])
+            for (key, index), offsets in found.items()
+            if offsets
+        }

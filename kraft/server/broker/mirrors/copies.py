@@ -105,12 +105,14 @@ class Copies:
         copies = [(copy, copy in self._routes) for copy in self.by_replica.values()]
         try:
             with self._source.contained():
-                response = await self._source.metadata(dict.fromkeys(each.topic for each in self.by_replica))
+                response = await self._source.metadata(
+                    dict.fromkeys(replica.topic for replica in self.by_replica)
+                )
         except SourceError as error:
             self._problem = error.problem
             self._needs_routes.set()
             return
-        self._problem, codes = None, {each.name: each.error_code for each in response.topics}
+        self._problem, codes = None, {topic.name: topic.error_code for topic in response.topics}
         for copy, had_route in copies:
             has_failed_since = had_route and copy not in self._routes
             if self._is_running and copy.is_current and not has_failed_since:
@@ -124,9 +126,11 @@ class Copies:
         if topic_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             raise SourceError(ProblemKind.DELETED, "the source has deleted the topic")
         check(topic_code, "the topic")
-        if (topic := client.topics.get(name)) and is_recreated(copy.source_topic_id, topic.topic_id):
+        topic = client.topics.get(name)
+        if topic and is_recreated(copy.source_topic_id, topic.topic_id):
             raise SourceError(ProblemKind.RECREATED, "the source has deleted the topic, and created it again")
-        if (leader := client.known_leader(name, copy.replica.index)) is None:
+        leader = client.known_leader(name, copy.replica.index)
+        if leader is None:
             raise SourceError(ProblemKind.UNREACHABLE, "the source's partition has no leader")
         return leader
 
@@ -144,7 +148,8 @@ class Copies:
 
     def _unroute(self, copy: PartitionCopy) -> None:
         copy.doubt()
-        if (fetcher := self._routes.pop(copy, None)) is not None:
+        fetcher = self._routes.pop(copy, None)
+        if fetcher is not None:
             del fetcher.epochs[copy]
 
     def _lose(self, copy: PartitionCopy, error: SourceError) -> None:

@@ -125,7 +125,7 @@ class GroupSurvey:
         ]
 
     async def _copy_all(self, groups: Sequence[ListedGroup], found: Sequence[list[NewOffset]]) -> None:
-        names = dict.fromkeys(each.topic for offsets in found for each in offsets)
+        names = dict.fromkeys(offset.topic for offsets in found for offset in offsets)
         ranges = await self._context.ranges(self._topics[name] for name in names)
         pairs = zip(groups, found, strict=True)
         await asyncio.gather(*(self._copy(group, offsets, ranges) for group, offsets in pairs if offsets))
@@ -138,17 +138,18 @@ class GroupSurvey:
         }
         if not mirrored or not self._mirror.settings.groups:
             return
-        for each in (await self._source.metadata(mirrored)).topics:
-            if each.name in mirrored and not each.error_code:
-                topic, state = mirrored[each.name]
-                if not is_recreated(state.source_topic_id, each.topic_id):
+        for candidate in (await self._source.metadata(mirrored)).topics:
+            if candidate.name in mirrored and not candidate.error_code:
+                topic, state = mirrored[candidate.name]
+                if not is_recreated(state.source_topic_id, candidate.topic_id):
                     self._topics[topic.name], self._since_ms[topic.name] = topic, state.since_ms
 
     async def _find_copied_groups(self) -> dict[str, ListedGroup]:
         """The groups here that the source must have too. Memory alone would miss them after a restart."""
         runtime, found = self._context.groups.runtime, {}
         for index in runtime.indices():
-            if (shard := runtime.shard(index)) is None:
+            shard = runtime.shard(index)
+            if shard is None:
                 continue
             for group_ids in in_chunks(
                 sorted({*shard.offsets.groups(), *shard.shares.groups}), GROUPS_AT_ONCE

@@ -115,7 +115,8 @@ class LateSurvey:
 
     async def _compare_records(self, partitions: list[SourcePartition]) -> None:
         ends = await self._source.offsets(partitions, LATEST)
-        if silent := [f"{name}-{index}" for name, index in partitions if (name, index) not in ends]:
+        silent = [f"{name}-{index}" for name, index in partitions if (name, index) not in ends]
+        if silent:
             self._unknown.append(
                 f"no leader of the source answers for {len(silent):,} partitions, such as {silent[0]}"
             )

@@ -41,7 +41,8 @@ def _mechanism(source: MirrorSource) -> SaslMechanism:
 
 
 def _tokens(source: MirrorSource) -> TokenFunction:
-    if (issuer := source.issuer) is None:
+    issuer = source.issuer
+    if issuer is None:
         return lambda: source.password
     tls = None if issuer.authorities is None else client_context(issuer.authorities, check_hostname=True)
     return TokenEndpoint(issuer.url, issuer.login, issuer.scope, tls, TOKEN_TIMEOUT).fetch

@@ -155,7 +155,7 @@ class Mirror:
         ]
 
     def _log_new_problems(self) -> None:
-        problems = {(each.kind, each.topic): each.detail for each in self._problems()}
+        problems = {(problem.kind, problem.topic): problem.detail for problem in self._problems()}
         for (kind, topic), detail in problems.items():
             if (kind, topic) not in self._logged:
                 self._events.warning("mirror.problem", kind=kind.value, topic=topic or "", reason=detail)
@@ -182,7 +182,8 @@ class Mirror:
         for topic, _ in self._context.image.topics.of_mirror(self._record.name):
             for replica in self._context.led(topic) if topic.is_read_only or ends is not None else ():
                 end = None if ends is None else ends.get((topic.name, replica.index))
-                if (copy := self._copies.by_replica.get(replica)) is None:
+                copy = self._copies.by_replica.get(replica)
+                if copy is None:
                     yield progress_of(replica, end)
                 elif ends is None:
                     yield copy.progress(now_ms)
@@ -198,7 +199,7 @@ class Mirror:
         """See `ProgressQuery`."""
         await self._sync(is_final=True)
         topics = [topic for topic, _ in self._context.image.topics.of_mirror(self._record.name)]
-        led = [(each.topic, each.index) for topic in topics for each in self._context.led(topic)]
+        led = [(replica.topic, replica.index) for topic in topics for replica in self._context.led(topic)]
         ends: dict[SourcePartition, int] = {}
         with suppress(SourceError):
             for _ in range(2 if led else 0):  # two brokers, since a deposed leader may name itself
@@ -238,7 +239,7 @@ class Mirror:
     async def source_topics(self, names: Sequence[str]) -> list[SourceTopic]:
         """The named topics at the source."""
         topics = await TopicSurvey(self._context, self.source, self._record).describe(names)
-        for missing in sorted(set(names).difference(each.name for each in topics)):
+        for missing in sorted(set(names).difference(topic.name for topic in topics)):
             raise refusal(f"The source shows no topic {missing[:249]!r}. Check the name, and the ACLs there.")
         return topics
 
@@ -247,7 +248,7 @@ class Mirror:
         key, max_bytes = (asked.topic, asked.partition), max(1, min(asked.max_bytes, FETCH_BYTES))
         await self.source.metadata([asked.topic])
         starts, ends = await asyncio.gather(
-            *(self.source.offsets([key], each) for each in (EARLIEST, LATEST))
+            *(self.source.offsets([key], timestamp) for timestamp in (EARLIEST, LATEST))
         )
         if key not in starts or key not in ends:
             raise SourceError(

@@ -75,7 +75,8 @@ class _OwnTopic:
                 self._schemas.pop((name, number), None)
             case Kind.VERSION if value:
                 version = msgspec.json.decode(value, type=VersionValue)
-                if schema := self._schemas.get((context_of(name), version.id)):  # or else a tombstone follows
+                schema = self._schemas.get((context_of(name), version.id))
+                if schema:  # or else a tombstone follows
                     self.snapshot.put(
                         PutVersion(name, number, version.id, schema.content, schema.guid, version.deleted)
                     )

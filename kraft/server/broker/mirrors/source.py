@@ -113,7 +113,7 @@ class FetchLimit:
         if response.throttle_ms and not response.results:
             self.max_bytes = max(SMALLEST_FETCH, self.max_bytes // 4)
         elif self.max_bytes < LARGEST_FETCH:
-            arrived = sum(len(records_of(each)) for each in response.results)
+            arrived = sum(len(records_of(result)) for result in response.results)
             self.max_bytes = min(LARGEST_FETCH, self.max_bytes + arrived // 8)
 
 
@@ -211,7 +211,8 @@ class SourceCluster:
         """The EARLIEST or LATEST offset of each partition whose known leader answers."""
         by_leader: dict[int, dict[str, _Topic]] = {}
         for name, index in partitions:
-            if (leader := self.client.known_leader(name, index)) is not None:
+            leader = self.client.known_leader(name, index)
+            if leader is not None:
                 topic = by_leader.setdefault(leader.node_id, {}).setdefault(name, _Topic(name, []))
                 topic.partitions.append(_Topic.ListOffsetsPartition(index, leader.epoch, timestamp))
         found: dict[SourcePartition, int] = {}
@@ -220,8 +221,14 @@ class SourceCluster:
             request = ListOffsetsRequest(topics=list(topics), timeout_ms=int(REQUEST_TIMEOUT * 1000))
             with suppress(SourceError):
                 for topic in (await self.call(ApiKey.LIST_OFFSETS, request, broker_id)).topics:
-                    good = (each for each in topic.partitions if not each.error_code and each.offset >= 0)
-                    found.update({(topic.name, each.partition_index): each.offset for each in good})
+                    good = (
+                        partition
+                        for partition in topic.partitions
+                        if not partition.error_code and partition.offset >= 0
+                    )
+                    found.update(
+                        {(topic.name, partition.partition_index): partition.offset for partition in good}
+                    )
 
         await asyncio.gather(*(ask(leader, topics.values()) for leader, topics in by_leader.items()))
         return found
@@ -235,7 +242,8 @@ class SourceCluster:
         return result
 
     async def _read_once(self, topic: str, index: int, offset: int, max_bytes: int) -> FetchResult:
-        if (leader := self.client.known_leader(topic, index)) is None:
+        leader = self.client.known_leader(topic, index)
+        if leader is None:
             raise SourceError(ProblemKind.UNREACHABLE, f"the source has no leader for {topic}-{index}")
         max_bytes = min(max_bytes, self.fetch_limit.max_bytes)
         partition = FetchPartition(topic, index, leader.epoch, offset, -1, -1, max_bytes)
@@ -249,12 +257,12 @@ class SourceCluster:
     async def origins(self) -> dict[str, tuple[str, ...]]:
         """The clusters behind each topic that the source mirrors itself, if the source tells."""
         copying = MirrorState.MIRRORING, MirrorState.STOPPING
-        return {each.name: each.origins for each in await self._listed_topics() if each.state in copying}
+        return {topic.name: topic.origins for topic in await self._listed_topics() if topic.state in copying}
 
     async def is_reversing(self, mirror: str) -> bool:
         """Whether the source has begun a reversal of the mirror, and has not ended that reversal yet."""
         topics = await self._listed_topics()
-        return any(each.mirror == mirror and each.state is MirrorState.PREPARING for each in topics)
+        return any(topic.mirror == mirror and topic.state is MirrorState.PREPARING for topic in topics)
 
     async def _listed_topics(self) -> Sequence[ListedTopic]:
         with source_errors():

@@ -145,7 +145,8 @@ class SourceFetcher:
                 if copy in self.epochs:
                     copy.answered(position, now, now_ms)
         size = sum(len(records_of(result)) for result in response.results)
-        if (disk_wait := self._base.directories.waits.charge(self, size)) is not None:
+        disk_wait = self._base.directories.waits.charge(self, size)
+        if disk_wait is not None:
             await disk_wait
 
     def _send(
@@ -159,11 +160,11 @@ class SourceFetcher:
             self._session_epoch, self._has_new_copies, wait = 0, False, 0
         before = self._asked if self._session_epoch else {}
         self._asked, changed = {}, []
-        for each in wanted:
-            copy, (offset, last_epoch, size, _) = each
+        for asked in wanted:
+            copy, (offset, last_epoch, size, _) = asked
             ref = (copy.source_topic_id if by_id else copy.replica.topic, copy.replica.index)
-            self._asked[ref] = each
-            if before.pop(ref, None) != each:
+            self._asked[ref] = asked
+            if before.pop(ref, None) != asked:
                 changed.append(FetchPartition(*ref, self.epochs[copy], offset, last_epoch, -1, size))
         request = FetchRequest(
             replica_id=-1,

@@ -42,8 +42,9 @@ def plan_configs(
     source: Iterable[SourceConfig], layers: ConfigLayers, *, has_schemas: bool = False
 ) -> ConfigPlan:
     """The changes for a copy with these layers. `min.insync.replicas` depends on the copy's replicas."""
-    configs = {each.name: each for each in source}
-    if old := configs.pop(_OLD_TIMESTAMP_LIMIT, None):  # Kafka before 4.0
+    configs = {config.name: config for config in source}
+    old = configs.pop(_OLD_TIMESTAMP_LIMIT, None)
+    if old:  # Kafka before 4.0
         for name in _TIMESTAMP_LIMITS:
             if name not in configs or (old.is_own and not configs[name].is_own):
                 configs[name] = old._replace(name=name)
@@ -55,7 +56,8 @@ def plan_configs(
     if value_of(TOPIC_KEYS["remote.storage.enable"], layers):
         configs = {name: config for name, config in configs.items() if name not in _OF_A_TIERED_COPY}
     for name, text, is_own in configs.values():
-        if (value := _accepted(name, text)) is None or (name in _OF_THE_REGISTRY and not has_schemas):
+        value = _accepted(name, text)
+        if value is None or (name in _OF_THE_REGISTRY and not has_schemas):
             left_out += [name] if is_own else []
         elif name == MIN_ISR:
             min_isr = int(text)

@@ -43,7 +43,7 @@ class TopicSurvey:
         """The named topics that the source has, without their configs."""
         topics = describe_topics(await self._source.metadata(names))
         origins = await self._source.origins()
-        return [self._source_topic(each, origins) for each in topics if each.partitions]
+        return [self._source_topic(topic, origins) for topic in topics if topic.partitions]
 
     def _source_topic(self, topic: CachedTopic, origins: Mapping[str, tuple[str, ...]]) -> SourceTopic:
         local, topic_id = self._context.image.topics.get(topic.name), topic.topic_id
@@ -59,27 +59,27 @@ class TopicSurvey:
             topic_id,
             (self._source.cluster_id, *origins.get(topic.name, ())),
             len(topic.partitions),
-            min(len(each.replicas) for each in topic.partitions),
-            max(each.leader_epoch for each in topic.partitions),
+            min(len(partition.replicas) for partition in topic.partitions),
+            max(partition.leader_epoch for partition in topic.partitions),
         )
 
     async def compare(self) -> None:
         """Fill `planned` and `problems`, and change nothing."""
         following, new = [], []
-        for number, each in enumerate(describe_topics(await self._source.metadata(None))):
+        for number, candidate in enumerate(describe_topics(await self._source.metadata(None))):
             if not number % TOPICS_PER_REQUEST:
                 await asyncio.sleep(0)
-            if each.internal or each.name in INTERNAL_TOPICS or not each.partitions:
+            if candidate.internal or candidate.name in INTERNAL_TOPICS or not candidate.partitions:
                 continue
-            if follows(self._context.image, self._mirror.name, topic := self._source_topic(each, {})):
+            if follows(self._context.image, self._mirror.name, topic := self._source_topic(candidate, {})):
                 following.append(topic)
-            elif self._mirror.settings.covers_topic(each.name) and not self._has_taken(each.name):
-                new.append(each)
+            elif self._mirror.settings.covers_topic(candidate.name) and not self._has_taken(candidate.name):
+                new.append(candidate)
         if new:
             origins = await self._source.origins()
-            following += await self._admitted([self._source_topic(each, origins) for each in new])
+            following += await self._admitted([self._source_topic(topic, origins) for topic in new])
         for topics in in_chunks(following, TOPICS_PER_REQUEST):
-            await self._compare_configs({each.name: each for each in topics})
+            await self._compare_configs({topic.name: topic for topic in topics})
 
     async def apply(self) -> None:
         """Make the changes that `compare` has found."""
@@ -95,13 +95,15 @@ class TopicSurvey:
     async def _admitted(self, topics: list[SourceTopic]) -> list[SourceTopic]:
         """The topics that may join the mirror."""
         known, admitted = self._context.image.topics, []
-        ranges = await self._context.ranges(known.by_name[each.name] for each in topics if each.name in known)
+        ranges = await self._context.ranges(
+            known.by_name[topic.name] for topic in topics if topic.name in known
+        )
         own_id = self._context.base.identity.cluster_id
-        if any(own_id in each.origins for each in topics) and await self._source.is_reversing(
+        if any(own_id in topic.origins for topic in topics) and await self._source.is_reversing(
             self._mirror.name
         ):
             # The source already copies the topics that only this cluster had. A reversal intends that.
-            topics = [each for each in topics if own_id not in each.origins]
+            topics = [topic for topic in topics if own_id not in topic.origins]
         for topic in topics:
             local = known.get(topic.name)
             if own_id in topic.origins:
@@ -128,9 +130,9 @@ class TopicSurvey:
                 self._plan(
                     topic,
                     [
-                        SourceConfig(each.name, each.value, each.config_source == own)
-                        for each in result.configs
-                        if each.value is not None
+                        SourceConfig(config.name, config.value, config.config_source == own)
+                        for config in result.configs
+                        if config.value is not None
                     ],
                 )
 

@@ -19,17 +19,24 @@ async def collect_mirrors(broker: BrokerServer, out: Exposition) -> None:
         out.add(MirrorMetrics.PAUSED, mirrors[name].settings.is_paused, name)
         out.add(MirrorMetrics.COPIED, progress.copied_bytes, name)
         out.add(MirrorMetrics.SKIPPED, sum(progress.skipped.values()), name)
-        problems = Counter(each.kind for each in progress.problems)
+        problems = Counter(problem.kind for problem in progress.problems)
         for kind in ProblemKind:
             out.add(MirrorMetrics.PROBLEMS, problems[kind], name, kind.value)
         named = label("mirror", name)
         async for chunk in out.chunks(progress.partitions):
-            rows = [(f'{named},topic="{each.topic}",partition="{each.partition}"', each) for each in chunk]
+            rows = [
+                (f'{named},topic="{partition.topic}",partition="{partition.partition}"', partition)
+                for partition in chunk
+            ]
             await out.add_rows(
                 [MirrorMetrics.LAG],
-                [(key, [max(0, it.source_end - it.end)]) for key, it in rows if it.source_end is not None],
+                [
+                    (key, [max(0, partition.source_end - partition.end)])
+                    for key, partition in rows
+                    if partition.source_end is not None
+                ],
             )
             await out.add_rows(
                 [MirrorMetrics.LAG_TIME],
-                [(key, [it.lag_ms / 1000]) for key, it in rows if it.lag_ms is not None],
+                [(key, [partition.lag_ms / 1000]) for key, partition in rows if partition.lag_ms is not None],
             )

@@ -142,13 +142,13 @@ class MirrorCalls:
     async def _list(self, _: Nothing) -> MirrorListing:
         mirrors = (
             ListedMirror(
-                each.name,
-                each.source.without_secrets(),
-                each.source_cluster_id,
-                each.settings,
-                each.is_stopped,
+                mirror.name,
+                mirror.source.without_secrets(),
+                mirror.source_cluster_id,
+                mirror.settings,
+                mirror.is_stopped,
             )
-            for each in self._context.metadata.image.mirrors.values()
+            for mirror in self._context.metadata.image.mirrors.values()
         )
         topics = (
             ListedTopic(
@@ -172,20 +172,25 @@ class MirrorCalls:
         progress = await mirror.refresh() if asked.refreshes else mirror.progress()
         if self._sees_all:
             return progress
-        if (late := progress.late) is not None:
+        late = progress.late
+        if late is not None:
             late = replace(
                 late,
-                records=tuple(each for each in late.records if self._is_visible(each.topic)),
-                groups=tuple(each for each in self._visible_groups(late.groups) if each.differences),
+                records=tuple(records for records in late.records if self._is_visible(records.topic)),
+                groups=tuple(record for record in self._visible_groups(late.groups) if record.differences),
                 deleted=tuple(filter(self._is_visible, late.deleted)),
                 unknown=("the reason needs ALTER on the cluster",) if late.unknown else (),
                 deleted_schemas=(),
             )
         return replace(
             progress,
-            partitions=tuple(each for each in progress.partitions if self._is_visible(each.topic)),
+            partitions=tuple(
+                partition for partition in progress.partitions if self._is_visible(partition.topic)
+            ),
             problems=tuple(
-                each for each in progress.problems if not each.topic or self._is_visible(each.topic)
+                problem
+                for problem in progress.problems
+                if not problem.topic or self._is_visible(problem.topic)
             ),
             groups=self._visible_groups(progress.groups),
             late=late,
@@ -198,7 +203,9 @@ class MirrorCalls:
             replace(
                 group,
                 topics=tuple(filter(self._is_visible, group.topics)),
-                differences=tuple(each for each in group.differences if self._is_visible(each.topic)),
+                differences=tuple(
+                    difference for difference in group.differences if self._is_visible(difference.topic)
+                ),
             )
             for group in groups
             if rights.would_allow(self._request, AclOperation.DESCRIBE, ResourceType.GROUP, group.group_id)
