@@ -47,7 +47,7 @@ REVERSALS = 0.6
 """The share of the planned and forced promotions that are reversed."""
 PHASE = 0.2
 """The share of a plan's length for which the mirror follows at first. Later phases take half as long."""
-STORMY_WAIT = 8.0
+WAIT_AMID_FAULTS = 8.0
 """Seconds after which the faults end, if a step of the story still waits."""
 
 
@@ -69,7 +69,7 @@ class MirrorHistory:
         self._promises: dict[Side, dict[bytes, bool]] = {side: {} for side in self._sides}
         self._clients: list[SimulatedClient] = []
         self._steps = [self._story]
-        self._is_stormy = False
+        self._has_faults = False
 
     def run(self) -> Judgement:
         """Run the history. Raises ViolationError or any unhandled exception."""
@@ -85,7 +85,7 @@ class MirrorHistory:
             reader = workloads.CommittedReader(new)
             menders = self._start(operators.Mender(new, old))
             self._start(reader, operators.CopyOperator(new), workloads.Committer(new, [workloads.MOVING]))
-            self._is_stormy = True
+            self._has_faults = True
             for side in self._sides:
                 side.faults.begin()
             self._run_for(self._plan.length * PHASE)
@@ -147,7 +147,7 @@ class MirrorHistory:
         old.faults.keep_down(*(broker for broker in old.brokers if broker != stale))
         self._until("the stale broker does not return", lambda: bool(old.image.active_brokers()))
         if self._rng.random() < 0.5:  # the source's end then passes the copy's unseen
-            new.faults.cut_other_side()
+            new.faults.isolate_from_other_side()
         self._do(old, "elect uncleanly", partial(operators.elect_uncleanly, name))
         old.faults.keep_down()
         self._run_for(self._plan.length * PHASE)
@@ -158,8 +158,9 @@ class MirrorHistory:
         _require(verdicts.wrong_answers(copy, source))
 
     def _stop_without_source(self) -> None:
-        new, stopped = self._new, list[bool]()
-        new.faults.cut_other_side()
+        new = self._new
+        stopped: list[bool] = []
+        new.faults.isolate_from_other_side()
         self._run_for(self._rng.uniform(0.0, 4.0))
         new.faults.restart(next(new.replicas((TOPIC, 0))).local_id, lambda: stopped.append(True))
         if not self._simulator.run(self._simulator.now + LEAVE_TIMEOUT, lambda: bool(stopped)):
@@ -213,13 +214,13 @@ class MirrorHistory:
         topics = calls.MirrorTopics(MIRROR, tuple(topic.name for topic in old.topics()))
         self._do(old, "attach the topics", partial(call, calls.ATTACH_MIRROR_TOPICS, topics))
         for topic, state in sorted(new.image.topics.of_mirror(MIRROR), key=lambda pair: pair[0].name):
-            cuts = {
+            offsets = {
                 index: state.stop_offsets.get(index, 0)
                 for name, index in old.partitions()
                 if name == topic.name
             }
-            cut = calls.TopicTruncation(MIRROR, topic.name, cuts)
-            self._do(old, f"truncate {topic.name}", partial(call, calls.TRUNCATE_MIRROR_TOPIC, cut))
+            truncation = calls.TopicTruncation(MIRROR, topic.name, offsets)
+            self._do(old, f"truncate {topic.name}", partial(call, calls.TRUNCATE_MIRROR_TOPIC, truncation))
         self._start(operators.Mender(old, new))
         self._run_for(self._plan.length * PHASE / 2)
 
@@ -229,7 +230,7 @@ class MirrorHistory:
         self._await(lambda: chain(*map(verdicts.unsettled, self._sides)))
 
     def _heal(self) -> None:
-        self._is_stormy = False
+        self._has_faults = False
         for side in self._sides:
             side.faults.heal()
 
@@ -256,8 +257,11 @@ class MirrorHistory:
 
     def _await(self, obstacles: Callable[[], Iterable[str]]) -> None:
         since = self._simulator.now
-        while obstacle := next(iter(obstacles()), None):
-            if self._is_stormy and self._simulator.now - since > STORMY_WAIT:
+        while True:
+            obstacle = next(iter(obstacles()), None)
+            if not obstacle:
+                return
+            if self._has_faults and self._simulator.now - since > WAIT_AMID_FAULTS:
                 self._heal()
                 since = self._simulator.now
             if self._simulator.now - since > CONVERGENCE_TIMEOUT:

@@ -21,7 +21,10 @@ def batches_of(log: Log, offset: int, end: int) -> dict[KnownBatch, bytes]:
     """The batches from `offset` or the log's start up to `end`."""
     found: dict[KnownBatch, bytes] = {}
     offset = max(offset, log.start_offset)
-    while offset < end and (read := peek(log, offset, end, found)):
+    while offset < end:
+        read = peek(log, offset, end, found)
+        if not read:
+            break
         offset = read[-1].next_offset
     return found
 
@@ -54,7 +57,12 @@ class Branch:
 
 
 class Ledger:
-    """Only an operator's truncation or unclean election begins a new branch. Methods raise ViolationError."""
+    """The committed batches of each partition. Methods raise ViolationError.
+
+    A partition may lose committed records only by an operator's truncation or unclean election. Suppose that
+    such an election keeps the offsets below 90 of 100. The ledger then keeps the old branch, and begins a new
+    branch with those 90 offsets. A copy is right if it is a prefix of either branch.
+    """
 
     def __init__(self) -> None:
         self.branches: defaultdict[PartitionName, list[Branch]] = defaultdict(lambda: [Branch()])
@@ -86,7 +94,7 @@ class Ledger:
         """Check a replica that is about to lead."""
         name = replica.topic, replica.index
         last = self.branches[name][-1]
-        fork = max((each for each in self._fork_epochs[name] if each <= epoch), default=0)
+        fork = max((first for first in self._fork_epochs[name] if first <= epoch), default=0)
         current = self._image.topics.partition(*name)
         if fork > last.first_epoch:
             stored = batches_of(replica.log, 0, replica.log.end_offset)
@@ -120,6 +128,9 @@ class Ledger:
 
 def _offsets_in(batch: bytes) -> Iterator[tuple[OffsetKey, int, bool]]:
     for record in stored_records([batch]):
-        if record.key and record.value and isinstance(key := decode_key(record.key), OffsetKey):
+        if not record.key or not record.value:
+            continue
+        key = decode_key(record.key)
+        if isinstance(key, OffsetKey):
             stored = decode_offset(record.value, record.offset)
             yield key, stored.offset, stored.leader_epoch == MIRRORED

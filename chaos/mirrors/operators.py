@@ -54,10 +54,10 @@ async def await_equal_ends(partitions: list[PartitionName], cluster: ClusterClie
     """Wait as a planned promotion does."""
     while True:
         shares = await _describe(cluster, refreshes=True)
-        found = [partition for one in shares for partition in one.partitions]
+        found = [partition for share in shares for partition in share.partitions]
         # The operator keeps the own offsets of a group that commits on both sides.
-        groups = {group.state for one in shares for group in one.groups if not group.differences}
-        is_sound = calls.GroupState.BEHIND not in groups and not any(one.problems for one in shares)
+        groups = {group.state for share in shares for group in share.groups if not group.differences}
+        is_sound = calls.GroupState.BEHIND not in groups and not any(share.problems for share in shares)
         if (
             is_sound
             and {(progress.topic, progress.partition) for progress in found} >= set(partitions)
@@ -143,25 +143,26 @@ class Mender(SideClient):
         if self.side.image.mirrors[MIRROR].settings.is_paused:
             await call(calls.PUT_MIRROR, PutMirror(MIRROR, SETTINGS), cluster)
             exercised["mirrors resumed"] += 1
-        if not any(self._cuts((TOPIC, index)) for index in self.indexes()):
+        if not any(self._truncations((TOPIC, index)) for index in self.indexes()):
             return
         for problem in [
-            problem for one in await _describe(cluster, refreshes=False) for problem in one.problems
+            problem for share in await _describe(cluster, refreshes=False) for problem in share.problems
         ]:
-            if problem.topic == TOPIC and (index := problem.partition) is not None:
-                cut = self._cuts((TOPIC, index)).get(problem.kind)
-                if cut is not None and not self.stopping.is_set():
+            index = problem.partition
+            if problem.topic == TOPIC and index is not None:
+                offset = self._truncations((TOPIC, index)).get(problem.kind)
+                if offset is not None and not self.stopping.is_set():
                     await call(
-                        calls.TRUNCATE_MIRROR_TOPIC, TopicTruncation(MIRROR, TOPIC, {index: cut}), cluster
+                        calls.TRUNCATE_MIRROR_TOPIC, TopicTruncation(MIRROR, TOPIC, {index: offset}), cluster
                     )
                     exercised[f"truncations after the problem {problem.kind.value}"] += 1
 
-    def _cuts(self, name: PartitionName) -> Mapping[ProblemKind, int]:
+    def _truncations(self, name: PartitionName) -> Mapping[ProblemKind, int]:
         """The problems that a partition has, each with the offset of its remedy."""
         source, ours = self._source.ledger, self.side.ledger.branches[name][-1]
-        cuts: dict[ProblemKind, int] = {}
+        offsets: dict[ProblemKind, int] = {}
         if name in source.unclean:
             theirs = source.branches[name][-1]
             lost = (base for base, batch in ours.batches.items() if not theirs.has(*batch, compacts=False))
-            cuts[ProblemKind.DIVERGED] = next(lost, ours.end)
-        return cuts
+            offsets[ProblemKind.DIVERGED] = next(lost, ours.end)
+        return offsets

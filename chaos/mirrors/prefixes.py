@@ -122,13 +122,15 @@ class PrefixWatch:
 
 def _is_copied(batch: KnownBatch, content: bytes, state: MirroredTopicRecord, index: int) -> bool:
     """Whether a batch is from after a reversal, and from before a promotion."""
+    first_epoch_of_copies = state.source_epochs[1]
+    is_after_reversal = 0 < first_epoch_of_copies <= batch.epoch
+    if index in state.stop_offsets:
+        is_before_promotion = batch.base < state.stop_offsets[index]
+    else:
+        is_before_promotion = state.state is not MirrorState.STOPPED
     header = read_header(content)
-    return (
-        0 < state.source_epochs[1] <= batch.epoch
-        and batch.base
-        < state.stop_offsets.get(index, 0 if state.state is MirrorState.STOPPED else batch.next_offset)
-        and not (header.is_control and header.max_timestamp == state.stopped_ms)
-    )
+    is_marker_of_promotion = header.is_control and header.max_timestamp == state.stopped_ms
+    return is_after_reversal and is_before_promotion and not is_marker_of_promotion
 
 
 def _raise(error: ViolationError) -> None:

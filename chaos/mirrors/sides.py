@@ -60,7 +60,7 @@ LATENCY = 0.005
 
 
 class SideFaults(full_disks.FullDisks):
-    """Adds cuts between the clusters, and outages that a story orders."""
+    """Adds broken links between the clusters, and outages that a story orders."""
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
@@ -70,7 +70,7 @@ class SideFaults(full_disks.FullDisks):
         others = [number for number in range(2 * IDS) if number not in self._machines]
         return [(own, other) for own in self._machines for other in others]
 
-    def cut_other_side(self) -> None:
+    def isolate_from_other_side(self) -> None:
         """Let nothing reach the other cluster's brokers, until `heal`."""
         for link in self._links_between():
             self._streams.disconnect(*link)

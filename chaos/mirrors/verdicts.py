@@ -79,9 +79,9 @@ def wrong_answers(side: Side, origin: Side) -> Iterator[str]:
             side.faults.exercised["replicas compared"] += 1
             if replica.log.config.compacts:
                 side.faults.exercised["compacted replicas compared"] += len(found) < len(expected)
-                yield from (f"{replica!r} {key}" for key in wrong_keys(found, expected))
+                yield from (f"{replica!r} {fault}" for fault in wrong_keys(found, expected))
             elif found != expected:
-                offsets = sorted({key.offset for key in set(found) ^ set(expected)})
+                offsets = sorted({record.offset for record in set(found) ^ set(expected)})
                 yield f"{replica!r} wrongly shows or hides the offsets {offsets}"
 
 
@@ -100,11 +100,9 @@ def left_behind(copy: Side, source: Side, promises: Mapping[bytes, bool]) -> Ite
     """Acknowledged records that a planned promotion has lost or hidden, and outdated offsets."""
     for key, offset in source.ledger.offsets.items():
         start, found = source.ledger.starts[key.topic, key.partition], copy.ledger.offsets.get(key, -1)
-        if (
-            key.group_id != MOVING
-            and key not in copy.ledger.moved
-            and not offset <= found <= max(start, offset)
-        ):
+        has_moved = key.group_id == MOVING or key in copy.ledger.moved
+        is_copied = offset <= found <= max(start, offset)  # an offset may rise to the log start
+        if not has_moved and not is_copied:
             yield f"the planned promotion has left {key} at {found}, and not at {offset}"
     for name in source.partitions():
         arrived = set(copy.ledger.branches[name][-1].visible())

@@ -71,19 +71,20 @@ def due_offsets(
     now_ms: int,
 ) -> tuple[tuple[NewOffset, ...], bool]:
     """The offsets to store, and whether the group reads any of the partitions in this cluster."""
-    due, has_moved = [], False
+    due = []
+    has_moved = False
     for offset in command.offsets:
         known = stored.get(offset.topic, {}).get(offset.partition)
         if known is not None and known.committed_ms < command.since_ms[offset.topic]:
-            known = None
+            known = None  # from before the topic was mirrored
         # A copied offset would win over an earlier commit whose transaction is still open.
         is_pending = OffsetKey(command.group_id, offset.topic, offset.partition) in pending
-        if is_pending or in_use(offset.topic) or (known is not None and known.leader_epoch != MIRRORED):
+        has_own_commit = known is not None and known.leader_epoch != MIRRORED
+        if is_pending or has_own_commit or in_use(offset.topic):
             has_moved = True
-        elif (
-            known is None
-            or (known.offset, known.metadata) != (offset.offset, offset.metadata)
-            or now_ms - known.committed_ms > RENEWAL_MS
-        ):
+            continue
+        is_equal = known is not None and (known.offset, known.metadata) == (offset.offset, offset.metadata)
+        needs_renewal = known is not None and now_ms - known.committed_ms > RENEWAL_MS
+        if not is_equal or needs_renewal:
             due.append(offset._replace(leader_epoch=MIRRORED))
     return tuple(due), has_moved

@@ -86,7 +86,8 @@ def copy_tasks(
     A queue that `is_copy` has only been written by a mirror. Such a queue also follows a reset at the source.
     Any other queue keeps each task that it has finished here.
     """
-    wanted, has_own = source.finished.within(log_start, log_end), False
+    wanted = source.finished.within(log_start, log_end)
+    has_own = False
     if here is not None:
         here = here.within(log_start, max(log_end, here.end))
         is_ahead = _is_ahead(here, source, log_start)

@@ -131,10 +131,11 @@ class MirrorSettings(msgspec.Struct, frozen=True):
 
     def covers_topic(self, name: str) -> bool:
         """No wildcard matches a leading `__`, which marks a cluster's own topics."""
-        wanted = (pattern for pattern in self.topics if pattern.startswith("__") or not name.startswith("__"))
-        return any(fnmatchcase(name, pattern) for pattern in wanted) and not any(
-            fnmatchcase(name, pattern) for pattern in self.excluded
-        )
+        patterns = [
+            pattern for pattern in self.topics if pattern.startswith("__") or not name.startswith("__")
+        ]
+        is_wanted = any(fnmatchcase(name, pattern) for pattern in patterns)
+        return is_wanted and not any(fnmatchcase(name, pattern) for pattern in self.excluded)
 
     def covers_group(self, group_id: str) -> bool:
         return any(pattern == group_id or fnmatchcase(group_id, pattern) for pattern in self.groups)

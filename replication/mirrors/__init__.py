@@ -4,5 +4,5 @@
 - `comparison`: whether the copy's batches are the source's
 - `stopping`: the markers of a promotion
 - `promoted`: the producers and the log start after a promotion
-- `rules`: the rules that every replica of a mirrored topic obeys
+- `rules`, `holds`: the rules that every replica of a mirrored topic obeys, and their place in a replica
 """

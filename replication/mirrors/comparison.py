@@ -25,8 +25,8 @@ _MAGIC_AT: Final = 16
 
 def source_headers(records: Buffer) -> Iterator[tuple[int, BatchHeader]]:
     """As `headers`. A message of an old format is refused even if it is shorter than a batch's header."""
-    if len(records) > _MAGIC_AT and (magic := records[_MAGIC_AT]) < 2:
-        raise KafkaError(ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT, f"message format {magic}")
+    if len(records) > _MAGIC_AT and records[_MAGIC_AT] < 2:
+        raise KafkaError(ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT, f"message format {records[_MAGIC_AT]}")
     return headers(records)
 
 
@@ -62,8 +62,10 @@ def are_equal(ours: BatchHeader, theirs: BatchHeader) -> bool | None:
         return None
     if _identity(ours) != _identity(theirs):
         return False
-    checksums = comparable_checksum(ours), comparable_checksum(theirs)
-    return None if None in checksums else checksums[0] == checksums[1]
+    our_checksum, their_checksum = comparable_checksum(ours), comparable_checksum(theirs)
+    if our_checksum is None or their_checksum is None:
+        return None
+    return our_checksum == their_checksum
 
 
 def _identity(header: BatchHeader) -> tuple[int, ...]:
@@ -82,7 +84,8 @@ def compare(
 ) -> RangeComparison:
     """Compare two reads from `start` on, as far as both reach. `theirs` is not empty."""
     end = min(end, theirs[-1].next_offset, ours[-1].next_offset if ours else end)
-    their_ends, equal = [header.next_offset for header in theirs], 0
+    their_ends = [header.next_offset for header in theirs]
+    equal = 0
     for batch in ours:
         first = max(start, batch.base_offset)
         if first >= end:

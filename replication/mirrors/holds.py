@@ -9,7 +9,7 @@ from metadata.image import PartitionImage
 from replication.holds import Hold
 from replication.leader import LeaderRole
 from replication.mirrors.promoted import forget_copied_producers, promoted_start
-from replication.mirrors.rules import due_cut, read_only_error, takes_markers
+from replication.mirrors.rules import due_truncation, read_only_error, takes_markers
 from replication.partition import LocalReplica
 
 
@@ -32,7 +32,7 @@ class _Mirror(Hold[LocalReplica]):
 
     def delays_role(self, replica: LocalReplica, image: PartitionImage) -> bool:
         _begin_at_promoted_start(replica, image)
-        offset = due_cut(replica.settings.mirrored, replica.index, replica.log, image.leader_epoch)
+        offset = due_truncation(replica.settings.mirrored, replica.index, replica.log, image.leader_epoch)
         return offset is not None and replica.truncate_between_epochs(offset) is not None
 
     def configured(self, replica: LocalReplica) -> None:

@@ -141,13 +141,15 @@ class PartitionCopy:
             try:
                 self._position = self._first_position()
             except KafkaError as error:
-                note = self.interrupt if isinstance(error, RemoteReadError) else self.hold
+                note = self.interrupt if isinstance(error, RemoteReadError) else self.retry_later
                 note(ProblemKind.UNWRITABLE, f"the copy's last batch is unreadable: {error}", now)
         return self._position
 
     def _first_position(self) -> SourcePosition:
+        """Ask for the copy's last batch, to compare it. If either side lacks that batch, ask for new ones."""
         end = self.replica.log.end_offset
-        self._last = last = batch_before(self.replica, end)
+        last = batch_before(self.replica, end)
+        self._last = last
         if last is not None and last.record_count and self._source_start < end:
             self._has_tombstones_until_ms = max(self._has_tombstones_until_ms, last.max_timestamp)
             return SourcePosition(end - 1, -1, 2 * last.size, compares=True)
@@ -157,7 +159,7 @@ class PartitionCopy:
         return SourcePosition(max(end, self._source_start), self._source_epoch, FETCH_BYTES)
 
     @property
-    def _is_passed(self) -> bool:
+    def _has_only_deleted_records(self) -> bool:
         """Whether the source has deleted all records that the copy has."""
         return self.replica.log.end_offset <= self._source_start
 
@@ -167,53 +169,53 @@ class PartitionCopy:
         mirrored = self.replica.settings.mirrored
         return mirrored is not None and self.replica.index in mirrored.missed_tombstones
 
-    def _is_blank(self) -> bool:
-        """Whether nothing was copied yet."""
+    def _has_copied_nothing(self) -> bool:
+        """Whether nothing was copied yet: the log is empty, or has only its first empty batches."""
         last = self._last
         is_filler = last is not None and not last.record_count and last.max_timestamp < 0
         return not self.replica.log.end_offset or (is_filler and not self.replica.log.start_offset)
 
     # -- problems ---------------------------------------------------------------------------------
 
-    def doubt(self) -> None:
+    def compare_again(self) -> None:
         """Compare again, because another leader or process may answer for the source."""
         self._position, self.is_compared = None, False
 
     def interrupt(self, kind: ProblemKind, detail: str, now: float) -> None:
         """Note a failed fetch. A failover of the source is no problem, unless it lasts."""
-        self.doubt()
+        self.compare_again()
         self._failing_since = min(self._failing_since, now)
         if now - self._failing_since > FAILOVER_TIME:
-            self.hold(kind, detail, now - RETRY_AFTER)
+            self.retry_later(kind, detail, now - RETRY_AFTER)
 
-    def hold(self, kind: ProblemKind, detail: str, now: float) -> None:
+    def retry_later(self, kind: ProblemKind, detail: str, now: float) -> None:
         """Note a problem that may pass, and try again later."""
-        self.doubt()
+        self.compare_again()
         self._retry_at = now + RETRY_AFTER
         if self.failure is None:
             self.problem = MirrorProblem(kind, detail, self.replica.topic, self.replica.index)
 
     def fail(self, kind: ProblemKind) -> None:
         """Note a LASTING problem."""
-        self.hold(kind, LASTING[kind], 0.0)
+        self.retry_later(kind, LASTING[kind], 0.0)
         self.failure = kind
 
     def out_of_range(self, start: int, end: int, now: float) -> None:
         """Act on OFFSET_OUT_OF_RANGE, given the source's log start and high watermark."""
-        is_news, own_end = start != self._source_start, self.replica.log.end_offset
+        has_start_moved = start != self._source_start
         self._note_range(start, end, now)
-        if own_end > end:
-            self._hold_ahead(now)
+        if self.replica.log.end_offset > end:
+            self._note_copy_is_ahead(now)
         else:
-            self.doubt()
-            if not is_news:  # the source does not know the epoch, so the checksum must decide
+            self.compare_again()
+            if not has_start_moved:  # the source does not know the epoch, so the checksum must decide
                 self._source_epoch, self._retry_at = -1, now + RETRY_AFTER
 
-    def _hold_ahead(self, now: float) -> None:
+    def _note_copy_is_ahead(self, now: float) -> None:
         detail = (
             f"the source ends at offset {self._source_end}, and the copy at {self.replica.log.end_offset}"
         )
-        self.hold(ProblemKind.DIVERGED, detail, now)
+        self.retry_later(ProblemKind.DIVERGED, detail, now)
 
     def _note_range(self, start: int, end: int, now: float) -> None:
         if end != self._source_end:
@@ -236,34 +238,33 @@ class PartitionCopy:
                 return
             if position.offset == end:
                 yield from self._fill(end, now)
-            while (
-                self.is_current
-                and self.is_compared
-                and self.replica.log.end_offset < end  # Kafka reads its records after its high watermark
-                and (size := (yield from self._append_run(records, end, now, now_ms)))
-            ):
+            # Kafka reads its high watermark first, so a response may have records beyond `end`.
+            while self.is_current and self.is_compared and self.replica.log.end_offset < end:
+                size = yield from self._append_run(records, end, now, now_ms)
+                if not size:
+                    break
                 records = records[size:]
                 yield None
             if self.is_compared and self.replica.log.end_offset <= end:
                 self.problem = None
         except KafkaError as error:
             detail = f"at offset {self.replica.log.end_offset}: {error.message or error.code.name}"
-            self.hold(_BAD_BATCHES.get(error.code, ProblemKind.UNWRITABLE), detail, now)
+            self.retry_later(_BAD_BATCHES.get(error.code, ProblemKind.UNWRITABLE), detail, now)
         except StorageFullError:
             if self.replica.log.failed is not None:
                 raise
-            self.hold(ProblemKind.UNWRITABLE, "the leader's disk is full", now)
+            self.retry_later(ProblemKind.UNWRITABLE, "the leader's disk is full", now)
 
     def _compare(self, records: memoryview) -> None:
         end = self.replica.log.end_offset
         for at, theirs in islice(source_headers(records), 1):
             if not check_crc(records, at, theirs):
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "the source's batch is damaged")
-            verdict = self._last and are_equal(self._last, theirs)
-            if verdict is False:
+            is_equal = None if self._last is None else are_equal(self._last, theirs)
+            if is_equal is False:
                 self.fail(ProblemKind.DIVERGED)
                 return
-            if verdict:
+            if is_equal:
                 self._source_epoch = theirs.partition_leader_epoch
             self._position, self.is_compared = SourcePosition(end, self._source_epoch, FETCH_BYTES), True
 
@@ -282,14 +283,16 @@ class PartitionCopy:
             else:  # a source that is a mirror too has placeholders of its own
                 yield from self._fill(first.next_offset, now)
             return first.size
-        if self._is_blank() or self._is_passed:  # the copy has no key that a tombstone could delete
+        if (
+            self._has_copied_nothing() or self._has_only_deleted_records
+        ):  # the copy has no key that a tombstone could delete
             self._has_tombstones_until_ms = now_ms
         end_before = log.end_offset
         may_lack_tombstones = self._may_lack_tombstones(run, now_ms)
         if may_lack_tombstones and not self._has_noted_missed_tombstones:
             self.fail(ProblemKind.MISSED_TOMBSTONES)
             return 0
-        if self._is_passed and log.first_undecided() is not None:
+        if self._has_only_deleted_records and log.first_undecided() is not None:
             # In a compacted source, the first batch may lie beyond the start.
             yield from self._fill(min(first.base_offset, self._source_start), now)
             if not self._end_deleted_transactions():
@@ -329,7 +332,7 @@ class PartitionCopy:
         forget_deleted_transactions(replica)
         if replica.log.first_undecided() is None:
             return True
-        if self.is_current and self._is_passed:  # either may have changed between two steps
+        if self.is_current and self._has_only_deleted_records:  # either may have changed between two steps
             self._delete_before(replica.high_watermark)
         return False
 
@@ -350,10 +353,10 @@ class PartitionCopy:
         log = self.replica.log
         if offset - log.end_offset > LONGEST_GAP:
             raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the source's offset {offset} is implausible")
-        while (missing := offset - log.end_offset) > 0:
-            count = min(missing, LONGEST_PLACEHOLDER)
+        while log.end_offset < offset:
+            count = min(offset - log.end_offset, LONGEST_PLACEHOLDER)
             skipped = range(log.end_offset, min(log.end_offset + count, self._source_start))
-            is_gap = bool(skipped) and not self._is_blank()
+            is_gap = bool(skipped) and not self._has_copied_nothing()
             yield from self._append(bytearray(placeholder_at(log.end_offset, self._role.epoch, count)), now)
             if is_gap:
                 self._on_skipped(self.replica, skipped)
@@ -365,14 +368,16 @@ class PartitionCopy:
     def _append(self, batches: bytearray, now: float) -> Iterator[Busy]:
         """Append all of `batches`. The caller of `take` waits for each Busy, or until the role changes."""
         self._check_current()
-        while isinstance(appended := self.replica.append_with_offsets(batches, now), Busy):
+        appended = self.replica.append_mirrored(batches, now)
+        while isinstance(appended, Busy):
             yield appended
             self._check_current()
+            appended = self.replica.append_mirrored(batches, now)
         if isinstance(appended, QueuedAppend):
             try:
                 yield appended.busy
             except GeneratorExit:  # the append goes on, and the position would lag behind the log
-                self.doubt()
+                self.compare_again()
                 raise
             self._check_current()
             appended.result()
@@ -389,7 +394,7 @@ class PartitionCopy:
             return
         if self._source_end < log.end_offset:
             if now - self._source_end_since > HIGH_WATERMARK_LAG:
-                self._hold_ahead(now)
+                self._note_copy_is_ahead(now)
         elif self.is_compared and not position.compares:
             self._failing_since = inf
             if self._source_end == log.end_offset:

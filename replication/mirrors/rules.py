@@ -23,12 +23,21 @@ def takes_markers(mirrored: MirroredTopicRecord | None) -> bool:
     return mirrored is None or mirrored.state is MirrorState.PREPARING
 
 
-def due_cut(mirrored: MirroredTopicRecord | None, index: int, log: Log, leader_epoch: int) -> int | None:
+def due_truncation(
+    mirrored: MirroredTopicRecord | None, index: int, log: Log, leader_epoch: int
+) -> int | None:
     """The offset at which a log must be truncated before its replica enters `leader_epoch`, or None.
 
-    A log that has reached the epoch of the cut has obeyed, so no failover or restart cuts copied records.
+    The controller orders a truncation together with a new leader epoch, and the order stays in the metadata.
+    Suppose the order is "truncate at offset 50 before epoch 20,000". A log whose latest epoch is 7 has not
+    obeyed yet. A log that has reached epoch 20,000 has obeyed, and its records from offset 50 on are new
+    copies. So no failover and no restart truncates a log a second time.
     """
-    if mirrored is None or not 0 <= log.latest_epoch < mirrored.cut_epoch <= leader_epoch:
+    if mirrored is None:
+        return None
+    has_not_obeyed = 0 <= log.latest_epoch < mirrored.cut_epoch
+    enters_ordered_epoch = leader_epoch >= mirrored.cut_epoch
+    if not (has_not_obeyed and enters_ordered_epoch):
         return None
     offset = mirrored.cuts.get(index, log.end_offset)
     return offset if offset < log.end_offset else None

@@ -32,7 +32,8 @@ def append_stop_markers(
     After any other answer, call again later.
     """
     log = replica.log
-    if (busy := log.busy_for_appends()) is not None:  # the last copied batches may be on their way
+    busy = log.busy_for_appends()
+    if busy is not None:  # the last copied batches may be on their way
         return busy
     if log.producers.incomplete:
         raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "the log is damaged, and may hide a transaction")

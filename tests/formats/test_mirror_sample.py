@@ -13,7 +13,7 @@ from tests.formats.test_founded_node import unpack
 from tests.formats.test_versions import WRITERS
 
 
-@pytest.mark.parametrize("number", [name for name in sorted(WRITERS) if name >= 9])
+@pytest.mark.parametrize("number", [number for number in sorted(WRITERS) if number >= 9])
 async def test_a_mirror_opens_whole(number: int, tmp_path: Path) -> None:
     """The nodes' clocks are set to the sample's time, so no offset has expired."""
     unpack(number, tmp_path)

@@ -43,7 +43,10 @@ class Writer:
         for index in list(range(PARTITIONS)) * 10:
             value = b"order %50d" % next(self._numbers)
             self._producer.produce(
-                TOPIC, value, partition=index, on_delivery=lambda *each: reports.append(each)
+                TOPIC,
+                value,
+                partition=index,
+                on_delivery=lambda error, message: reports.append((error, message)),
             )
 
     async def begin(self):
@@ -96,7 +99,10 @@ class Reader:
         """Read until `seen` has so many records."""
 
         def poll():
-            while len(self.seen) < total and (message := self._consumer.poll(0)) is not None:
+            while len(self.seen) < total:
+                message = self._consumer.poll(0)
+                if message is None:
+                    break
                 if message.error():
                     raise KafkaException(message.error())
                 self.seen.append(_record(message))
@@ -105,7 +111,7 @@ class Reader:
                 )
             return len(self.seen)
 
-        await until(poll, equal_to(total), despite=(KafkaException,))
+        await until(poll, lambda seen: seen == total, despite=(KafkaException,))
 
 
 class Member(Reader):

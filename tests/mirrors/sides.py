@@ -126,16 +126,20 @@ class Side:
     async def values(self, topic, offset=0, index=0):
         """The values of stable records, aborted ones included, by offset."""
         found = {}
-        while data := (await self.fetch(topic, offset, index)).records.view:
+        while True:
+            data = (await self.fetch(topic, offset, index)).records.view
+            if not data:
+                return found
             for at, header in headers(data):
                 if not header.is_control:
                     found |= {
                         record.offset: record.value for record in records(data, at) if record.offset >= offset
                     }
                 offset = header.next_offset
-        return found
 
     async def has(self, topic, expected, index=0):
         await until(
-            lambda: self.values(topic, min(expected), index), equal_to(expected), despite=FAILED_REQUESTS
+            lambda: self.values(topic, min(expected), index),
+            lambda seen: seen == expected,
+            despite=FAILED_REQUESTS,
         )

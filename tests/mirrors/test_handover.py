@@ -41,7 +41,8 @@ async def test_a_revoked_right_does_not_return_with_a_switch(tmp_path):
         await a.kraft("acls create --principal admin --operation alter --cluster")
         await b.mirror(a, acls=True, quotas=True, schemas=True)
         await b.has("orders", {0: b"a"})
-        await until(lambda: access_of(b), equal_to(await access_of(a)))
+        at_source = await access_of(a)
+        await until(lambda: access_of(b), lambda seen: seen == at_source)
 
         await b.kraft(f"mirrors promote {MIRROR} --execute --wait {PATIENCE:g}s")
         await b.kraft("schemas delete dropped --permanent --execute --yes")
@@ -73,7 +74,7 @@ async def test_a_revoked_right_does_not_return_with_a_switch(tmp_path):
         await b.kraft("quotas set --user late producer_byte_rate=2MiB")
         wanted = await access_of(b)
         assert "early" not in str(wanted)
-        await until(lambda: access_of(a), equal_to(wanted))
+        await until(lambda: access_of(a), lambda seen: seen == wanted)
 
         await a.kraft(f"{reverse} {b.bootstrap} --execute")
         assert await access_of(a) == await access_of(b) == wanted
@@ -91,7 +92,8 @@ async def test_the_old_site_copies_no_acl_from_a_standby_that_still_follows_it(t
     ):
         await a.kraft("acls create --principal revoked --operation read --topic orders")
         await b.mirror(a, acls=True)
-        await until(lambda: access_of(b), (await access_of(a)).__eq__)
+        at_source = await access_of(a)
+        await until(lambda: access_of(b), lambda seen: seen == at_source)
         reversal = Reversal(new, old, MIRROR)
         plan = await reversal.plan()
         await b.kraft(f"mirrors pause {MIRROR}")  # holds the standby behind

@@ -59,8 +59,8 @@ async def test_every_record_is_read_once_at_its_old_offset(kafka, copy, writer):
     member, reader = Member("billing"), Reader("reports")
 
     async def read(leaving):
-        for each in (member, reader):
-            await each.read_up_to(len(writer.committed) - leaving)
+        for client in (member, reader):
+            await client.read_up_to(len(writer.committed) - leaving)
 
     await writer.connect(kafka.bootstrap)
     await writer.write()

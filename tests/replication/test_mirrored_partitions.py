@@ -149,7 +149,7 @@ def test_a_copy_that_ends_in_a_gap_claims_no_epoch_of_the_source():
     bench = Mirrored(cleanup_policy="compact")
     bench.answer(batch(0, b"a"), end=1)
     next(bench.copy.take(memoryview(batch(5, b"b")), 0, 6, bench.now, WALL_MS))
-    bench.copy.doubt()
+    bench.copy.compare_again()
     assert bench.copy.position(bench.now)[:2] == (5, -1)
 
 
@@ -157,7 +157,7 @@ def test_a_divergence_outlasts_leaders_and_ends_with_one_truncation():
     bench = Mirrored()
     bench.answer(batch(0, b"a") + batch(1, b"lost"), end=2)
     bench.replicate()
-    bench.copy.doubt()
+    bench.copy.compare_again()
     assert bench.answer(batch(1, b"other") + batch(2, b"c"), end=3) is ProblemKind.DIVERGED
     bench.report(failure=bench.copy.failure)
     assert decode_snapshot(encode_snapshot(bench.image)) == bench.image

@@ -26,7 +26,7 @@ from kraft.admin.operations.mirrors.status import (
     list_mirrors,
     read_listing,
 )
-from kraft.admin.operations.mirrors.truncation import apply_cut, plan_cuts, wait_for_cuts
+from kraft.admin.operations.mirrors.truncation import apply_truncation, plan_truncations, wait_for_truncations
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_duration, parse_duration_ms
 from kraft.process.complaints import FAILURE
@@ -145,7 +145,8 @@ async def alter(
 ) -> None:
     """Change a mirror's patterns, throttle or login. A new address needs the whole login again."""
     listing = await read_listing(session.target)
-    mirror, login = find_mirror(listing, name), None
+    mirror = find_mirror(listing, name)
+    login = None
     settings = replace(
         tuned(
             with_schemas(mirror.settings, schemas, schemas_topic), acls, quotas, throttle, replicas, refresh
@@ -235,17 +236,17 @@ async def promote(
 
     Stop the source's producers first. The exit status is 1 if the source took records during the promotion.
     """
-    wait_ms, promotion = (
-        parse_duration_ms(wait),
-        Promotion(session.target, name, topics or (), is_forced=force),
-    )
+    wait_ms = parse_duration_ms(wait)
+    promotion = Promotion(session.target, name, topics or (), is_forced=force)
     await promotion.look()
     if session.is_preview and not force:
-        await promotion.look()
+        await promotion.look()  # only a second look shows that the source still takes writes
     report = promotion.report
     session.warn(*report.warnings)
     names = [topic.name for topic in report.topics]
-    action = f"promote {counted(len(names), 'topic')} of mirror {name}{' by force' * force}"
+    action = f"promote {counted(len(names), 'topic')} of mirror {name}"
+    if force:
+        action += " by force"
     if not session.proceeds(action, Impact.DESTROYS if force else Impact.ALTERS):
         session.show(report, lambda: views.promotion_preview(report, is_forced=force), names)
         return 0
@@ -260,14 +261,15 @@ async def promote(
 
 async def _promote(session: Invocation, promotion: Promotion, wait_ms: int) -> PromotionReport:
     """Run a promotion. Each warning, and each kind of obstacle, is printed once."""
-    said, most = set(promotion.report.warnings), 0
+    said = set(promotion.report.warnings)
+    highest_lag = 0
 
     def warn(report: PromotionReport) -> None:
         session.warn(*(warning for warning in report.warnings if warning not in said))
         said.update(report.warnings)
 
     def on_look(report: PromotionReport) -> None:
-        nonlocal most
+        nonlocal highest_lag
         warn(report)
         for obstacle in report.obstacles[:1]:
             if wait_ms and obstacle.remedy not in said:
@@ -275,8 +277,9 @@ async def _promote(session: Invocation, promotion: Promotion, wait_ms: int) -> P
                     f"waiting up to {format_duration(wait_ms)}: {obstacle.reason}. {obstacle.remedy}"
                 )
                 said.add(obstacle.remedy)
-        most = max(most, lag := sum(topic.lag or 0 for topic in report.topics))
-        bar.update(most - lag, most or None)
+        lag = sum(topic.lag or 0 for topic in report.topics)
+        highest_lag = max(highest_lag, lag)
+        bar.update(highest_lag - lag, highest_lag or None)
 
     with session.progress("catching up") as bar:
         await promotion.wait(wait_ms / 1000, on_look)
@@ -315,23 +318,26 @@ async def verify(session: Invocation, name: options.Name, topics: options.Topics
 async def truncate(
     session: Invocation, name: options.Name, topics: options.RequiredTopics, discard: options.Discard = False
 ) -> None:
-    """Cut the partitions that cannot follow the source any more. Shows a preview without --execute.
+    """Truncate the partitions that cannot follow the source any more. Shows a preview without --execute.
 
-    Ends the problems diverged and missed-tombstones. The cut records go to TOPIC.set-aside first.
+    Ends the problems diverged and missed-tombstones. The removed records go to TOPIC.set-aside first.
     """
-    plan = await plan_cuts(session.target, name, topics)
+    plan = await plan_truncations(session.target, name, topics)
     names = [truncation.topic for truncation in plan.cuts]
-    removed = sum(len(partition.removed) for cut in plan.cuts for partition in cut.partitions)
-    if names and session.proceeds(f"cut {counted(removed, 'offset')} of {some_of(names)}", Impact.DESTROYS):
+    removed = sum(len(partition.removed) for truncation in plan.cuts for partition in truncation.partitions)
+    action = f"remove {counted(removed, 'offset')} from {some_of(names)}"
+    if names and session.proceeds(action, Impact.DESTROYS):
         done = []
-        for cut in plan.cuts:
-            done.append(await apply_cut(session.target, name, cut, discards=discard))
-            session.done(f"cut {some_of(names[: len(done)])}", key="cuts")
+        for truncation in plan.cuts:
+            done.append(await apply_truncation(session.target, name, truncation, discards=discard))
+            session.done(f"truncated {some_of(names[: len(done)])}", key="truncations")
         plan = replace(plan, cuts=tuple(done))
-        await wait_for_cuts(session.target, plan)
+        await wait_for_truncations(session.target, plan)
     will_save = session.is_preview and not discard
     session.show(
-        plan, lambda: views.cuts(plan.cuts, will_save=will_save, empty="No partition needs a cut."), names
+        plan,
+        lambda: views.truncations(plan.cuts, will_save=will_save, empty="No partition needs a truncation."),
+        names,
     )
 
 
@@ -357,7 +363,9 @@ async def reverse(
     The old source must be kraft-node. Records that only the old source has go to TOPIC.set-aside there.
     Without --source or --source-config, a new mirror there stores this command's address and login.
     """
-    wait_ms, old, login = parse_duration_ms(wait), other_cluster(session, "--to", to, to_config), None
+    wait_ms = parse_duration_ms(wait)
+    old = other_cluster(session, "--to", to, to_config)
+    login = None
     if source or source_config:
         own = other_cluster(session, "--source", source, source_config, session.target.address)
         login = await mirror_source(own.target)

@@ -107,7 +107,9 @@ Wait = Annotated[str, typer.Option("--wait", metavar="DURATION", help="Time limi
 Force = Annotated[
     bool, typer.Option("--force", help="Do not ask the source, and give up the missing records")
 ]
-Discard = Annotated[bool, typer.Option("--discard", help="Do not save the cut records in TOPIC.set-aside")]
+Discard = Annotated[
+    bool, typer.Option("--discard", help="Do not save the removed records in TOPIC.set-aside")
+]
 
 
 def other_cluster(

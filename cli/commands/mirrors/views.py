@@ -15,7 +15,7 @@ from kraft.admin.operations.mirrors.promotion import PromotionReport
 from kraft.admin.operations.mirrors.reversal import ReversalPlan
 from kraft.admin.operations.mirrors.set_aside import set_aside_name
 from kraft.admin.operations.mirrors.status import MirroredTopic, MirrorList, MirrorStatus
-from kraft.admin.operations.mirrors.truncation import TopicCut
+from kraft.admin.operations.mirrors.truncation import TruncatedTopic
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_duration, format_size
 
@@ -62,7 +62,7 @@ def description(
     status: MirrorStatus, obstacles: Sequence[Obstacle], *, has_partitions: bool
 ) -> Iterator[Block]:
     """A mirror with its topics, groups and obstacles."""
-    login = ", ".join(filter(None, ("TLS" * status.uses_tls, status.mechanism, status.username)))
+    login = ", ".join(filter(None, ("TLS" if status.uses_tls else "", status.mechanism, status.username)))
     source = f"{status.source} (cluster {status.source_cluster_id})"
     own = {"mirror": status.name, "state": status.state, "source": source, "login": login or None}
     copied = {"schema versions": status.schema_versions} if status.settings.schemas else {}
@@ -218,15 +218,15 @@ def verification(found: Verification) -> Iterator[Block]:
     yield from (*_late_records(found.late), *_group_differences(found.groups))
 
 
-def cuts(topics: Sequence[TopicCut], *, will_save: bool, empty: str) -> Iterator[Block]:
-    """The offsets that cuts remove, and the topics that keep their records."""
+def truncations(topics: Sequence[TruncatedTopic], *, will_save: bool, empty: str) -> Iterator[Block]:
+    """The offsets that truncations remove, and the topics that keep their records."""
     rows = [
         (topic.topic, partition.partition, partition.offset, count(len(partition.removed)))
         for topic in topics
         for partition in topic.partitions
         if partition.offset < partition.end
     ]
-    yield Table(("topic", "partition", "cut at", "offsets removed"), rows, empty)
+    yield Table(("topic", "partition", "truncated at", "offsets removed"), rows, empty)
     for topic in topics:
         if topic.saved_in:
             yield f"Saved {counted(topic.saved, 'record')} in {topic.saved_in}."
@@ -248,7 +248,7 @@ def reversal_preview(plan: ReversalPlan, old: str, *, will_save: bool) -> Iterat
     if plan.access.count:
         yield f"would give {old} the ACLs and quotas of this cluster:"
         yield from (*_access_changes(plan.access), "")
-    yield from cuts(
+    yield from truncations(
         plan.cuts, will_save=will_save, empty=f"By its offsets, {old} has no records to set aside."
     )
 
@@ -272,7 +272,7 @@ def _access_changes(changes: AccessChanges) -> Iterator[str]:
 
 def reversal(plan: ReversalPlan, old: str) -> Iterator[Block]:
     """The outcome of a reversal."""
-    yield from cuts(plan.cuts, will_save=False, empty="No record was cut.")
+    yield from truncations(plan.cuts, will_save=False, empty="No record was removed.")
     for entry in plan.deleted_schemas:
         yield f"Deleted {entry} from the registry of {old}."
     if plan.access.count:

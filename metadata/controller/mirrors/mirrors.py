@@ -33,7 +33,7 @@ from metadata.records import MetadataRecord, MirrorRecord, RemoveMirrorRecord
 MAX_MIRRORS: Final = 100
 MAX_PATTERNS: Final = 5000
 MAX_COPIED_ACCESS: Final = 50_000
-"""ACLs and quotas of one mirror. Their digests must fit into the mirror's record."""
+"""ACLs, quotas and schema versions of one mirror. Their digests must fit into the mirror's record."""
 REFRESH_MS: Final = range(100, 3_600_001)
 
 

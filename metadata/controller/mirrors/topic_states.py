@@ -73,7 +73,10 @@ def check_registry_free(image: MetadataImage, name: str, settings: MirrorSetting
 
 
 def raised_floor(image: MetadataImage, source_epoch: int, at_least: int = 0) -> LeaderEpochFloorRecord:
-    """A floor that keeps the margin above the source's epoch. Round numbers make most raises needless."""
+    """The lowest leader epoch for new copies: a multiple of EPOCH_MARGIN, at least that far above the source.
+
+    The source's epochs 0 to 9,999 all give 20,000. So one raise of the floor serves most topics.
+    """
     above_source = min((source_epoch // EPOCH_MARGIN + 2) * EPOCH_MARGIN, MAX_EPOCH_FLOOR)
     return LeaderEpochFloorRecord(max(image.leader_epoch_floor, above_source, at_least), is_for_mirror=True)
 
@@ -130,10 +133,10 @@ def follow(
     image: MetadataImage, topic: TopicImage, state: MirroredTopicRecord, source: SourceTopic, now_ms: int
 ) -> list[MetadataRecord]:
     """Make an existing topic MIRRORING in a new leader epoch, before which each replica truncates its log."""
-    unused = max(partition.leader_epoch for partition in topic.partitions) + 1
-    floor = raised_floor(image, source.leader_epoch, unused)
+    first_unused_epoch = max(partition.leader_epoch for partition in topic.partitions) + 1
+    floor = raised_floor(image, source.leader_epoch, first_unused_epoch)
     if state.state is MirrorState.PREPARING:
-        state = replace(state, since_ms=now_ms, source_epochs=(unused, floor.leader_epoch))
+        state = replace(state, since_ms=now_ms, source_epochs=(first_unused_epoch, floor.leader_epoch))
     state = replace(
         state,
         state=MirrorState.MIRRORING,
@@ -161,14 +164,14 @@ def stop(
         ids = [topic.topic_id for topic, _ in view.image.topics.of_mirror(mirror.name)]
     else:
         ids = [find_topic(view.image, mirror.name, name)[0].topic_id for name in command.topics]
-    following = {MirrorState.PREPARING: MirrorState.STOPPED, MirrorState.MIRRORING: MirrorState.STOPPING}
+    next_state = {MirrorState.PREPARING: MirrorState.STOPPED, MirrorState.MIRRORING: MirrorState.STOPPING}
     for start in range(0, len(ids), ITEMS_PER_STEP):
         topics = map(view.image.topics.by_id.get, ids[start : start + ITEMS_PER_STEP])
         states = (topic.mirrored for topic in topics if topic is not None and topic.mirrored is not None)
         view = yield [
-            replace(state, state=following[state.state], stopped_ms=now_ms, failures={})
+            replace(state, state=next_state[state.state], stopped_ms=now_ms, failures={})
             for state in states
-            if state.state in following
+            if state.state in next_state
         ]
     return view
 

@@ -110,14 +110,16 @@ class _TopicSync:
         floor = raised_floor(self.view.image, source.leader_epoch)
         if floor.leader_epoch > self.view.image.leader_epoch_floor:
             self.view = yield [floor]
-        usual, named = default_factor(self.view), self._check_running().settings.replication_factor
-        possible = min(source.replication_factor, count_machines(self.view.brokers_for_new_replicas()))
-        factor = named or max(possible, usual)
-        configs = [ConfigEntry(*config) for config in source.configs.items() if config[1] is not None]
+        usual_factor = default_factor(self.view)
+        named_factor = self._check_running().settings.replication_factor
+        possible_factor = min(source.replication_factor, count_machines(self.view.brokers_for_new_replicas()))
+        factor = named_factor or max(possible_factor, usual_factor)
+        configs = [ConfigEntry(name, value) for name, value in source.configs.items() if value is not None]
         min_isr = min(source.min_isr, factor)
         if min_isr > self.view.rules_with({}).min_isr:
             configs.append(ConfigEntry(MIN_ISR, str(min_isr)))
-        asked = factor if named or factor > usual else -1  # the autopilot lets an unnamed factor grow
+        # With -1, the topic gets the default factor, and the autopilot raises it as brokers join.
+        asked = factor if named_factor or factor > usual_factor else -1
         creation = CreateTopics((NewTopic(source.name, source.partitions, asked, configs=tuple(configs)),))
         reply = yield from self._take(self._topics.create(self.view, creation, self._now), self._as_mirrored)
         _check(reply.topics[0].error_message)
@@ -125,7 +127,7 @@ class _TopicSync:
     def _take(
         self, steps: DecisionSteps[_R], amend: Callable[[_Records], _Records]
     ) -> Generator[_Records, View, _R]:
-        """Take the steps of another command. A promotion may come between them, so `amend` sees each."""
+        """Take the steps of another command. A promotion may come in between, so `amend` checks each step."""
         with closing(steps):
             step = advance(steps)
             while not isinstance(step, Done):

@@ -19,11 +19,13 @@ def addresses(tmp_path_factory):
 
 @pytest.fixture
 async def old(addresses, offline_cli):
-    async with (site := Site(addresses[0], offline_cli)).target:
+    site = Site(addresses[0], offline_cli)
+    async with site.target:
         yield site
 
 
 @pytest.fixture
 async def new(addresses, offline_cli):
-    async with (site := Site(addresses[1], offline_cli)).target:
+    site = Site(addresses[1], offline_cli)
+    async with site.target:
         yield site

@@ -20,7 +20,7 @@ from tests.waiting import PATIENCE, until
 @asynccontextmanager
 async def two_brokers(directory):
     roles = {1: "controller,broker", 2: "broker"}
-    nodes = tuple(NodePlan(*role, reserve_port(), reserve_port()) for role in roles.items())
+    nodes = tuple(NodePlan(number, role, reserve_port(), reserve_port()) for number, role in roles.items())
     async with forked_cluster(ClusterPlan(nodes, directory), BROKER_SETTINGS | STEADY_SETTINGS) as cluster:
         await cluster.start(PATIENCE)
         await applied_everywhere(nodes)

@@ -142,10 +142,12 @@ async def test_a_group_that_the_source_deletes_loses_its_copied_offsets(old, new
 
 
 async def test_a_forced_promotion_needs_no_source(new, name, offline_cli, tmp_path):
-    async with two_brokers(tmp_path) as address, (lost := Site(address, offline_cli)).target:
-        await mirror(lost, new, name)
-        await (await open_transaction(lost.target, name, name)).close()
-        await has_open_transaction(new, name)
+    async with two_brokers(tmp_path) as address:
+        lost = Site(address, offline_cli)
+        async with lost.target:
+            await mirror(lost, new, name)
+            await (await open_transaction(lost.target, name, name)).close()
+            await has_open_transaction(new, name)
     output = await new(f"mirrors promote {name} --force --execute")
     assert f"{name}-0 from offset 2 on get aborted" in output.stderr
     await new.write(name, "c")
@@ -177,7 +179,9 @@ async def test_a_reversal_sets_records_aside_and_can_be_reversed(old, new, name)
     ]
 
     await new.write(name, "last")
-    assert "No record was cut." in (await old(f"mirrors reverse {name} --to {new.address} {EXECUTE}")).rows
+    assert (
+        "No record was removed." in (await old(f"mirrors reverse {name} --to {new.address} {EXECUTE}")).rows
+    )
     await new("produce", name, "refused", status=1)
     await old.write(name, "home")
     await new.has(name, FIRST | {2: "new", 3: "last", 4: "home"})
@@ -204,13 +208,13 @@ async def test_an_unfinished_reversal_can_be_given_up_or_continued(old, new, nam
     assert await new.values(name) == FIRST | {2: "undecided", 3: "c"}
 
 
-async def test_a_cut_ends_a_divergence_and_a_gap_needs_no_cut(old, new, name):
+async def test_a_truncation_ends_a_divergence_and_a_gap_needs_none(old, new, name):
     await mirror(old, new, name)
     await new(f"mirrors promote {name} --force --execute")
     await new.write(name, "own")
     await old.write(name, *"cde")
     await ask(new.target, ATTACH_MIRROR_TOPICS, MirrorTopics(name, (name,)))
-    await ask(new.target, TRUNCATE_MIRROR_TOPIC, TopicTruncation(name, name))  # follows without a cut
+    await ask(new.target, TRUNCATE_MIRROR_TOPIC, TopicTruncation(name, name))  # removes no record
     (problem,) = await new.reports(name, "diverged")
     truncate = f"mirrors truncate {name} {name}"
     assert truncate in problem["remedy"]
@@ -220,7 +224,7 @@ async def test_a_cut_ends_a_divergence_and_a_gap_needs_no_cut(old, new, name):
     await new(f"topics alter {name}.set-aside --config retention.ms=-1")
     assert f"{name} 0 2 1" in (await new(truncate, "--execute")).rows
     await new.has(name, dict(enumerate("abcde")))
-    assert (await new(truncate, "--execute")).rows == ["No partition needs a cut."]
+    assert (await new(truncate, "--execute")).rows == ["No partition needs a truncation."]
 
     await new("mirrors pause", name)
     await old.write(name, "f")
@@ -234,7 +238,8 @@ async def test_a_cut_ends_a_divergence_and_a_gap_needs_no_cut(old, new, name):
 
 async def test_a_login_comes_from_a_file_and_is_never_shown(secured, new, name, offline_cli, tmp_path):
     def config(settings):
-        (path := tmp_path / "source.properties").write_text("\n".join(map("=".join, settings.items())))
+        path = tmp_path / "source.properties"
+        path.write_text("\n".join(map("=".join, settings.items())))
         return f"--source-config={path}"
 
     await offline_cli.run("topics create -p 1", name, *secured.flags("admin"))

@@ -101,6 +101,7 @@ def test_stale_keys_are_named_and_hold_up_nothing():
 
 
 async def test_a_common_end_is_proven_unless_compaction_hides_it():
+    """A log is drawn with a sign for each offset: = is equal, x differs, and ? is deleted or compacted."""
     for deleted, equal, hidden, end in combinations_with_replacement(range(9), 4):
         log = "?" * deleted + "=" * (equal - deleted) + "?" * (hidden - equal) + "x" * (end - hidden)
 

@@ -31,7 +31,7 @@ _SCHEMAS_TOPIC: Final = "schemas_topic"
 _FIELDS: Final = {
     key: key for key in (*_LISTS, *_SWITCHES, _SCHEMAS_TOPIC, REPLICATION_FACTOR, "throttle")
 } | {"refresh": "refresh_ms"}
-"""The field of MirrorSettings for each key. A pause is passing, and has no key."""
+"""The field of MirrorSettings for each key. A pause is temporary, and has no key."""
 _UNITS: Final = {"throttle": parse_size, "refresh": parse_duration_ms}
 _ADDRESSES: Final = re.compile(r"[\w.:%\[\]-]+(, *[\w.:%\[\]-]+)*")
 
@@ -46,7 +46,8 @@ def read_mirror(name: str, node: Node) -> Resource:
     if not {SOURCE, "topics"} <= fields.keys():
         advice = "Add `source: HOST:PORT`, and names or patterns like `topics: ['*']`."
         raise node.place.mistake(f"mirror {name} needs a source and topics", advice)
-    if not _ADDRESSES.fullmatch(address := ",".join(fields[SOURCE].texts(SOURCE))):
+    address = ",".join(fields[SOURCE].texts(SOURCE))
+    if not _ADDRESSES.fullmatch(address):
         raise fields[SOURCE].place.mistake("the source is not host:port", f"A login belongs into {_LOGIN}.")
     given = {field: _setting(key, fields[key]) for key, field in _FIELDS.items() if key in fields}
     login = (

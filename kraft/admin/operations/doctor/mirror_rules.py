@@ -156,7 +156,8 @@ def _delay(topic: MirroredTopic) -> int:
 
 
 def _delayed(topic: MirroredTopic) -> str:
-    return f"{topic.name} ({format_age(delay)} behind)" if (delay := _delay(topic)) else topic.name
+    delay = _delay(topic)
+    return f"{topic.name} ({format_age(delay)} behind)" if delay else topic.name
 
 
 def _about(

@@ -21,7 +21,12 @@ from kafkawire.private.mirrors import (
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.mirrors.calls import ask
 from kraft.admin.operations.mirrors.obstacles import find_caveats, some_of
-from kraft.admin.operations.mirrors.status import MirrorStatus, describe_mirror, groups_with_differences
+from kraft.admin.operations.mirrors.status import (
+    MirroredTopic,
+    MirrorStatus,
+    describe_mirror,
+    groups_with_differences,
+)
 from kraft.admin.operations.records.known_topics import known_topic
 from kraft.admin.operations.requests import retry_while_unavailable
 from kraft.admin.operations.target import Target
@@ -95,24 +100,44 @@ async def verify_mirror(
             ranges[topic.name] = {
                 index: range(own[index].start, end) for index, end in topic.stop_offsets.items()
             }
-    done, total, verified = 0, sum(len(span) for spans in ranges.values() for span in spans.values()), []
-    for topic in topics:
-        equal, skipped, differences = 0, 0, dict[int, int]()
-        for index, span in sorted(ranges[topic.name].items()):
-            offset = span.start
-            while offset < span.stop and index not in differences:
-                result = await _compare(target, ComparedRange(name, topic.name, index, offset, span.stop))
-                equal, skipped, offset = equal + result.equal, skipped + result.skipped, result.next_offset
-                if result.differs:
-                    differences[index] = offset
-                on_progress(done + offset - span.start, total)
-            done += len(span)
-        verified.append(VerifiedTopic(topic.name, equal, skipped, topic.lag, differences))
+    total = sum(len(span) for spans in ranges.values() for span in spans.values())
+    done = 0
+
+    def advance(offsets: int) -> None:
+        nonlocal done
+        done += offsets
+        on_progress(done, total)
+
+    verified = [await _verify_topic(target, name, topic, ranges[topic.name], advance) for topic in topics]
     without_source = tuple(topic.name for topic in chosen if topic.name in gone)
     groups = groups_with_differences((*status.groups, *late.groups), {topic.name for topic in chosen})
     return Verification(
         name, tuple(verified), without_source, late.records, groups, tuple(_unchecked(status))
     )
+
+
+async def _verify_topic(
+    target: Target,
+    mirror: str,
+    topic: MirroredTopic,
+    ranges: dict[int, range],
+    advance: Callable[[int], None],
+) -> VerifiedTopic:
+    """Compare each partition up to its first difference. `advance` gets the number of newly done offsets."""
+    equal = skipped = 0
+    differences = {}
+    for index, span in sorted(ranges.items()):
+        offset = span.start
+        while offset < span.stop:
+            result = await _compare(target, ComparedRange(mirror, topic.name, index, offset, span.stop))
+            equal += result.equal
+            skipped += result.skipped
+            if result.differs:
+                differences[index] = result.next_offset
+            next_offset = span.stop if result.differs else result.next_offset
+            advance(next_offset - offset)
+            offset = next_offset
+    return VerifiedTopic(topic.name, equal, skipped, topic.lag, differences)
 
 
 def _unchecked(status: MirrorStatus) -> Iterator[str]:
@@ -137,7 +162,11 @@ def probe_of(target: Target, name: str, topic: str, partition: int) -> Probe:
 
 
 async def find_common_end(probe: Probe, end: int) -> CommonEnd:
-    """Bisect the offsets below `end`. Parted logs never agree again, so equal ends take one probe."""
+    """Find the first difference below `end`, by a binary search.
+
+    Two logs that differ at one offset differ at all later offsets too. So the search tries the last offset
+    first: if that batch is equal, as usual, one probe is enough.
+    """
     common, offset = CommonEnd(0, is_proven=True), end - 1
     while common.offset < end:
         result = await probe(offset)

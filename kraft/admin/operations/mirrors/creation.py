@@ -65,7 +65,8 @@ async def wait_for_topics(target: Target, plan: MirrorCreation) -> MirrorCreatio
     status = await describe_mirror(target, plan.name, refreshes=True)
     troubled = {problem.topic for problem in status.problems}
     names = {topic.name for topic in status.topics}
-    if None not in troubled:
+    is_whole_mirror_troubled = None in troubled
+    if not is_whole_mirror_troubled:
         names |= {topic.name for topic in plan.topics} - troubled
     await wait_until_listed(
         target, lambda listing: names <= {topic.name for topic in listing.topics}, f"mirror {plan.name!r}"

@@ -67,11 +67,12 @@ def find_obstacles(status: MirrorStatus, names: Sequence[str] = ()) -> tuple[Obs
 
 def describe_differences(group: GroupProgress) -> str:
     """A clause with a group's offsets on both sides."""
-    places = [
-        f"{difference.topic}-{difference.partition} at {'no offset' if difference.here < 0 else f'{difference.here:,}'} here "
-        f"and at {difference.source:,} there"
-        for difference in group.differences
-    ]
+    places = []
+    for difference in group.differences:
+        own = "no offset" if difference.here < 0 else f"{difference.here:,}"
+        places.append(
+            f"{difference.topic}-{difference.partition} at {own} here and at {difference.source:,} there"
+        )
     kind = "queue" if group.is_queue else "group"
     return f"{kind} {group.group_id} has worked on at the source: {some_of(places)}"
 
@@ -94,7 +95,8 @@ def find_caveats(
     """
     names = {topic.name for topic in topics if topic.state is MirrorState.MIRRORING}
     for queue in status.groups:
-        count, is_awaited = queue.repeated_tasks, waits and queue.state is GroupState.BEHIND
+        count = queue.repeated_tasks
+        is_awaited = waits and queue.state is GroupState.BEHIND
         if count != 0 and names.intersection(queue.topics) and not is_awaited:
             tasks = "an unknown number of tasks" if count is None else counted(count, "task")
             yield f"queue {queue.group_id} may run {tasks} again that the source has finished"

@@ -28,6 +28,7 @@ from kraft.admin.operations.mirrors.obstacles import (
     some_of,
 )
 from kraft.admin.operations.mirrors.status import (
+    MirroredPartition,
     MirroredTopic,
     MirrorStatus,
     describe_mirror,
@@ -96,18 +97,17 @@ class Promotion:
 
     def _activity(self, status: MirrorStatus, topics: Sequence[MirroredTopic]) -> Iterator[str]:
         before = copied_partitions(self.report.topics)
-        ends = {
-            name: partition.source_end
-            for name, partition in before.items()
-            if partition.source_end is not None
-        }
+
+        def has_grown(topic: MirroredTopic, partition: MirroredPartition) -> bool:
+            earlier = before.get(f"{topic.name}-{partition.partition}")
+            if earlier is None or earlier.source_end is None or partition.source_end is None:
+                return False
+            return partition.source_end > earlier.source_end
+
         written = [
             topic.name
             for topic in topics
-            if any(
-                (partition.source_end or 0) > ends.get(f"{topic.name}-{partition.partition}", 2**63)
-                for partition in topic.partitions
-            )
+            if any(has_grown(topic, partition) for partition in topic.partitions)
         ]
         if written:
             yield f"the source still takes writes in {some_of(written)}. Later records stay there."
@@ -159,7 +159,8 @@ class Promotion:
         """Read the stop offsets, and find the records that the source has beyond those offsets."""
         status = await describe_mirror(self._target, self._name, refreshes=not self._is_forced)
         topics = tuple(topic for topic in status.select(self._words) if topic.name not in self._earlier)
-        warnings, late, unknown = [*self.report.warnings, *self._activity(status, topics)], [], []
+        warnings = [*self.report.warnings, *self._activity(status, topics)]
+        late, unknown = [], []
         for topic in () if self._is_forced else topics:
             ends = {partition.partition: partition.source_end for partition in topic.partitions}
             for index, stop_offset in sorted(topic.stop_offsets.items()):

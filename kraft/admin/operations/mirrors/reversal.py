@@ -43,8 +43,8 @@ from kraft.admin.operations.mirrors.leftovers import delete_schemas, leftover_wa
 from kraft.admin.operations.mirrors.obstacles import find_obstacles, some_of
 from kraft.admin.operations.mirrors.set_aside import SUFFIX
 from kraft.admin.operations.mirrors.source import mirror_source, source_warnings
-from kraft.admin.operations.mirrors.status import describe_mirror, find_mirror, read_listing
-from kraft.admin.operations.mirrors.truncation import PartitionCut, TopicCut, apply_cut
+from kraft.admin.operations.mirrors.status import MirrorStatus, describe_mirror, find_mirror, read_listing
+from kraft.admin.operations.mirrors.truncation import TruncatedPartition, TruncatedTopic, apply_truncation
 from kraft.admin.operations.requests import repeat_until
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.target import Target
@@ -56,8 +56,9 @@ HANDOVER_WAIT: Final = 15.0
 
 
 class ReversalPlan(msgspec.Struct, frozen=True):
-    """The mirror that the old source gets. A preview's `cuts` go by the stop offsets alone.
+    """The mirror that the old source gets.
 
+    `cuts` are the truncations there. In a preview they go by the stop offsets alone.
     `new_topics` match the mirror's patterns, and the old source lacks them.
     """
 
@@ -65,7 +66,7 @@ class ReversalPlan(msgspec.Struct, frozen=True):
     settings: MirrorSettings
     promotes: bool
     new_topics: tuple[str, ...]
-    cuts: tuple[TopicCut, ...]
+    cuts: tuple[TruncatedTopic, ...]
     warnings: tuple[str, ...]
     access: AccessChanges = AccessChanges()
     deleted_schemas: tuple[RegistryEntry, ...] = ()
@@ -77,6 +78,15 @@ class _Pair(NamedTuple):
     copy: ListedTopic
     original: CachedTopic
     state: ListedTopic | None
+
+    @property
+    def is_original_promoted_later(self) -> bool:
+        """Whether both sides were promoted, and the old source last. Its records may be the newer ones."""
+        if self.state is None or not self.state.stop_offsets:
+            return False
+        if not self.copy.stopped_ms or not self.state.stopped_ms:
+            return False
+        return self.state.stopped_ms > self.copy.stopped_ms
 
     def shared_end(self, index: int, end: int) -> int:
         """The offset up to which the original's partition was copied, or will be copied."""
@@ -106,24 +116,16 @@ class Reversal:
             reason = f"mirror {self._name!r} at {self._old.address} would copy a third cluster"
             raise invalid(reason, "Give --source this cluster's address, as the brokers there need it.")
         status = await describe_mirror(self._new, self._name, refreshes=True)
-        states = {topic.state for topic in status.topics}
-        has_stale_groups = any(group.differences for group in status.groups)
-        if status.problems or has_stale_groups or status.state == "paused" or MirrorState.PREPARING in states:
-            for obstacle in find_obstacles(status):  # a failed promotion would leave both sides read-only
-                raise OperationError(FailureKind.CONFLICT, obstacle.reason, obstacle.remedy)
+        _check_promotion_can_end(status)
         pairs = await self._pending()
         warnings = list(source_warnings(self._login) if self._login else ())
-        newer = [
-            name
-            for name, (copy, _, state) in pairs.items()
-            if state and state.stop_offsets and 0 < (copy.stopped_ms or 0) < (state.stopped_ms or 0)
-        ]
+        newer = [name for name, pair in pairs.items() if pair.is_original_promoted_later]
         if newer:
             advice = "To keep its records in place, run this command at that cluster instead."
             warnings.append(f"{self._old.address} has the newer promotion of {some_of(newer)}. {advice}")
-        promotes = status.state != "stopped" or bool(states - {MirrorState.STOPPED})
+        are_topics_promoted = all(topic.state is MirrorState.STOPPED for topic in status.topics)
         planned = {topic.name for topic in seen.topics}
-        lacking = tuple(sorted(planned - {topic.name for topic in await fetch_topics(self._old, planned)}))
+        present = {topic.name for topic in await fetch_topics(self._old, planned)}
         access = await compare_access(self._new, self._old, settings)
         mirror_user = find_mirror(await read_listing(self._new), self._name).source.username
         warnings += access.gaps
@@ -132,9 +134,15 @@ class Reversal:
         )
         deleted_schemas = () if status.late is None else status.late.deleted_schemas
         warnings += await leftover_warnings(self._new, self._old, settings, deleted_schemas)
-        cuts = await self._cuts(pairs)
         return ReversalPlan(
-            self._name, settings, promotes, lacking, cuts, tuple(warnings), access, deleted_schemas
+            name=self._name,
+            settings=settings,
+            promotes=status.state != "stopped" or not are_topics_promoted,
+            new_topics=tuple(sorted(planned - present)),
+            cuts=await self._truncations(pairs),
+            warnings=tuple(warnings),
+            access=access,
+            deleted_schemas=deleted_schemas,
         )
 
     async def _settings(self) -> MirrorSettings:
@@ -192,15 +200,15 @@ class Reversal:
                 pairs[name] = _Pair(copies[name], topic, state)
         return pairs
 
-    async def _cuts(self, pairs: dict[str, _Pair]) -> tuple[TopicCut, ...]:
-        cuts = []
+    async def _truncations(self, pairs: dict[str, _Pair]) -> tuple[TruncatedTopic, ...]:
+        truncations = []
         for name, ranges in (await offset_ranges(self._old, pairs)).items():
             partitions = (
-                PartitionCut(index, pairs[name].shared_end(index, span.stop), span.start, span.stop)
+                TruncatedPartition(index, pairs[name].shared_end(index, span.stop), span.start, span.stop)
                 for index, span in ranges.items()
             )
-            cuts.append(TopicCut(name, tuple(partitions)))
-        return tuple(cuts)
+            truncations.append(TruncatedTopic(name, tuple(partitions)))
+        return tuple(truncations)
 
     async def attach(self, plan: ReversalPlan) -> None:
         """Take step 1. Returns when every broker of the old source refuses producers.
@@ -221,16 +229,16 @@ class Reversal:
 
     async def follow(
         self, on_progress: Callable[[int], None], *, discards: bool = False
-    ) -> tuple[TopicCut, ...]:
+    ) -> tuple[TruncatedTopic, ...]:
         """Take step 3, also for the topics that have joined since step 1. `on_progress` counts topics."""
         closed = await self._close_topics()
-        # The old source's mirror takes an empty topic by itself, and that topic then needs no cut.
-        pairs, done = {name: pair for name, pair in (await self._pending()).items() if name in closed}, []
-        for cut in await self._cuts(pairs):
-            partitions = tuple([await self._compared(cut.topic, partition) for partition in cut.partitions])
-            done.append(
-                await apply_cut(self._old, self._name, TopicCut(cut.topic, partitions), discards=discards)
-            )
+        # The old source's mirror takes an empty topic by itself, and that topic then needs no truncation.
+        pairs = {name: pair for name, pair in (await self._pending()).items() if name in closed}
+        done = []
+        for planned in await self._truncations(pairs):
+            partitions = [await self._compared(planned.topic, partition) for partition in planned.partitions]
+            truncation = TruncatedTopic(planned.topic, tuple(partitions))
+            done.append(await apply_truncation(self._old, self._name, truncation, discards=discards))
             on_progress(len(done))
         await self._wait_for(pairs, MirrorState.MIRRORING)
         return tuple(done)
@@ -268,10 +276,17 @@ class Reversal:
             *left.gaps,
         )
 
-    async def _compared(self, topic: str, cut: PartitionCut) -> PartitionCut:
-        """Cut earlier if the old source has lost records after they were copied."""
-        common = await find_common_end(probe_of(self._old, self._name, topic, cut.partition), cut.offset)
-        return replace(cut, offset=common.offset if common.is_proven or common.offset == cut.offset else 0)
+    async def _compared(self, topic: str, planned: TruncatedPartition) -> TruncatedPartition:
+        """Truncate earlier than planned if the records below the stop offset differ.
+
+        Suppose the copy was promoted at offset 100. The old source may since have lost the offsets from 90
+        on in an unclean election, and may have given them to other records. The truncation is then at 90. If
+        compaction hides the place of the first difference, the partition is copied anew.
+        """
+        probe = probe_of(self._old, self._name, topic, planned.partition)
+        common = await find_common_end(probe, planned.offset)
+        has_no_difference = common.offset == planned.offset
+        return replace(planned, offset=common.offset if has_no_difference or common.is_proven else 0)
 
     async def _wait_for(self, names: Collection[str], *states: MirrorState) -> None:
         def shows(listing: MirrorListing) -> bool:
@@ -280,3 +295,12 @@ class Reversal:
             return {topic.name for topic in listing.topics if topic.state in states}.issuperset(names)
 
         await wait_until_listed(self._old, shows, f"the change at {self._old.address}")
+
+
+def _check_promotion_can_end(status: MirrorStatus) -> None:
+    """Raise for an obstacle that no waiting removes. A failed promotion would leave both sides read-only."""
+    has_stale_groups = any(group.differences for group in status.groups)
+    has_unfinished_reversal = any(topic.state is MirrorState.PREPARING for topic in status.topics)
+    if status.problems or status.state == "paused" or has_stale_groups or has_unfinished_reversal:
+        for obstacle in find_obstacles(status):
+            raise OperationError(FailureKind.CONFLICT, obstacle.reason, obstacle.remedy)

@@ -1,4 +1,4 @@
-"""Saves the records that a cut removes, in a topic that never expires.
+"""Saves the records that a truncation removes, in a topic that never expires.
 
 A record keeps its partition, timestamp, key, value and headers. Records of aborted transactions are left out.
 """
@@ -34,7 +34,7 @@ _TAKING: Final = {
 
 
 def set_aside_name(topic: str) -> str:
-    """The topic that takes the cut records of `topic`."""
+    """The topic that takes the removed records of `topic`."""
     return topic[: _LONGEST_NAME - len(SUFFIX)] + SUFFIX
 
 
@@ -43,11 +43,16 @@ async def set_aside(target: Target, topic: str, ranges: Mapping[int, range]) -> 
     if not any(ranges.values()):
         return 0
     async with TopicWriter(target, await _prepare(target, topic)) as writer:
-        for marks in ((), ((UNDECIDED_HEADER, b"true"),)):
+        # A read of committed records ends at the first open transaction. A second read takes the rest, and
+        # marks those records as undecided.
+        for is_undecided in (False, True):
+            marks = ((UNDECIDED_HEADER, b"true"),) if is_undecided else ()
             cursor = format_cursor(ranges)
             if cursor is None:
                 break
-            scan = await TopicScan.prepare(target, RecordQuery(topic, cursor=cursor, uncommitted=bool(marks)))
+            scan = await TopicScan.prepare(
+                target, RecordQuery(topic, cursor=cursor, uncommitted=is_undecided)
+            )
             require_online(topic, scan.resolved.offline)
             async with aclosing(scan.matches()) as steps:
                 async for matches in steps:
@@ -67,7 +72,9 @@ async def _prepare(target: Target, topic: str) -> str:
     made = await create_topic(target, name, partitions=count, configs=_KEEPING | _TAKING, exist_ok=True)
     if not made.created and await creation_differences(target, made, -1, -1, _KEEPING):
         advice = f"Give that topic {', '.join(map('='.join, _KEEPING.items()))}."
-        raise OperationError(FailureKind.CONFLICT, f"topic {name!r} would not keep the cut records", advice)
+        raise OperationError(
+            FailureKind.CONFLICT, f"topic {name!r} would not keep the removed records", advice
+        )
     if (made.partitions or count) < count:
         for error in (await add_partitions(target, {name: count}, validate_only=False)).values():
             raise error

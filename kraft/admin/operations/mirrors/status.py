@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from operator import attrgetter
 from typing import Literal
 
 import msgspec
@@ -159,7 +160,7 @@ async def list_mirrors(target: Target) -> MirrorList:
     """Describe all mirrors, without asking their sources. A cluster without mirrors gets one call."""
     listing = await read_listing(target)
     mirrors = []
-    for mirror in sorted(listing.mirrors, key=lambda named: named.name):
+    for mirror in sorted(listing.mirrors, key=attrgetter("name")):
         asked = await ask_each(target, DESCRIBE_MIRROR, ProgressQuery(mirror.name), target.broker_timeout)
         mirrors.append(merge_progress(mirror, listing.topics, asked.responses, asked.gaps))
     return MirrorList(tuple(mirrors), tuple(dict.fromkeys(gap for mirror in mirrors for gap in mirror.gaps)))
@@ -205,14 +206,14 @@ def merge_progress(
             known = reported.setdefault(partition.topic, {})
             if partition.partition not in known or known[partition.partition].end < partition.end:
                 known[partition.partition] = _partition(broker_id, partition)
-    own = sorted((topic for topic in listed if topic.mirror == mirror.name), key=lambda named: named.name)
+    own = sorted((topic for topic in listed if topic.mirror == mirror.name), key=attrgetter("name"))
     skipped = sum((Counter(share.skipped) for share in shares.values()), Counter[str]())
     topics = tuple(_topic(topic, reported.get(topic.name, {}), skipped[topic.name]) for topic in own)
     groups = {group.group_id: group for share in shares.values() for group in share.groups}
     counts = (share.schema_versions for share in shares.values())
     return MirrorStatus(
         name=mirror.name,
-        state="stopped" if mirror.is_stopped else "paused" if mirror.settings.is_paused else "mirroring",
+        state=_state_of(mirror),
         source=mirror.source.bootstrap,
         source_cluster_id=mirror.source_cluster_id,
         uses_tls=mirror.source.uses_tls,
@@ -233,6 +234,12 @@ def merge_progress(
         late=_merge_late(shares, ()),
         schema_warnings=tuple(clause for share in shares.values() for clause in share.schema_warnings),
     )
+
+
+def _state_of(mirror: ListedMirror) -> Literal["mirroring", "paused", "stopped"]:
+    if mirror.is_stopped:
+        return "stopped"
+    return "paused" if mirror.settings.is_paused else "mirroring"
 
 
 def _blind_spots(settings: MirrorSettings, shares: Mapping[int, MirrorProgress]) -> tuple[str, ...]:
@@ -298,4 +305,5 @@ def _topic(listed: ListedTopic, reported: Mapping[int, MirroredPartition], skipp
 
 
 def _total(combine: Callable[[list[int]], int], figures: Sequence[int | None]) -> int | None:
+    """One unknown figure makes the total unknown. Without any figure, the total is 0."""
     return None if None in figures else combine([0, *filter(None, figures)])

@@ -1,4 +1,4 @@
-"""Cuts the partitions that cannot follow their source. Each function raises OperationError."""
+"""Truncates the partitions that cannot follow their source. Each function raises OperationError."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from kraft.admin.operations.mirrors.status import MirrorStatus, describe_mirror
 from kraft.admin.operations.requests import repeat_until
 from kraft.admin.operations.target import Target
 
-_ENDED_BY_CUT: Final = (ProblemKind.DIVERGED, ProblemKind.PASSED, ProblemKind.MISSED_TOMBSTONES)
+_ENDED_BY_TRUNCATION: Final = (ProblemKind.DIVERGED, ProblemKind.PASSED, ProblemKind.MISSED_TOMBSTONES)
 
 
-class PartitionCut(msgspec.Struct, frozen=True):
+class TruncatedPartition(msgspec.Struct, frozen=True):
     """A partition with the offsets from `start` up to `end`, which is copied anew from `offset` on."""
 
     partition: int
@@ -29,29 +29,34 @@ class PartitionCut(msgspec.Struct, frozen=True):
 
     @property
     def removed(self) -> range:
-        """The offsets that the cut removes."""
+        """The offsets that the truncation removes."""
         return range(max(self.offset, self.start), self.end)
 
 
-class TopicCut(msgspec.Struct, frozen=True):
-    """The cuts of a topic. After the cuts, `saved` counts the records in the topic `saved_in`."""
+class TruncatedTopic(msgspec.Struct, frozen=True):
+    """The truncation of a topic. Afterwards, `saved` counts the records in the topic `saved_in`."""
 
     topic: str
-    partitions: tuple[PartitionCut, ...]
+    partitions: tuple[TruncatedPartition, ...]
     saved: int = 0
     saved_in: str | None = None
 
 
 class MirrorTruncation(msgspec.Struct, frozen=True):
-    """The cuts of a mirror's topics."""
+    """The truncations of a mirror's topics. `cuts` is their name in the JSON output."""
 
     name: str
-    cuts: tuple[TopicCut, ...]
+    cuts: tuple[TruncatedTopic, ...]
 
 
-async def plan_cuts(target: Target, name: str, words: Sequence[str]) -> MirrorTruncation:
-    """Find the cut for each stuck partition. A difference that compaction hides costs all records."""
-    stuck, cuts = _stuck(await describe_mirror(target, name), words), []
+async def plan_truncations(target: Target, name: str, words: Sequence[str]) -> MirrorTruncation:
+    """Find the offset at which to truncate each stuck partition.
+
+    That is the first difference from the source. If compaction hides the place of that difference, no record
+    is known to be equal, and the partition is copied anew from offset 0.
+    """
+    stuck = _stuck(await describe_mirror(target, name), words)
+    truncations = []
     for topic, ranges in (await offset_ranges(target, stuck)).items():
         partitions = []
         for index, kind in stuck[topic].items():
@@ -59,22 +64,24 @@ async def plan_cuts(target: Target, name: str, words: Sequence[str]) -> MirrorTr
             if kind is ProblemKind.DIVERGED:
                 common = await find_common_end(probe_of(target, name, topic, index), span.stop)
                 offset = common.offset if common.is_proven else 0
-            partitions.append(PartitionCut(index, offset, span.start, span.stop))
-        cuts.append(TopicCut(topic, tuple(partitions)))
-    return MirrorTruncation(name, tuple(cuts))
+            partitions.append(TruncatedPartition(index, offset, span.start, span.stop))
+        truncations.append(TruncatedTopic(topic, tuple(partitions)))
+    return MirrorTruncation(name, tuple(truncations))
 
 
-async def apply_cut(target: Target, name: str, cut: TopicCut, *, discards: bool = False) -> TopicCut:
-    """Set the records aside, unless the caller `discards` them. Then cut, and let the topic follow."""
-    ranges = {partition.partition: partition.removed for partition in cut.partitions}
-    saved = 0 if discards else await set_aside(target, cut.topic, ranges)
-    offsets = {partition.partition: partition.offset for partition in cut.partitions}
-    await ask(target, TRUNCATE_MIRROR_TOPIC, TopicTruncation(name, cut.topic, offsets))
-    return replace(cut, saved=saved, saved_in=set_aside_name(cut.topic) if saved else None)
+async def apply_truncation(
+    target: Target, name: str, truncation: TruncatedTopic, *, discards: bool = False
+) -> TruncatedTopic:
+    """Set the records aside, unless the caller `discards` them. Then truncate, and copy again."""
+    ranges = {partition.partition: partition.removed for partition in truncation.partitions}
+    saved = 0 if discards else await set_aside(target, truncation.topic, ranges)
+    offsets = {partition.partition: partition.offset for partition in truncation.partitions}
+    await ask(target, TRUNCATE_MIRROR_TOPIC, TopicTruncation(name, truncation.topic, offsets))
+    return replace(truncation, saved=saved, saved_in=set_aside_name(truncation.topic) if saved else None)
 
 
-async def wait_for_cuts(target: Target, plan: MirrorTruncation) -> None:
-    """Wait, within the timeout, until no leader reports the problems from before the cuts."""
+async def wait_for_truncations(target: Target, plan: MirrorTruncation) -> None:
+    """Wait, within the timeout, until no leader reports the problems from before the truncations."""
     topics = [truncation.topic for truncation in plan.cuts]
     await repeat_until(
         lambda: describe_mirror(target, plan.name), lambda status: not _stuck(status, topics), target.timeout
@@ -86,7 +93,7 @@ def _stuck(status: MirrorStatus, words: Sequence[str]) -> dict[str, dict[int, Pr
     chosen = {topic.name: topic for topic in status.select(words) if topic.state is MirrorState.MIRRORING}
     stuck: dict[str, dict[int, ProblemKind]] = {}
     for problem in status.problems:
-        if problem.kind in _ENDED_BY_CUT and problem.topic in chosen and problem.partition is not None:
+        if problem.kind in _ENDED_BY_TRUNCATION and problem.topic in chosen and problem.partition is not None:
             stuck.setdefault(problem.topic, {})[problem.partition] = problem.kind
     for topic in chosen.values():
         for index in topic.missed_tombstones:

@@ -23,7 +23,7 @@ from logstore.disk.files import LOG, path_of
 from logstore.disk.storage import DirectoryNames, Storage, StorageFullError, Syncable
 from logstore.log import Log
 from logstore.segments.segment_files import FileSync
-from replication.mirrors.rules import due_cut
+from replication.mirrors.rules import due_truncation
 from replication.partition import LocalReplica
 
 MAX_BYTES_PER_COPY: Final = 64 << 20
@@ -112,5 +112,6 @@ def _is_ordered(replica: LocalReplica) -> bool:
     """Whether the log has yet to obey `kraft mirrors reverse` or `truncate`."""
     mirrored = replica.settings.mirrored
     return (
-        mirrored is not None and due_cut(mirrored, replica.index, replica.log, mirrored.cut_epoch) is not None
+        mirrored is not None
+        and due_truncation(mirrored, replica.index, replica.log, mirrored.cut_epoch) is not None
     )

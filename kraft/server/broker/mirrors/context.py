@@ -70,7 +70,8 @@ class MirrorContext(msgspec.Struct, frozen=True):
         by_leader: dict[int, list[TopicIdPartition]] = {}
         names: dict[bytes, str] = {}
         for topic in topics:
-            names[topic_id := topic.topic_id.bytes] = topic.name
+            topic_id = topic.topic_id.bytes
+            names[topic_id] = topic.name
             for index, partition in enumerate(topic.partitions):
                 by_leader.setdefault(partition.leader, []).append((topic_id, index))
         found = await HighWatermarks(self.base.replicas, self.base.broker_links.peer).ask_each(by_leader)

@@ -53,7 +53,9 @@ class Copies:
             if not (self._is_running and copy.is_current):
                 self._unroute(copy)
         for topic, state in self._context.image.topics.of_mirror(mirror.name):
-            for replica in self._context.led(topic) if state.state is MirrorState.MIRRORING else ():
+            if state.state is not MirrorState.MIRRORING:
+                continue
+            for replica in self._context.led(topic):
                 mirrored = replica.settings.mirrored
                 if replica not in self.by_replica and mirrored is not None:
                     self.by_replica[replica] = PartitionCopy(
@@ -78,12 +80,13 @@ class Copies:
         )
 
     def problems(self) -> Iterator[MirrorProblem]:
-        """A problem of the whole source stands for the partitions that it stops."""
-        whole = self._problem if self._is_running and self.by_replica else None
-        if whole is not None:
-            yield whole
+        """A problem of the whole source replaces the passing problems of its partitions."""
+        of_source = self._problem if self._is_running and self.by_replica else None
+        if of_source is not None:
+            yield of_source
+        shows_passing_problems = self._is_running and of_source is None
         for copy in self.by_replica.values():
-            if copy.problem is not None and (copy.failure or (self._is_running and whole is None)):
+            if copy.problem is not None and (copy.failure is not None or shows_passing_problems):
                 yield copy.problem
 
     async def run(self) -> None:
@@ -112,7 +115,8 @@ class Copies:
             self._problem = error.problem
             self._needs_routes.set()
             return
-        self._problem, codes = None, {topic.name: topic.error_code for topic in response.topics}
+        self._problem = None
+        codes = {topic.name: topic.error_code for topic in response.topics}
         for copy, had_route in copies:
             has_failed_since = had_route and copy not in self._routes
             if self._is_running and copy.is_current and not has_failed_since:
@@ -147,7 +151,7 @@ class Copies:
         fetcher.add(copy, leader.epoch)
 
     def _unroute(self, copy: PartitionCopy) -> None:
-        copy.doubt()
+        copy.compare_again()
         fetcher = self._routes.pop(copy, None)
         if fetcher is not None:
             del fetcher.epochs[copy]
@@ -159,5 +163,10 @@ class Copies:
 
 
 def is_recreated(known_id: bytes, topic_id: bytes) -> bool:
-    """Whether the source's topic is another one. An old source's topics get their ids at an upgrade."""
-    return known_id != topic_id and any(known_id) and any(topic_id)
+    """Whether the source's topic is another one.
+
+    Before Kafka 2.8 a topic has no id, which reads as all zeros. The source's upgrade gives the same topic an
+    id, so a change from or to zeros proves nothing.
+    """
+    are_both_known = any(known_id) and any(topic_id)
+    return are_both_known and known_id != topic_id

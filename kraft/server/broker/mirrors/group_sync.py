@@ -115,7 +115,8 @@ class GroupSurvey:
 
         So a promotion without the source can still name the tasks that will run again.
         """
-        if self._mirror.is_stopped or (self._mirror.is_running and not self.problems):
+        has_compared_all = self._mirror.is_running and not self.problems
+        if self._mirror.is_stopped or has_compared_all:
             return self.groups
         unanswered = self._known.listed.keys() - {group.group_id for group in self.groups}
         return self.groups + [
@@ -252,12 +253,14 @@ class GroupSurvey:
     ) -> None:
         group_id, tasks = group.group_id, self._tasks[group.group_id]
         ready = {
-            key: offset
+            (offset.topic, offset.partition): offset
             for offset in offsets
-            if (key := (offset.topic, offset.partition)) in ranges and offset.offset != PENDING
+            if (offset.topic, offset.partition) in ranges and offset.offset != PENDING
         }
         reached = {key: tasks[key].finished.end if key in tasks else ready[key].offset for key in ready}
-        is_behind = len(ready) < len(offsets) or any(end > ranges[key][1] for key, end in reached.items())
+        has_unknown_position = len(ready) < len(offsets)
+        is_beyond_copy = any(end > ranges[key][1] for key, end in reached.items())
+        is_behind = has_unknown_position or is_beyond_copy
         try:
             if is_queue(group):
                 copied = await copy_queue(self._context, group_id, {key: tasks[key] for key in ready}, ranges)
@@ -265,7 +268,9 @@ class GroupSurvey:
                 copied = await self._commit(group_id, ready, ranges)
             differences = self._stale_positions(group_id, copied)
         except KafkaError as error:
-            copied, differences, is_behind = CopiedGroup(has_moved=False, own={}), (), True
+            copied = CopiedGroup(has_moved=False, own={})
+            differences = ()
+            is_behind = True
             if error.code is not ErrorCode.NON_EMPTY_GROUP and not error.code.retriable:
                 detail = f"this cluster refuses the offsets of group {group_id[:200]!r}: {error.code.name}"
                 self.problems.append(MirrorProblem(ProblemKind.REFUSED, detail))

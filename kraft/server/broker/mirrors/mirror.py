@@ -116,13 +116,12 @@ class Mirror:
         """Copy all but the records. Rounds never overlap, so an old round cannot undo a newer round."""
         async with self._syncing:
             context, record = self._context, self._record
-            topics, access = (
-                TopicSurvey(context, self.source, record),
-                AccessSync(context, self.source, record),
-            )
+            topics = TopicSurvey(context, self.source, record)
+            access = AccessSync(context, self.source, record)
             groups = GroupSurvey(context, self.source, record, self._known_groups, is_final=is_final)
             first = next(iter(context.image.active_brokers()), None)
-            if record.is_running and first is not None and first.broker_id == context.base.identity.node_id:
+            has_lowest_id = first is not None and first.broker_id == context.base.identity.node_id
+            if record.is_running and has_lowest_id:
                 with self._noted_in(topics.problems):
                     await topics.compare()
                     await topics.apply()
@@ -150,9 +149,8 @@ class Mirror:
 
     def _problems(self) -> tuple[MirrorProblem, ...]:
         of_sync = (*self._schemas.problems, *self._sync_problems) if self._record.is_running else ()
-        return tuple(dict.fromkeys((*of_sync, *self._reports.problems, *self._copies.problems())))[
-            :MAX_PROBLEMS
-        ]
+        distinct = dict.fromkeys((*of_sync, *self._reports.problems, *self._copies.problems()))
+        return tuple(islice(distinct, MAX_PROBLEMS))
 
     def _log_new_problems(self) -> None:
         problems = {(problem.kind, problem.topic): problem.detail for problem in self._problems()}
@@ -180,7 +178,9 @@ class Mirror:
     def _partitions(self, ends: Mapping[SourcePartition, int] | None) -> Iterator[PartitionProgress]:
         now_ms = self._context.base.clock.wall_ms()
         for topic, _ in self._context.image.topics.of_mirror(self._record.name):
-            for replica in self._context.led(topic) if topic.is_read_only or ends is not None else ():
+            if not topic.is_read_only and ends is None:
+                continue  # only a refresh reports promoted topics
+            for replica in self._context.led(topic):
                 end = None if ends is None else ends.get((topic.name, replica.index))
                 copy = self._copies.by_replica.get(replica)
                 if copy is None:
@@ -202,8 +202,9 @@ class Mirror:
         led = [(replica.topic, replica.index) for topic in topics for replica in self._context.led(topic)]
         ends: dict[SourcePartition, int] = {}
         with suppress(SourceError):
-            for _ in range(2 if led else 0):  # two brokers, since a deposed leader may name itself
-                await self.source.metadata(dict.fromkeys(name for name, _ in led))
+            if led:
+                for _ in range(2):  # two brokers, since a deposed leader may name itself
+                    await self.source.metadata(dict.fromkeys(name for name, _ in led))
             ends = await self.source.offsets(led, LATEST)
         late = await LateSurvey(self._context, self.source, self._record, self._way_back).run()
         if self._record.is_stopped and not late.unknown:
@@ -252,7 +253,8 @@ class Mirror:
         )
         if key not in starts or key not in ends:
             raise SourceError(
-                ProblemKind.UNREACHABLE, f"no leader of the source answers for {key[0]}-{key[1]}"
+                ProblemKind.UNREACHABLE,
+                f"no leader of the source answers for {asked.topic}-{asked.partition}",
             )
         replicas = self._context.base.replicas
         replica = replicas.find(*key)
@@ -264,7 +266,7 @@ class Mirror:
         if asked.start >= ends[key]:
             return RangeComparison(asked.start, differs=True)
         result = await self.source.read(*key, asked.start, max_bytes)
-        check(result.error_code, f"a fetch of {key[0]}-{key[1]}")
+        check(result.error_code, f"a fetch of {asked.topic}-{asked.partition}")
         theirs = [header for _, header in islice(source_headers(records_of(result)), MAX_COMPARED)]
         if not theirs or theirs[-1].next_offset <= asked.start:
             raise SourceError(ProblemKind.DAMAGED, f"the source returns no batch at offset {asked.start}")

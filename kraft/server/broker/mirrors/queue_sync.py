@@ -39,20 +39,26 @@ async def copy_queue(
     await context.internal_topics.ensure(SHARE_GROUP_STATE)
     queue = await context.share_groups.states.read(group_id)
     due: dict[KnownTopic, dict[int, Finished]] = {}
-    own, counts, has_own, has_source_advanced = {}, [], False, False
+    own = {}
+    counts = []
+    has_own = False
+    has_source_advanced = False
     for key, source in tasks.items():
         here = _valid_tasks(context, queue, key)
-        copied = copy_tasks(source, here, *ranges[key][:2], is_copy=queue.is_copy)
+        log_start, log_end = ranges[key][:2]
+        copied = copy_tasks(source, here, log_start, log_end, is_copy=queue.is_copy)
         has_own |= copied.has_own
         if copied.has_own and copied.finished.start > source.finished.start:
             own[key] = Positions(copied.finished.start, source.finished.start)
         if queue.has_workers:
-            counts.append(repeated_tasks(source, here or Finished(ranges[key][0])))
+            counts.append(repeated_tasks(source, here or Finished(log_start)))
             continue
         counts.append(copied.repeated)
-        has_source_advanced |= here is None or copied.finished != here.joined_with(Finished(ranges[key][0]))
-        if copied.finished != here and (topic := context.groups.topics.get(key[0])):
-            due.setdefault(topic, {})[key[1]] = copied.finished
+        has_source_advanced |= here is None or copied.finished != here.joined_with(Finished(log_start))
+        name, index = key
+        topic = context.groups.topics.get(name)
+        if topic and copied.finished != here:
+            due.setdefault(topic, {})[index] = copied.finished
     if not queue.has_workers:
         is_all_compared = all(
             key in tasks or _valid_tasks(context, queue, key) is None for key in queue.partitions
@@ -77,7 +83,8 @@ def belongs_to_source(context: MirrorContext, queue: StoredQueue) -> bool:
         topic = context.image.topics.get(name)
         if topic is None or topic.mirrored is None:
             continue
-        if not topic.is_read_only or stored.log_epoch >= topic.mirrored.source_epochs[1]:
+        has_worked_on_the_copy = stored.log_epoch >= topic.mirrored.source_epochs[1]
+        if not topic.is_read_only or has_worked_on_the_copy:
             return False
         has_worked |= stored.finished.total > 0
     return has_worked
@@ -92,7 +99,7 @@ async def drop_queue(context: MirrorContext, group_id: str, topics: Iterable[str
 
 
 def _valid_tasks(context: MirrorContext, queue: StoredQueue, key: SourcePartition) -> Finished | None:
-    """The stored tasks, unless they are from before the topic's reversal or its last cut.
+    """The stored tasks, unless they are from before the topic's reversal or its last truncation.
 
     Other records may have taken the offsets of such tasks, so they give way to the source's.
     """

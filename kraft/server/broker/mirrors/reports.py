@@ -104,7 +104,8 @@ class Reports:
 
     def _stop(self) -> Steps[list[PartitionReport]]:
         """Append the missing markers. Returns a report for each partition whose markers are committed."""
-        base, reports, problems = self._context.base, [], []
+        base = self._context.base
+        reports, problems = [], []
         resets_producers = counts_producers_from_zero(self._context.image) and not self._has_level_12
         earlier, self._queued = self._queued, {}
         for replica in self._stopping:
@@ -112,7 +113,8 @@ class Reports:
             if state is None or state.stopped_ms is None or not isinstance(replica.role, LeaderRole):
                 continue
             try:
-                if (queued := earlier.get(replica)) is not None:
+                queued = earlier.get(replica)
+                if queued is not None:
                     if not queued.busy.is_over:
                         self._queued[replica] = queued
                         continue

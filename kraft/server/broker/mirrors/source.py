@@ -133,9 +133,10 @@ class SourceCluster:
 
     @contextmanager
     def contained(self) -> Iterator[None]:
-        """Turn a failure over the source's responses into SourceError.
+        """Turn any exception that a response of the source causes into SourceError.
 
-        Every broker gets the same responses, also after a restart. So the failure would stop the cluster.
+        An unexpected exception ends a broker. The next leader would get the same response and end too, so one
+        odd response could stop the whole cluster. A failed disk and a violated invariant still pass.
         """
         try:
             yield
@@ -180,10 +181,8 @@ class SourceCluster:
 
     async def metadata(self, topics: Iterable[str] | None) -> MetadataResponse:
         """Update the client's view. The brokers are asked in turn, since a deposed leader may name itself."""
-        request, brokers = (
-            MetadataRequest(None if topics is None else tuple(topics)),
-            list(self.client.brokers),
-        )
+        request = MetadataRequest(None if topics is None else tuple(topics))
+        brokers = list(self.client.brokers)
         self._asked += 1
         with source_errors():
             first = brokers[self._asked % len(brokers)] if brokers else -1

@@ -94,7 +94,7 @@ class SourceFetcher:
 
     def add(self, copy: PartitionCopy, leader_epoch: int) -> None:
         """Fetch for a copy, from the next request on."""
-        copy.doubt()
+        copy.compare_again()
         self.epochs[copy] = leader_epoch
         self._has_new_copies = True
 
@@ -121,8 +121,10 @@ class SourceFetcher:
         now = clock.monotonic()
         ready = [copy for copy in self.epochs if not copy.awaits_followers()]
         wait = MAX_WAIT if len(ready) == len(self.epochs) else FOLLOWERS_WAIT
-        wanted = [_Asked(copy, position) for copy in ready if (position := copy.position(now))]
-        if not wanted or not (max_bytes := self._copied.allowance(now)):
+        positions = ((copy, copy.position(now)) for copy in ready)
+        wanted = [_Asked(copy, position) for copy, position in positions if position is not None]
+        max_bytes = self._copied.allowance(now) if wanted else 0
+        if not max_bytes:
             await asyncio.sleep(min(wait, THROTTLE_PAUSE))
             return
         timer = StallTimer(connection, REQUEST_TIMEOUT)
@@ -153,11 +155,12 @@ class SourceFetcher:
         self, connection: Connection, wanted: list[_Asked], wait: float, max_bytes: int
     ) -> asyncio.Future[FetchResponse]:
         """Send the changes of the session. A new copy gets a full fetch, whose response omits nothing."""
-        by_id = connection.version(ApiKey.FETCH, WITH_TOPIC_IDS) >= _FIRST_WITH_IDS and all(
-            any(copy.source_topic_id) for copy in self.epochs
-        )
+        knows_topic_ids = all(any(copy.source_topic_id) for copy in self.epochs)
+        by_id = knows_topic_ids and connection.version(ApiKey.FETCH, WITH_TOPIC_IDS) >= _FIRST_WITH_IDS
         if self._has_new_copies:
-            self._session_epoch, self._has_new_copies, wait = 0, False, 0
+            self._has_new_copies = False
+            self._session_epoch = 0
+            wait = 0
         before = self._asked if self._session_epoch else {}
         self._asked, changed = {}, []
         for asked in wanted:

@@ -88,10 +88,12 @@ async def read_group(
 async def _read_queue(
     source: SourceCluster, broker_id: int, group_id: str, topics: Container[str]
 ) -> SourceGroup:
-    """Kafka stores a start offset only with the next acknowledgement, so the offset may be stale.
+    """A kraft-node names its finished tasks exactly. For Apache Kafka they are derived from the lag.
 
-    A drained queue starts at an end that the partition had before the lag was 0. The lag before that end
-    gives an upper bound of the finished tasks.
+    Kafka stores a start offset only with the next acknowledgement, so a drained queue may show a start of 99
+    in a partition that ends at 100. So this function reads the lag, then the end, then the lag again. If the
+    second lag is 0, all tasks below that end are finished. The end less the first lag is an upper bound of
+    the finished tasks.
     """
     before = await _queue_positions(source, broker_id, group_id, topics)
     if not before:

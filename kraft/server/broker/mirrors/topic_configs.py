@@ -11,7 +11,7 @@ from metadata.configs.validation_keys import VALIDATION
 from metadata.controller.settings.min_isr import MIN_ISR
 
 _OF_THE_SOURCE: Final = ("leader.replication.", "follower.replication.", "remote.", "local.retention.")
-"""Keys on the source's brokers and tiered storage."""
+"""Keys that refer to the source's brokers and tiered storage."""
 _OF_A_TIERED_COPY: Final = ("segment.ms", "segment.bytes")
 """Keys that a tiered copy sets itself, since only whole segments leave its disks."""
 _OF_DURABILITY: Final = ("flush.messages", "flush.ms", "unclean.leader.election.enable")
@@ -49,7 +49,9 @@ def plan_configs(
             if name not in configs or (old.is_own and not configs[name].is_own):
                 configs[name] = old._replace(name=name)
     changes: dict[str, str | None] = {}
-    left_out, min_isr, defaults = [], 1, layers._replace(topic={})
+    left_out = []
+    min_isr = 1
+    defaults = layers._replace(topic={})
     for name in layers.topic.keys() - configs.keys():
         if name in TOPIC_KEYS and TOPIC_KEYS[name].hides_default:  # the source lists it only while it is set
             changes[name] = None
@@ -57,8 +59,10 @@ def plan_configs(
         configs = {name: config for name, config in configs.items() if name not in _OF_A_TIERED_COPY}
     for name, text, is_own in configs.values():
         value = _accepted(name, text)
-        if value is None or (name in _OF_THE_REGISTRY and not has_schemas):
-            left_out += [name] if is_own else []
+        lacks_schemas = name in _OF_THE_REGISTRY and not has_schemas
+        if value is None or lacks_schemas:
+            if is_own:
+                left_out.append(name)
         elif name == MIN_ISR:
             min_isr = int(text)
         else:

@@ -46,14 +46,12 @@ class TopicSurvey:
         return [self._source_topic(topic, origins) for topic in topics if topic.partitions]
 
     def _source_topic(self, topic: CachedTopic, origins: Mapping[str, tuple[str, ...]]) -> SourceTopic:
-        local, topic_id = self._context.image.topics.get(topic.name), topic.topic_id
-        if (
-            local
-            and local.is_read_only
-            and local.mirrored
-            and not is_recreated(local.mirrored.source_topic_id, topic_id)
-        ):
-            topic_id = local.mirrored.source_topic_id
+        """A running copy keeps the topic id that it knows, also if the source's upgrade has assigned one."""
+        topic_id = topic.topic_id
+        local = self._context.image.topics.get(topic.name)
+        state = local.mirrored if local is not None and local.is_read_only else None
+        if state is not None and not is_recreated(state.source_topic_id, topic_id):
+            topic_id = state.source_topic_id
         return SourceTopic(
             topic.name,
             topic_id,
@@ -71,7 +69,8 @@ class TopicSurvey:
                 await asyncio.sleep(0)
             if candidate.internal or candidate.name in INTERNAL_TOPICS or not candidate.partitions:
                 continue
-            if follows(self._context.image, self._mirror.name, topic := self._source_topic(candidate, {})):
+            topic = self._source_topic(candidate, {})
+            if follows(self._context.image, self._mirror.name, topic):
                 following.append(topic)
             elif self._mirror.settings.covers_topic(candidate.name) and not self._has_taken(candidate.name):
                 new.append(candidate)
@@ -99,17 +98,17 @@ class TopicSurvey:
             known.by_name[topic.name] for topic in topics if topic.name in known
         )
         own_id = self._context.base.identity.cluster_id
-        if any(own_id in topic.origins for topic in topics) and await self._source.is_reversing(
-            self._mirror.name
-        ):
+        has_circle = any(own_id in topic.origins for topic in topics)
+        if has_circle and await self._source.is_reversing(self._mirror.name):
             # The source already copies the topics that only this cluster had. A reversal intends that.
             topics = [topic for topic in topics if own_id not in topic.origins]
         for topic in topics:
             local = known.get(topic.name)
+            obstacle = "" if local is None else _obstacle(local, topic, ranges)
             if own_id in topic.origins:
                 detail = "the source's topic is a mirror of this cluster"
                 self.problems.append(MirrorProblem(ProblemKind.CIRCLE, detail, topic.name))
-            elif local is not None and (obstacle := _obstacle(local, topic, ranges)):
+            elif obstacle:
                 self.problems.append(
                     MirrorProblem(ProblemKind.TOPIC_EXISTS, f"this cluster's topic {obstacle}", topic.name)
                 )
@@ -125,10 +124,10 @@ class TopicSurvey:
             if result.error_code:
                 detail = f"the source refuses the topic's configs: {ErrorCode.of(result.error_code).name}"
                 self.problems.append(MirrorProblem(kind_of(result.error_code), detail, result.resource_name))
-            elif (topic := topics.get(result.resource_name)) is not None:
+            elif result.resource_name in topics:
                 own = ConfigSource.DYNAMIC_TOPIC_CONFIG
                 self._plan(
-                    topic,
+                    topics[result.resource_name],
                     [
                         SourceConfig(config.name, config.value, config.config_source == own)
                         for config in result.configs
@@ -148,7 +147,9 @@ class TopicSurvey:
             if wanted > configuration.replication_settings(image, topic.name).min_insync_replicas:
                 changes[MIN_ISR] = str(wanted)
         self.planned.append(PlannedTopic(topic.name, topic.partitions, left_out))
-        if changes or local is None or topic.empty_topic_id or len(local.partitions) < topic.partitions:
+        is_new = local is None or topic.empty_topic_id is not None
+        lacks_partitions = local is not None and len(local.partitions) < topic.partitions
+        if changes or is_new or lacks_partitions:
             self._due.append(replace(topic, configs=changes, min_isr=min_isr))
 
 
@@ -161,6 +162,7 @@ def _obstacle(
     if len(local.partitions) > source.partitions:
         return "has more partitions than the source's"
     found = {ranges.get((local.name, index)) for index in range(len(local.partitions))}
-    if found - {None, (0, 0)}:
+    unanswered, never_written = None, (0, 0)
+    if found - {unanswered, never_written}:
         return "has records"
-    return "may have records, since a leader does not answer" if None in found else ""
+    return "may have records, since a leader does not answer" if unanswered in found else ""

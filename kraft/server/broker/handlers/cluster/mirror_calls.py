@@ -150,6 +150,8 @@ class MirrorCalls:
             )
             for mirror in self._context.metadata.image.mirrors.values()
         )
+        # This includes the topics whose logs are not open yet.
+        states = ((topic, topic.mirrored) for topic in self._context.replicas.topics)
         topics = (
             ListedTopic(
                 topic.name,
@@ -162,8 +164,8 @@ class MirrorCalls:
                 state.stopped_ms,
                 state.missed_tombstones,
             )
-            for topic in self._context.replicas.topics  # also those whose logs are not open yet
-            if (state := topic.mirrored) is not None and self._is_visible(topic.name)
+            for topic, state in states
+            if state is not None and self._is_visible(topic.name)
         )
         return MirrorListing(tuple(mirrors), tuple(topics))
 
@@ -177,7 +179,7 @@ class MirrorCalls:
             late = replace(
                 late,
                 records=tuple(records for records in late.records if self._is_visible(records.topic)),
-                groups=tuple(record for record in self._visible_groups(late.groups) if record.differences),
+                groups=tuple(group for group in self._visible_groups(late.groups) if group.differences),
                 deleted=tuple(filter(self._is_visible, late.deleted)),
                 unknown=("the reason needs ALTER on the cluster",) if late.unknown else (),
                 deleted_schemas=(),
