@@ -368,11 +368,11 @@ class PartitionCopy:
     def _append(self, batches: bytearray, now: float) -> Iterator[Busy]:
         """Append all of `batches`. The caller of `take` waits for each Busy, or until the role changes."""
         self._check_current()
-        appended = self.replica.append_mirrored(batches, now)
+        appended = self.replica.append_with_offsets(batches, now)
         while isinstance(appended, Busy):
             yield appended
             self._check_current()
-            appended = self.replica.append_mirrored(batches, now)
+            appended = self.replica.append_with_offsets(batches, now)
         if isinstance(appended, QueuedAppend):
             try:
                 yield appended.busy

@@ -30,7 +30,7 @@ async def make(directory: Path) -> None:
         await sites.source.scraped.commit("billing", "running", 1)
         await sites.put()
         await sites.copied(running=3, promoted=3)
-        await until(lambda: committed(sites.copy, "billing"), lambda seen: seen == [1])
+        await until(lambda: committed(sites.copy, "billing"), equal_to([1]))
         await sites.promote("promoted")
         await send(sites.copy, "promoted", "own")
         await sites.put(is_paused=True, schemas=True, schemas_topic=SCHEMAS)
@@ -58,11 +58,11 @@ async def check(
             "running": (MirrorState.MIRRORING, {}),
             "promoted": (MirrorState.STOPPED, {0: 3}),
         }
-        await until(lambda: committed(sites.copy, "billing"), lambda seen: seen == [1])
+        await until(lambda: committed(sites.copy, "billing"), equal_to([1]))
         await send(sites.source, "running", "later")
         await send(sites.copy, "promoted", "later")
         await sites.source.scraped.commit("billing", "running", 4)
         await sites.put()
-        await until(lambda: committed(sites.copy, "billing"), lambda seen: seen == [4])
+        await until(lambda: committed(sites.copy, "billing"), equal_to([4]))
         assert await values(sites.copy, "running") == [*"abc", "later"]
         assert await values(sites.copy, "promoted") == [*"abc", "own", "later"]

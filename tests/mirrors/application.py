@@ -111,7 +111,7 @@ class Reader:
                 )
             return len(self.seen)
 
-        await until(poll, lambda seen: seen == total, despite=(KafkaException,))
+        await until(poll, equal_to(total), despite=(KafkaException,))
 
 
 class Member(Reader):

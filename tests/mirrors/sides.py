@@ -139,7 +139,5 @@ class Side:
 
     async def has(self, topic, expected, index=0):
         await until(
-            lambda: self.values(topic, min(expected), index),
-            lambda seen: seen == expected,
-            despite=FAILED_REQUESTS,
+            lambda: self.values(topic, min(expected), index), equal_to(expected), despite=FAILED_REQUESTS
         )

@@ -41,8 +41,7 @@ async def test_a_revoked_right_does_not_return_with_a_switch(tmp_path):
         await a.kraft("acls create --principal admin --operation alter --cluster")
         await b.mirror(a, acls=True, quotas=True, schemas=True)
         await b.has("orders", {0: b"a"})
-        at_source = await access_of(a)
-        await until(lambda: access_of(b), lambda seen: seen == at_source)
+        await until(lambda: access_of(b), equal_to(await access_of(a)))
 
         await b.kraft(f"mirrors promote {MIRROR} --execute --wait {PATIENCE:g}s")
         await b.kraft("schemas delete dropped --permanent --execute --yes")
@@ -74,7 +73,7 @@ async def test_a_revoked_right_does_not_return_with_a_switch(tmp_path):
         await b.kraft("quotas set --user late producer_byte_rate=2MiB")
         wanted = await access_of(b)
         assert "early" not in str(wanted)
-        await until(lambda: access_of(a), lambda seen: seen == wanted)
+        await until(lambda: access_of(a), equal_to(wanted))
 
         await a.kraft(f"{reverse} {b.bootstrap} --execute")
         assert await access_of(a) == await access_of(b) == wanted

@@ -26,8 +26,8 @@ def promoted_copy():
 
 def test_a_promoted_topic_takes_no_batch_of_the_source():
     bench = promoted_copy()
-    with pytest.raises(ViolatedInvariantError, match="takes the batches of another cluster"):
-        bench.replica.append_mirrored(bytearray(batch(1, b"late")), bench.now)
+    with pytest.raises(ViolatedInvariantError, match="only a read-only topic takes batches"):
+        bench.replica.append_with_offsets(bytearray(batch(1, b"late")), bench.now)
     assert bench.offsets(1) == [0]
 
 

@@ -18,9 +18,7 @@ EXECUTE = f"--execute --wait {PATIENCE:g}s"
 
 async def has_finished(side, start, *ranges):
     expected = [FinishedTasks("jobs", 0, start, ranges)]
-    await until(
-        lambda: side.call(FINISHED_TASKS, "mail"), lambda seen: seen == expected, despite=FAILED_REQUESTS
-    )
+    await until(lambda: side.call(FINISHED_TASKS, "mail"), equal_to(expected), despite=FAILED_REQUESTS)
 
 
 async def drain(side):

@@ -51,5 +51,5 @@ async def test_an_unexpected_response_is_a_problem_that_passes(tmp_path):
             (tmp_path / api).unlink()
             await source.append("orders", b"a")
             await copy.has("orders", {offset: b"a"})
-            await until(problems, lambda seen: seen == ())
+            await until(problems, equal_to(()))
     assert "request.failed" in (plan.directory / f"{plan.nodes[0].name}.log").read_text()

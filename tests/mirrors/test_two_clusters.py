@@ -100,7 +100,7 @@ async def test_topics_partitions_and_configs_follow(source, copy):
     assert await admin.topic_configs("orders") == {"max.message.bytes": "5000", "retention.ms": "999000000"}
 
     await source.kraft("configs unset --topic orders max.message.bytes")
-    await until(lambda: admin.topic_configs("orders"), lambda seen: seen == {"retention.ms": "999000000"})
+    await until(lambda: admin.topic_configs("orders"), equal_to({"retention.ms": "999000000"}))
     for change in (
         "alter orders --partitions 3",
         "truncate orders --partition 1 --before-offset 1 --execute",
@@ -166,16 +166,16 @@ async def test_a_group_without_a_coordinator_at_the_source_is_not_taken_for_dele
         await source.kraft("topics create orders -p 1 --replication-factor 2")
         await source.kraft("groups reset billing --topic orders --to beginning --execute")
         await copy.mirror(source)
-        await until(shown, lambda seen: seen == (["billing"], []))
+        await until(shown, equal_to((["billing"], [])))
 
         coordinator = source.nodes.processes[(await source.client.leader("__consumer_offsets", 0)).node_id]
         await coordinator.kill()
         await until(shown, lambda found: "coordinator of group 'billing'" in " ".join(found[1]))
 
         await coordinator.start(PATIENCE)
-        await until(shown, lambda seen: seen == (["billing"], []))
+        await until(shown, equal_to((["billing"], [])))
         await source.kraft("groups delete billing --execute")
-        await until(shown, lambda seen: seen == ([], []))
+        await until(shown, equal_to(([], [])))
 
 
 async def test_acls_and_quotas_follow_and_spare_the_clusters_own(source, copy):
@@ -196,7 +196,7 @@ async def test_acls_and_quotas_follow_and_spare_the_clusters_own(source, copy):
     for user in ("both", "theirs"):
         await source.kraft(f"acls delete --principal {user} --execute")
         await source.kraft(f"quotas delete --user {user} producer_byte_rate")
-    await until(shown, lambda seen: seen == [False, True] * 2)
+    await until(shown, equal_to([False, True] * 2))
     assert "both" not in str((await copy.json("acls list"), await copy.json("quotas list")))
 
 
@@ -217,7 +217,7 @@ async def test_a_problem_stops_only_its_topic(source, copy):
     await copy.mirror(source)
 
     expected = {"deleted": "deleted", "recreated": "recreated", "taken": "topic-exists"}
-    await until(copy.problems, lambda seen: seen == expected)
+    await until(copy.problems, equal_to(expected))
     await copy.has("orders", {3: b"x", 4: b"y"})
     assert [await copy.values(name) for name in expected] == [{0: b"first"}] * 2 + [{0: b"own"}]
     await copy.has("passed", {2: b"y"})
@@ -229,7 +229,7 @@ async def test_a_problem_stops_only_its_topic(source, copy):
     await copy.kraft("topics delete recreated taken --execute")
     await copy.promote("deleted")
     await copy.has("recreated", {0: b"x", 1: b"y"})
-    await until(copy.problems, lambda seen: seen == {})
+    await until(copy.problems, equal_to({}))
 
 
 async def test_a_cluster_mirrors_neither_itself_nor_its_own_mirror(source, copy):
@@ -238,7 +238,7 @@ async def test_a_cluster_mirrors_neither_itself_nor_its_own_mirror(source, copy)
     await copy.mirror(source)
     await copy.has("orders", {2: b"c"})
     await source.mirror(copy)
-    await until(source.problems, lambda seen: seen == {"orders": "circle"})
+    await until(source.problems, equal_to({"orders": "circle"}))
     assert not (await source.append("orders", b"d")).error_code
 
 
@@ -255,7 +255,7 @@ async def test_a_reversal_truncates_the_old_sides_own_records(source, copy):
     compared = await source.call(COMPARE_MIRROR, ComparedRange(MIRROR, "orders", 0, 0, 4))
     assert compared == RangeComparison(3, equal=3, differs=True)
     await source.call(TRUNCATE_MIRROR_TOPIC, TopicTruncation(MIRROR, "orders"))
-    await until(source.problems, lambda seen: seen == {"orders": "diverged"})
+    await until(source.problems, equal_to({"orders": "diverged"}))
     await source.call(TRUNCATE_MIRROR_TOPIC, TopicTruncation(MIRROR, "orders", {0: 3}))
     await source.has("orders", {2: b"c", 3: b"new"})
     (kept,) = source.nodes.plan.directory.rglob("*.cut-stray/*.log")

@@ -107,7 +107,7 @@ def test_a_copy_begins_at_a_far_start_inside_a_batch():
     bench.answer(b"", far + 2, start=far + 1)
     bench.replicate()
     bench.restart(2)
-    assert [(bench.partition(number).log.start_offset, bench.offsets(number)) for number in (1, 2)] == [
+    assert [(bench.partition(broker).log.start_offset, bench.offsets(broker)) for broker in (1, 2)] == [
         (far + 1, [far])
     ] * 2
 
@@ -266,7 +266,7 @@ def test_a_copy_goes_on_at_the_start_of_a_source_that_has_passed_it(policy, firs
     bench.replicate()
     bench.answer(b"", end=7, start=5, now_ms=later_ms)
     bench.replicate()
-    logs = [bench.partition(number).log for number in (1, 2, 3)]
+    logs = [bench.partition(broker).log for broker in (1, 2, 3)]
     assert [(log.start_offset, log.end_offset) for log in logs] == [(5, 7)] * 3
     assert bench.skipped == [skipped]
 
@@ -306,7 +306,7 @@ def test_a_cluster_below_level_12_that_counts_producers_from_0_ends_transactions
         {"schemas_topic": "t" * 250},
         {"topics": ("t",) * 5001},
     ],
-    ids=lambda setting: next(iter(setting)),
+    ids=lambda settings: next(iter(settings)),
 )
 def test_settings_have_limits(settings):
     with pytest.raises(KafkaError) as refused:

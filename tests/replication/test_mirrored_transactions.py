@@ -87,7 +87,7 @@ def test_a_transaction_with_a_record_left_stays_open():
     for _ in range(2):
         bench.replicate()
         bench.answer(b"", end=2, start=1)
-    assert [bench.partition(number).log.last_stable_offset(2) for number in (1, 2, 3)] == [1] * 3
+    assert [bench.partition(broker).log.last_stable_offset(2) for broker in (1, 2, 3)] == [1] * 3
 
 
 @pytest.mark.parametrize("first", [2, 4], ids=["at the start", "after compacted offsets"])

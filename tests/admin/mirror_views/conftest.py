@@ -28,6 +28,6 @@ async def troubled(sites: Sites, offline_cli) -> Sites:
     await sites.source.scraped.commit("billing", "orders", 1)
     await sites.put()
     await sites.copied(orders=3)
-    await until(lambda: committed(sites.copy, "billing"), lambda seen: seen == [1])
+    await until(lambda: committed(sites.copy, "billing"), equal_to([1]))
     await sites.copy.scraped.until(lambda samples: sum(samples("kraft_mirror_problems")) == 1)
     return sites
