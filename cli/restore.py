@@ -44,6 +44,7 @@ from metadata.configs.restore_keys import (
 )
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.backups.choice import choose_catalog, means_newest, number_in, time_of
+from replication.backups.kept_points import find_kept, is_point_name
 from replication.backups.names import CatalogName
 
 CHOICE_FILE: Final = "restore.json"
@@ -167,17 +168,22 @@ def _answer(pipe: Connection, parent: int, config: NodeConfig, url: str, at: str
 
 async def _check_backup(config: NodeConfig, url: str, at: str) -> _Checked:
     named, number = CatalogName.parse(at), number_in(at)
-    is_time = named is None and number is None and not means_newest(at)
+    is_time = named is None and number is None and not means_newest(at) and not is_point_name(at)
     at_ms = _time_ms(at) if is_time else None
     configuration = BrokerConfiguration(config.node_id, config.static, secrets=config.secrets)
     settings = configuration.store_settings(EMPTY_IMAGE)
     store = await open_store(url, settings)
-    names = await list_catalogs(store)
+    names = await list_catalogs(store, with_kept=True)
+    if is_point_name(at):
+        named = find_kept(url, names, at)
     name = named or choose_catalog(url, names, at_ms=at_ms, number=number)
     without_secrets = bool(config.settings[WITHOUT_SECRETS])
     point = await open_point(store, names, name, settings.get(SECRETS_KEY), without_secrets=without_secrets)
-    if name.number < (kept := point.newest.bucket.expired_below):
-        raise BucketError(f"the restore point {name.number} has expired. Use --at {kept} or later")
+    bucket = point.newest.bucket
+    if bucket.has_expired(str(name), name.number):
+        raise BucketError(
+            f"the restore point {name.number} has expired. Use --at {bucket.expired_below} or later"
+        )
     if not config.settings[WITHOUT_SECURITY]:
         _check_security(config, point.image)
     warnings, authority = list(_warnings(name)), None

@@ -567,6 +567,10 @@ class BucketDamage(msgspec.Struct, frozen=True):
     """The local start of the leader that has checked the range. That leader cannot mend lower offsets."""
 
 
+KEPT_MARK = ".kept-"
+"""Stands before the name of a kept restore point, in the name of its catalog."""
+
+
 class BucketRecord(msgspec.Struct, frozen=True):
     """The cluster's bucket, and the catalogs that count. Catalogs go by the names of their objects."""
 
@@ -579,11 +583,15 @@ class BucketRecord(msgspec.Struct, frozen=True):
     restore_point: str = ""
     """The newest whole catalog, if there is one."""
     expired_below: int = 0
-    """Catalogs with a lower number may lack their objects."""
+    """Catalogs with a lower number may lack their objects: see `has_expired`."""
     revivals: tuple[str, ...] = ()
     """The catalogs in which restored topics first appear, with objects that their predecessors lack."""
     damage: tuple[BucketDamage, ...] = ()
     """The damage that brokers have found, and that no later check has refuted. Needs level 12."""
+
+    def has_expired(self, catalog: str, number: int) -> bool:
+        """Whether a catalog may lack its objects. Kept points and the newest whole catalog never expire."""
+        return number < self.expired_below and catalog != self.restore_point and KEPT_MARK not in catalog
 
 
 class RestoredTopicRecord(msgspec.Struct, frozen=True):

@@ -20,7 +20,7 @@ from kraft.server.broker.bucket.rounds import member
 from kraft.server.broker.bucket.rounds import round as rounds
 from kraft.server.broker.bucket.upkeep import expiry
 from kraft.server.broker.bucket.upload import uploader
-from kraft.server.object_store import catalog_writing
+from kraft.server.object_store import catalog_writing, repacking
 from logstore.remote import building, spans
 from logstore.remote.reads import cache
 from logstore.remote.upload import basis, growth, merging, packing
@@ -31,6 +31,7 @@ from metadata.configs.bucket_keys import (
     VERIFY_BYTES,
     VERIFY_INTERVAL,
 )
+from replication.backups import expiry as expiry_rules
 
 EVENTS, FLEETING, SCRATCH, ACCOUNTS, TASKS = "events", "fleeting", "scratch", key_writers.TOPIC, "tasks"
 WORKLOADS = {EVENTS: 0.85, FLEETING: 0.4, SCRATCH: 0.3, ACCOUNTS: 0.5, TOPIC: 0.45, TASKS: 0.3}
@@ -87,7 +88,8 @@ SMALL_LIMITS: tuple[Replacement, ...] = (
     (rounds, "UPLOAD_BUDGET", UPLOAD_BUDGET),
     (catalog_writing, "SMALLEST_BASE", 1200),
     (building, "SYNCED_BYTES", 1500),
-    (expiry, "MIN_ROUNDS_PER_RUN", 1),
+    (expiry_rules, "MIN_ROUNDS_PER_PERIOD", 2),
+    (repacking, "COPIES_PER_STEP", 12),
     (expiry, "NAMES_PER_DELETE", 8),
     (problems, "ENDS_AFTER_SUCCESS", 2.0),
     (problems, "ENDS_UNASKED", 4.0),

@@ -44,6 +44,15 @@ def split(data: Buffer) -> list[bytes]:
     return [bytes(data[position : position + header.size]) for position, header in headers(data)]
 
 
+def _is_remainder(batch: bytes, original: bytes, start: int) -> bool:
+    """Whether `batch` is `original` without some records below `start`, as repacking leaves it."""
+    if batch == original or read_header(batch).next_offset != read_header(original).next_offset:
+        return False
+    left, records = stored_records([batch]), stored_records([original])
+    is_tail = left == records[len(records) - len(left) :]
+    return is_tail and all(record in left for record in records if record.offset >= start)
+
+
 def local_batches(log: Log, offset: int, end: int) -> list[bytes]:
     """The batches on a disk, from `offset` or the local start."""
     return list(batches_of(log, max(offset, log.local_start_offset), end).values())
@@ -235,7 +244,11 @@ class PartitionLedger:
         """The mistakes in a copy of a range. See `lost_keys` for the gaps of a compacted log."""
         if end > branch.end:
             yield f"ends at {end}, and only {branch.end} is committed"
-        elif batches != (expected := branch.between(start, end)):
+            return
+        expected = branch.between(start, end)
+        if batches and expected and _is_remainder(batches[0], expected[0], start):
+            expected[0] = batches[0]
+        if list(batches) != expected:
             offsets = [read_header(each).base_offset for each in batches]
             if offsets != sorted(set(offsets)):
                 yield f"has batches out of order: {offsets}"

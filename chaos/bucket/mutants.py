@@ -113,14 +113,16 @@ async def _delete_once(delete: _Original, *args: Any) -> None:
         await delete(*args)
 
 
-async def _delete_known(delete: _Original, store: ObjectStore, plan: ExpiryPlan, reached: set[str]) -> None:
+async def _delete_known(
+    delete: _Original, store: ObjectStore, plan: ExpiryPlan, reached: set[str], *args: Any
+) -> None:
     unknown = {each.name async for each in store.list("data")}
     for name in plan.expired:
         logs = (await read_catalog(store, str(name))).remote_logs()
         unknown -= {
             each.object_name async for each in reached_extents(partial(read_extent, [store]), logs, set())
         }
-    await delete(store, plan, reached | unknown)
+    await delete(store, plan, reached | unknown, *args)
 
 
 def _only_take_notes(begin: _Original, hold: WatermarkHold, *args: Any) -> Any:

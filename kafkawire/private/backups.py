@@ -50,6 +50,8 @@ class TopicInBucket(msgspec.Struct, frozen=True):
     is_restoring: bool = False
     needs_origin: str | None = None
     """The backup from which a restored topic still reads."""
+    is_left_out: bool = False
+    """Whether the topic has `backup.enable=false`."""
 
 
 class BackupStatus(msgspec.Struct, frozen=True):
@@ -68,6 +70,10 @@ class BackupStatus(msgspec.Struct, frozen=True):
     """Only the topics that the caller may describe."""
     ended: BackupEnd | None = None
     """Set if the cluster, or the cluster from which it was restored, had a backup, and `url` is None."""
+    forgets_within_ms: int | None = None
+    """The time within which a removed record leaves the bucket, except for the kept points that have it."""
+    schedule: dict[str, int] = {}
+    """The number of points that the schedule keeps, by period, such as `daily`."""
 
 
 class CreateBackup(msgspec.Struct, frozen=True):

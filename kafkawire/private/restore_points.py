@@ -1,4 +1,4 @@
-"""The calls that list, verify and repair restore points. A broker reads only its cluster's own bucket."""
+"""The calls that list, keep, verify and repair restore points. A broker reads only its own bucket."""
 
 from __future__ import annotations
 
@@ -29,6 +29,13 @@ class DeletedTopic(msgspec.Struct, frozen=True):
     last_point: RestorePoint
 
 
+class KeptPoint(msgspec.Struct, frozen=True):
+    """A restore point that does not expire. A user or the schedule has given the name."""
+
+    name: str
+    restore_point: RestorePoint
+
+
 class PointList(msgspec.Struct, frozen=True):
     """The chosen `points`, the newest first. The other fields are about all restore points."""
 
@@ -42,6 +49,8 @@ class PointList(msgspec.Struct, frozen=True):
     """The data beyond `last_whole`."""
     deleted_topics: tuple[DeletedTopic, ...] = ()
     """The latest deletions, the newest first. Only the topics that the caller may describe."""
+    kept: tuple[KeptPoint, ...] = ()
+    """All kept points, the newest first."""
 
 
 class PointChoice(msgspec.Struct, frozen=True):
@@ -59,6 +68,8 @@ class PointTopic(msgspec.Struct, frozen=True):
     records: int
     size: int
     behind: int
+    is_left_out: bool = False
+    """Whether the topic had `backup.enable=false`, so that the point has none of its records."""
 
 
 class PointContent(msgspec.Struct, frozen=True):
@@ -153,6 +164,31 @@ class Copies(msgspec.Struct, frozen=True):
 COMPARE_COPIES: Final = PrivateCall(
     "backups.compare_copies", CopiesQuery, Copies, AclOperation.DESCRIBE, changes=False
 )
+
+
+class KeepPoint(msgspec.Struct, frozen=True):
+    """Keeps the restore point `number` under a name. Repeat the call until the reply `is_done`."""
+
+    name: str
+    number: int
+
+
+class ReleasePoint(msgspec.Struct, frozen=True):
+    """Lets a kept point go. Repeat the call until the reply `is_done`. An unknown name is no error."""
+
+    name: str
+
+
+class KeptReply(msgspec.Struct, frozen=True):
+    """The reply comes within some seconds, whether or not the work is done."""
+
+    is_done: bool = False
+
+
+KEEP_POINT: Final = PrivateCall("backups.keep", KeepPoint, KeptReply, AclOperation.ALTER, changes=True)
+RELEASE_POINT: Final = PrivateCall(
+    "backups.release", ReleasePoint, KeptReply, AclOperation.ALTER, changes=True
+)
 LIST_POINTS: Final = PrivateCall(
     "backups.list_points", PointQuery, PointList, AclOperation.DESCRIBE, changes=False
 )
@@ -178,4 +214,6 @@ POINT_CALLS: Final[tuple[PrivateCall[Any, Any], ...]] = (
     DESCRIBE_POINT,
     VERIFY_POINT,
     REPAIR_BACKUP,
+    KEEP_POINT,
+    RELEASE_POINT,
 )

@@ -25,6 +25,10 @@ class MissingObjectError(BucketError):
     """The bucket has no object of that name."""
 
 
+class StoreFullError(BucketError):
+    """The store has refused an object for lack of space."""
+
+
 class DamagedObjectError(BucketError):
     """An object is too short, or differs from its checksum."""
 

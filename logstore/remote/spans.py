@@ -120,12 +120,13 @@ def folded(spans: Sequence[Span], add: AddExtent) -> tuple[Span, ...]:
     for _, neighbours in groupby(spans, key=lambda span: span.height):
         run = list(neighbours)
         paged = (len(run) - 1) // SPANS_PER_PAGE * SPANS_PER_PAGE
-        result += [_page(run[at : at + SPANS_PER_PAGE], add) for at in range(0, paged, SPANS_PER_PAGE)]
+        result += [page_of(run[at : at + SPANS_PER_PAGE], add) for at in range(0, paged, SPANS_PER_PAGE)]
         result += run[paged:]
     return tuple(result) if len(result) == len(spans) else folded(result, add)
 
 
-def _page(spans: Sequence[Span], add: AddExtent) -> Span:
+def page_of(spans: Sequence[Span], add: AddExtent) -> Span:
+    """A new index page for neighbouring spans of one height."""
     aborted_from = (each.aborted_from for each in spans if each.aborted_from is not None)
     return Span(
         spans[0].base_offset,

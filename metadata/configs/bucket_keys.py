@@ -27,8 +27,20 @@ BACKUP_RETENTION: Final = "backup.retention.ms"
 LAST_ROUND_TIMEOUT: Final = "backup.last.round.timeout.ms"
 VERIFY_INTERVAL: Final = "backup.verify.interval.ms"
 VERIFY_BYTES: Final = "backup.verify.bytes"
+KEEP_PERIODS: Final = {
+    "hourly": "hours",
+    "daily": "days",
+    "weekly": "weeks",
+    "monthly": "months",
+    "yearly": "years",
+}
 
 SHORTEST_SECRETS_KEY: Final = 16
+
+
+def keep_key(period: str) -> str:
+    """The key of the schedule for one of the KEEP_PERIODS."""
+    return f"backup.keep.{period}"
 
 
 def parse_options(text: str) -> dict[str, str]:
@@ -188,6 +200,18 @@ BUCKET: Final = (
         Between(0, LONG_MAX),
         update=UpdateMode.CLUSTER_WIDE,
         since=Level.CHECKED_BACKUPS,
+    ),
+    *(
+        broker_setting(
+            keep_key(period),
+            ConfigType.INT,
+            0,
+            f"Ours. Keeps the first restore point of each of so many {unit}, beyond `backup.retention.ms`.",
+            Between(0, 1000),
+            update=UpdateMode.CLUSTER_WIDE,
+            since=Level.CHECKED_BACKUPS,
+        )
+        for period, unit in KEEP_PERIODS.items()
     ),
 )
 

@@ -32,6 +32,7 @@ TIMESTAMP_TYPES: Final = ("CreateTime", "LogAppendTime")
 CLEANUP_POLICIES: Final = ("compact", "delete")
 
 KEEPS_UNFINISHED_TASKS: Final = "retention.keep.unfinished.tasks"
+BACKUP_ENABLE: Final = "backup.enable"
 
 RETENTION: Final = (
     ConfigKey(
@@ -69,6 +70,14 @@ RETENTION: Final = (
         "Keeps records beyond `retention.ms` until each share group of the topic has finished them. A topic "
         "without a share group keeps all records. `retention.bytes` still applies. Not in Kafka.",
         since=Level.KEPT_TASKS,
+    ),
+    ConfigKey(
+        BACKUP_ENABLE,
+        _BOOLEAN,
+        True,
+        "With `false`, the backup has the topic's configs, and none of its records. Not in Kafka.",
+        hides_default=True,
+        since=Level.CHECKED_BACKUPS,
     ),
     ConfigKey(
         "file.delete.delay.ms",

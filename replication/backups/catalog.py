@@ -77,9 +77,23 @@ class Catalog(msgspec.Struct, frozen=True):
         topic = self.topics.get(key[0])
         return topic.partitions[key[1]] if topic is not None and key[1] < len(topic.partitions) else None
 
+    def restored_log(self, key: TopicIdPartition) -> RemoteLog:
+        """The log that a restore builds. A topic that was left out is empty, and keeps its offsets."""
+        topic = self.topics.get(key[0])
+        if topic is not None and topic.left_out_ends is not None and key[1] < len(topic.left_out_ends):
+            end = topic.left_out_ends[key[1]]
+            return RemoteLog(start_offset=end, end_offset=end)
+        return self.remote_log(key) or RemoteLog()
+
+    def keyed_logs(self) -> Iterator[tuple[TopicIdPartition, RemoteLog]]:
+        """The remote logs of all topics, each with its partition."""
+        for topic_id, topic in self.topics.items():
+            for index, log in enumerate(topic.partitions):
+                yield (topic_id, index), log
+
     def remote_logs(self) -> Iterator[RemoteLog]:
         """The remote logs of all topics."""
-        return (each for topic in self.topics.values() for each in topic.partitions)
+        return (log for topic in self.topics.values() for log in topic.partitions)
 
 
 class _Differences(msgspec.Struct, array_like=True):

@@ -19,6 +19,7 @@ import msgspec
 
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.steps import Steps
+from metadata.controller.settings.tiering import is_left_out
 from metadata.delta import MetadataDelta
 from metadata.image import MetadataImage, PartitionImage, TopicImage
 from replication.backups.cuts import PartitionCut
@@ -51,6 +52,8 @@ class Cut(NamedTuple):
     image: MetadataImage
     by_leader: dict[int, dict[TopicIdPartition, PartitionCut]]
     behind: dict[TopicIdPartition, Obstacle]
+    left_out_ends: Mapping[TopicIdPartition, int] = {}
+    """The known end offsets of the partitions with `backup.enable=false`, which are never behind."""
 
 
 class Moment:
@@ -86,10 +89,16 @@ class Moment:
 
 def judge(image: MetadataImage, notes: Mapping[int, Notes], held: Collection[int]) -> Steps[Cut]:
     """The cut that these notes give. The notes of the brokers in `held` are from the moment of `image`."""
-    cut = Cut(image, {}, {})
+    left_out_ends: dict[TopicIdPartition, int] = {}
+    cut = Cut(image, {}, {}, left_out_ends)
     for topic, index, partition in image.topics.partitions():
         key, leader = (topic.topic_id.bytes, index), partition.leader
         found = _find(topic, key, partition, notes.get(leader))
+        if is_left_out(image.configs.topic(topic.name)):
+            if isinstance(found, PartitionCut):
+                left_out_ends[key] = found.end_offset
+            yield
+            continue
         if isinstance(found, PartitionCut):
             cut.by_leader.setdefault(leader, {})[key] = found
         if isinstance(found, Obstacle):

@@ -9,16 +9,19 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
+from metadata.records import KEPT_MARK
+
 OWNERS: Final = "owners"
 CATALOGS: Final = "catalogs"
 DATA: Final = "data"
 
-_CATALOG: Final = re.compile(rf"{CATALOGS}/([0-9]{{12}})-([0-9]{{1,15}})-([0-9a-z]+)\.(whole|partial)")
+_TOKEN: Final = rf"[0-9a-z]+(?:{re.escape(KEPT_MARK)}[0-9a-z_-]+)?"
+_CATALOG: Final = re.compile(rf"{CATALOGS}/([0-9]{{12}})-([0-9]{{1,15}})-({_TOKEN})\.(whole|partial)")
 _DATA: Final = re.compile(rf"{DATA}/([0-9]{{12}})-[0-9a-z]+")
 
 
 class CatalogName(NamedTuple):
-    """What a listing says of a catalog. A whole catalog is a restore point of the cluster."""
+    """The parts of a catalog's object name. A whole catalog is a restore point of the cluster."""
 
     number: int
     time_ms: int
@@ -28,6 +31,15 @@ class CatalogName(NamedTuple):
     def __str__(self) -> str:
         kind = "whole" if self.is_whole else "partial"
         return f"{CATALOGS}/{self.number:012}-{self.time_ms}-{self.token}.{kind}"
+
+    @property
+    def kept_as(self) -> str:
+        """The name of the kept point whose catalog this is, or empty."""
+        return self.token.partition(KEPT_MARK)[2]
+
+    def kept_copy(self, token: str, name: str) -> CatalogName:
+        """The name for a copy of this catalog, which is kept as `name`. `token` must be new."""
+        return self._replace(token=f"{token}{KEPT_MARK}{name}")
 
     @classmethod
     def parse(cls, name: str) -> CatalogName | None:

@@ -11,7 +11,8 @@ from msgspec.structs import replace
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.steps import Steps
 from logstore.remote.remote_log import RemoteLog
-from metadata.image import EMPTY_IMAGE, MetadataImage
+from metadata.controller.settings.tiering import is_left_out
+from metadata.image import EMPTY_IMAGE, MetadataImage, TopicImage
 from metadata.records import RemoveTopicRecord
 from metadata.replay import replay
 from replication.backups.catalog import Catalog, CatalogTopic
@@ -124,6 +125,10 @@ def catalog_topics(
     topics, pending = {}, pending_topics(cut, before)
     for topic in cut.image.topics:
         topic_id, logs, behind = topic.topic_id.bytes, [], []
+        if is_left_out(cut.image.configs.topic(topic.name)):
+            topics[topic_id] = _left_out_topic(cut, before, topic)
+            yield
+            continue
         for index in range(len(topic.partitions)):
             logs.append(remote_log((topic_id, index)) or RemoteLog())
             if (topic_id, index) in cut.behind:
@@ -131,6 +136,16 @@ def catalog_topics(
             yield
         topics[topic_id] = CatalogTopic(topic.name, tuple(logs), tuple(behind), topic_id in pending)
     return topics
+
+
+def _left_out_topic(cut: Cut, before: Catalog | None, topic: TopicImage) -> CatalogTopic:
+    """A topic without records. Its end offsets keep the groups' offsets valid after a restore."""
+    ends = []
+    for index in range(len(topic.partitions)):
+        key = topic.topic_id.bytes, index
+        last_known = 0 if before is None else before.restored_log(key).end_offset
+        ends.append(cut.left_out_ends.get(key, last_known))
+    return CatalogTopic(topic.name, (RemoteLog(),) * len(ends), left_out_ends=tuple(ends))
 
 
 def has_progress(before: Catalog | None, topics: Mapping[bytes, CatalogTopic]) -> bool:

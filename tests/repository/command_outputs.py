@@ -64,7 +64,9 @@ mirrors reverse: old --to {source} --execute
 mirrors delete: old
 backups status:  # needs a bucket
 backups create: --execute
+backups keep: sample --execute
 backups list:
+backups release: sample --execute --yes
 backups describe:
 backups verify:
 backups repair: --execute

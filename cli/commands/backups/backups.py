@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from msgspec.structs import asdict, replace
 
@@ -14,8 +14,9 @@ from cli.frame.execution import DEGRADED
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from kafkawire.private.backups import RESTORE_TOPIC, RestorePoint, RestoreTopic
-from kafkawire.private.restore_points import PointChoice, PointQuery
+from kafkawire.private.restore_points import KeptPoint, PointChoice, PointQuery
 from kraft.admin.operations.backups.changes import OnLook, create_restore_point, wait_until_restored
+from kraft.admin.operations.backups.kept import keep_point, kept_points, release_point, require_kept
 from kraft.admin.operations.backups.points import BrokerReader, PointReader, Verification, verify_point
 from kraft.admin.operations.backups.repair import ask_for_repair
 from kraft.admin.operations.backups.status import (
@@ -33,6 +34,8 @@ from kraft.admin.operations.topics.sizes import replica_sizes
 from kraft.admin.operations.units import format_duration, parse_duration_ms
 from kraft.process.clock import SystemClock
 from kraft.process.complaints import FAILURE
+from logstore.remote.extents import BucketError
+from replication.backups.kept_points import check_new_name, is_point_name
 
 noun = Noun()
 
@@ -50,7 +53,11 @@ async def status(session: Invocation) -> int:
     on_disks, summary = Counter[str](), summary_of(found)
     for (topic, _), sizes in (await replica_sizes(session.target)).sizes.items() if found.topics else ():
         on_disks[topic] += sum(sizes.values())
-    session.show(found, lambda: views.status(found, on_disks), (each.name for each in found.topics))
+    kept = None
+    if summary and not problem_lines(found.problems):  # otherwise the store may not answer
+        with suppress(OperationError):
+            kept = await kept_points(BrokerReader(session.target))
+    session.show(found, lambda: views.status(found, on_disks, kept), (each.name for each in found.topics))
     if summary and found.lacks_secrets:
         session.warn(_NO_KEY)
     return DEGRADED if problem_lines(found.problems) or (summary and summary.is_overdue) else 0
@@ -119,6 +126,76 @@ async def _reader(
     return BrokerReader(session.target)
 
 
+def _without_name(at: str | None) -> PointChoice | None:
+    """The meaning of --at. None for the name of a kept point, which only the bucket can resolve."""
+    return None if is_point_name(at or "") else options.point_choice(at)
+
+
+async def _named(reader: PointReader, at: str | None) -> PointChoice:
+    try:
+        return PointChoice((await require_kept(reader, at or "")).restore_point.number)
+    except OperationError as error:
+        if error.kind is FailureKind.NOT_FOUND:
+            error.reason = f"{at!r} is not a time, and no restore point is kept under that name"
+        raise
+
+
+@noun.command(
+    "keep",
+    task="keep the restore point {name!r}",
+    changes=True,
+    previews=True,
+    examples=["kraft backups keep before-upgrade --execute  # needs a bucket"],
+)
+async def keep(
+    session: Invocation, name: options.KeptName, at: options.KeptAt = None, wait: options.Wait = "2m"
+) -> None:
+    """Keep a restore point under a name, until you release it. Shows a preview without --execute.
+
+    The name then works as --at. The keys backup.keep.daily and backup.keep.monthly keep points by a schedule.
+    """
+    patience, choice, target = parse_duration_ms(wait) / 1000, _without_name(at), session.target
+    try:
+        check_new_name(name)
+    except BucketError as error:
+        raise OperationError(FailureKind.INVALID, str(error)) from None
+    await require_bucket(target)
+    reader, point = BrokerReader(target), None
+    if at is not None:
+        point = (await reader.describe(choice or await _named(reader, at))).restore_point
+    for kept in await kept_points(reader):
+        if kept.name == name and kept.restore_point != point:
+            reason = f"restore point {kept.restore_point.number} is already kept as {name}"
+            raise OperationError(FailureKind.CONFLICT, reason, "Choose another name, or release that point.")
+    subject = "a new restore point" if point is None else f"restore point {views.point_text(point)}"
+    if not session.proceeds(f"keep {subject} as {name}", Impact.ADDS):
+        return
+    point = point or await _create(session, patience)
+    await keep_point(target, name, point.number)
+    line = f"Restore point {views.point_text(point)} is kept as {name}."
+    session.show(KeptPoint(name, point), lambda: [line], [name])
+
+
+@noun.command(
+    "release",
+    task="release the restore point {name!r}",
+    changes=True,
+    previews=True,
+    examples=["kraft backups release before-upgrade --execute  # needs a bucket"],
+)
+async def release(session: Invocation, name: options.KeptName) -> None:
+    """Stop keeping a restore point. Shows a preview without --execute.
+
+    A point that is older than backup.retention.ms is gone at once, and the next expiry deletes its objects.
+    """
+    await require_bucket(session.target)
+    kept = await require_kept(BrokerReader(session.target), name)
+    subject = f"{name}, which is restore point {views.point_text(kept.restore_point)}"
+    if session.proceeds(f"release {subject}", Impact.DESTROYS):
+        await release_point(session.target, name)
+        session.show(kept, lambda: [f"Released {subject}."], [name])
+
+
 @noun.command(
     "list",
     task="list the restore points",
@@ -136,7 +213,7 @@ async def list_all(
     config: options.Config = None,
     assignments: options.Assignments = None,
 ) -> None:
-    """List the newest restore points. Without a URL, a broker reads its cluster's bucket.
+    """List the newest and the kept restore points. Without a URL, a broker reads its cluster's bucket.
 
     In a partial point, some partitions are from an earlier moment. For a whole cluster, only its number
     chooses such a point. The deleted topics follow, each with its last point.
@@ -162,8 +239,9 @@ async def describe(
     assignments: options.Assignments = None,
 ) -> None:
     """Show the topics of one restore point. Without a URL, a broker reads its cluster's bucket."""
-    choice = options.point_choice(at)
-    content = await (await _reader(session, url, config, assignments)).describe(choice)
+    choice = _without_name(at)
+    reader = await _reader(session, url, config, assignments)
+    content = await reader.describe(choice or await _named(reader, at))
     session.show(content, lambda: views.description(content), (each.name for each in content.topics))
 
 
@@ -188,8 +266,9 @@ async def verify(
 
     Without a URL, a broker reads its cluster's bucket.
     """
-    choice = options.point_choice(at)
-    found = await _verify(session, await _reader(session, url, config, assignments), choice, topics)
+    choice = _without_name(at)
+    reader = await _reader(session, url, config, assignments)
+    found = await _verify(session, reader, choice or await _named(reader, at), topics)
     session.warn(*found.warnings)
     session.show(found, lambda: views.verification(found), sorted({it.object_name for it in found.damages}))
     return FAILURE if found.damages else 0
@@ -252,7 +331,9 @@ async def restore(
     topic's newer records in the bucket, and other topics that have had the name.
     `kraft-node run --init --restore URL` restores a whole cluster.
     """
-    patience, choice, target = parse_duration_ms(wait) / 1000, options.point_choice(at), session.target
+    patience, choice, target = parse_duration_ms(wait) / 1000, _without_name(at), session.target
+    await require_bucket(target)
+    choice = choice or await _named(BrokerReader(target), at)
     asked = RestoreTopic(
         topic,
         topic if name is None else name,
@@ -261,7 +342,6 @@ async def restore(
         topic_id=topic_id,
         untiered=untiered,
     )
-    await require_bucket(target)
     if any(each.name == asked.name for each in await fetch_topics(target)):
         raise OperationError(
             FailureKind.CONFLICT, f"topic {asked.name!r} exists", "Choose a new name with --as."

@@ -31,7 +31,7 @@ At = Annotated[
     typer.Option(
         "--at",
         metavar="POINT",
-        help="A restore point's number, or a time like '2h ago' (default: the newest)",
+        help="A restore point's number or name, or a time like '2h ago' (default: the newest)",
     ),
 ]
 Before = Annotated[
@@ -49,6 +49,13 @@ TopicId = Annotated[
     str | None,
     typer.Option(
         "--id", metavar="ID", help="The topic's id, if several topics have had the name (default: the latest)"
+    ),
+]
+KeptName = Annotated[str, typer.Argument(metavar="NAME", help="The name of the kept point")]
+KeptAt = Annotated[
+    str | None,
+    typer.Option(
+        "--at", metavar="POINT", help="A restore point's number or name, or a time (default: a new point)"
     ),
 ]
 NewName = Annotated[

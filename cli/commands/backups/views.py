@@ -9,7 +9,7 @@ from cli.commands.backups.age import age_cell
 from cli.commands.topics.topic_views import records_cell
 from cli.terminal.tables import Block, Cell, Fields, Heading, Remark, Styled, Table, age, count, size
 from kafkawire.private.backups import BackupStatus, RestoredTopic, RestorePoint, TopicInBucket
-from kafkawire.private.restore_points import Damage, PointContent, PointList
+from kafkawire.private.restore_points import Damage, KeptPoint, PointContent, PointList
 from kraft.admin.operations.backups.points import Verification
 from kraft.admin.operations.backups.repair import RepairReport
 from kraft.admin.operations.backups.status import ENDED_LINES, TURN_ON, problem_lines, summary_of
@@ -25,7 +25,9 @@ def point_text(point: RestorePoint) -> str:
     return f"{point.number} of {format_time(point.time_ms)}{'' if point.is_whole else ' (partial)'}"
 
 
-def status(found: BackupStatus, on_disks: Mapping[str, int]) -> Iterator[Block]:
+def status(
+    found: BackupStatus, on_disks: Mapping[str, int], kept: Sequence[KeptPoint] | None = None
+) -> Iterator[Block]:
     """The newest restore point, a row for each topic, and the problems last."""
     problems = problem_lines(found.problems)
     if (summary := summary_of(found)) is None:
@@ -41,6 +43,10 @@ def status(found: BackupStatus, on_disks: Mapping[str, int]) -> Iterator[Block]:
                 "size": size(summary.size),
                 "interval": format_duration(found.interval_ms),
                 "kept for": format_duration(found.retention_ms),
+                "kept points": _kept_cell(kept),
+                "schedule": ", ".join(f"{number} {period}" for period, number in found.schedule.items())
+                or None,
+                "forgets within": found.forgets_within_ms and format_duration(found.forgets_within_ms),
             }
         )
     if rows := [
@@ -54,8 +60,15 @@ def status(found: BackupStatus, on_disks: Mapping[str, int]) -> Iterator[Block]:
         yield from (Styled(each, "red") for each in problems)
 
 
+def _kept_cell(kept: Sequence[KeptPoint] | None) -> Cell:
+    if kept is None:
+        return "unknown"
+    return f"{len(kept)}, the oldest of {format_time(kept[-1].restore_point.time_ms)}" if kept else "none"
+
+
 def _state(topic: TopicInBucket) -> Cell:
     notes = (
+        "left out" * topic.is_left_out,
         "restoring" * topic.is_restoring,
         f"{counted(topic.behind, 'partition')} behind" * bool(topic.behind),
         topic.needs_origin and f"needs {topic.needs_origin}",
@@ -83,6 +96,12 @@ def listing(found: PointList, now_ms: int) -> Iterator[Block]:
     )
     if len(rows) < found.total:
         yield Remark("--before TIME and --last N show others.")
+    if found.kept:
+        kept_rows = [
+            (kept.name, kept.restore_point.number, format_time(kept.restore_point.time_ms))
+            for kept in found.kept
+        ]
+        yield from ("", Table(("kept as", "point", "time"), kept_rows))
     yield from _choices(found)
 
 
@@ -120,6 +139,9 @@ def description(content: PointContent) -> Iterator[Block]:
     ]
     header = ("topic", "partitions", "records", "size", "partitions behind")
     yield from (Fields(fields), "", Table(header, rows, "No topics."))
+    left_out = [topic.name for topic in content.topics if topic.is_left_out]
+    if left_out:
+        yield Remark(f"The point has no records of {', '.join(left_out)}, because of backup.enable=false.")
     if content.newer is not None:
         yield Remark(_sentence(newer_data_line(content.restore_point, content.newer)))
 

@@ -21,6 +21,7 @@ from metadata.configs.keys import (
     value_of,
 )
 from metadata.configs.restore_keys import RESTORE_URL
+from metadata.configs.topic_keys import BACKUP_ENABLE
 from metadata.configs.types import LONG_MAX
 from metadata.configs.validation_keys import schema_rules
 from metadata.first_ids import counts_producers_from_zero
@@ -240,7 +241,7 @@ class BrokerConfiguration:
             hand_over_wait=HAND_OVER_WAIT,
             schema_rules=schema_rules(values),
         )
-        with_bucket = replace(replication, has_bucket=True)
+        with_bucket = replace(replication, has_bucket=bool(values[BACKUP_ENABLE]))
         resolved = _Resolved(sources, log, replace(log, keeps_manifest=True), replication, with_bucket)
         if len(self._by_overrides) > 2 * len(image.topics) + _MAX_STALE_SETTINGS:
             self._by_overrides.clear()

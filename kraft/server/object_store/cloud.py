@@ -19,7 +19,7 @@ from kraft.server.object_store.cloud_options import cloud_options
 from kraft.server.object_store.cloud_threads import start_threads
 from kraft.server.object_store.confirming import Receipt, WrongDigestError, put_confirmed
 from kraft.server.object_store.store import StoredObject, check_name
-from logstore.remote.extents import BucketError, MissingObjectError
+from logstore.remote.extents import BucketError, MissingObjectError, StoreFullError
 from metadata.configs.store_urls import StoreUrl
 
 T = TypeVar("T")
@@ -126,5 +126,7 @@ class CloudStore:
             raise MissingObjectError(f"{name} is missing in {self.url}")
         if failure.is_wrong_digest:
             raise WrongDigestError(f"cannot {verb} {self.url}: the request has changed on its way")
+        if failure.is_full:
+            raise StoreFullError(f"cannot {verb} {self.url}: {failure.cause(self._endpoint)}")
         kind = _PastEndError if failure.is_past_end else BucketError
         raise kind(f"cannot {verb} {self.url}: {failure.cause(self._endpoint)}")

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from metadata.configs.bucket_keys import ACCESS_KEY, ACCESS_SECRET, STORE_ENDPOINT, STORE_REGION
 
 _CREDENTIALS: Final = f"{ACCESS_KEY} and {ACCESS_SECRET}"
+_FULL: Final = "QuotaExceeded|StorageFull|507"
 _NO_BUCKET: Final = "NoSuchBucket|ContainerNotFound"
 _WRONG_DIGEST: Final = "BadDigest|InvalidDigest|SHA256Mismatch|ChecksumMismatch"
 
@@ -19,7 +20,7 @@ _REFUSALS: Final = (
     ),
     ("RequestTimeTooSkewed", "this machine's clock is wrong"),
     ("AuthorizationHeaderMalformed|PermanentRedirect", f"the region is wrong. Set {STORE_REGION}"),
-    ("QuotaExceeded|StorageFull|507", "the store is full"),
+    (_FULL, "the store is full"),
     ("InvalidObjectState|BlobArchived", "the object is archived. Remove the bucket's lifecycle rule"),
     ("AccessDenied|403", "the credentials have no permission for that"),
     ("SlowDown|ServerBusy|429", "the store throttles requests"),
@@ -57,6 +58,10 @@ class CloudFailure(NamedTuple):
     def is_missing_object(self) -> bool:
         lacks_something_else = re.search(_NO_BUCKET, self.code) or _TOKEN_REQUEST.search(self.text)
         return self.status == 404 and not lacks_something_else
+
+    @property
+    def is_full(self) -> bool:
+        return bool(re.search(_FULL, f"{self.status} {self.code}"))
 
     @property
     def is_past_end(self) -> bool:

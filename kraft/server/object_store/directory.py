@@ -17,7 +17,7 @@ from kafkawire.aliases import Buffer
 from kraft.server.object_store.store import StoredObject, check_name
 from kraft.server.object_store.threads import in_own_thread
 from kraft.system import files
-from logstore.remote.extents import BucketError, MissingObjectError
+from logstore.remote.extents import BucketError, MissingObjectError, StoreFullError
 from replication.backups.names import OWNERS
 
 T = TypeVar("T")
@@ -71,7 +71,8 @@ class DirectoryStore:
                 await asyncio.wait([running])  # a hanging thread keeps its place
                 return running.result()
         except OSError as error:
-            raise BucketError(f"cannot {verb} {self.url}: {_cause(error)}") from None
+            kind = StoreFullError if error.errno in (errno.ENOSPC, errno.EDQUOT) else BucketError
+            raise kind(f"cannot {verb} {self.url}: {_cause(error)}") from None
 
     def _ended(self, running: asyncio.Future[Any]) -> None:
         self._threads.release()

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from kafkawire.private.backups import RestorePoint
 from kafkawire.private.restore_points import (
+    KeptPoint,
     PointChoice,
     PointContent,
     PointList,
@@ -49,18 +50,19 @@ class Inspection:
     async def list_points(self, query: PointQuery) -> PointList:
         """A point for each number: the attempt that a restore would choose."""
         store = await self._open(self.url)
-        listing = await list_catalogs(store)
+        listing = await list_catalogs(store, with_kept=True)
         whole_last = sorted(listing, key=lambda each: each.is_whole)
         names = sorted({each.number: each for each in whole_last}.values(), reverse=True)
         chosen = [it for it in names if query.before_ms is None or it.time_ms <= query.before_ms]
         oldest = _point(names[-1]) if names else None
         listed = PointList(store.url, len(names), oldest, tuple(map(_point, chosen[: query.last])))
-        return await with_choices(store, listing, listed)
+        kept = (KeptPoint(name.kept_as, _point(name)) for name in reversed(listing) if name.kept_as)
+        return await with_choices(store, listing, replace(listed, kept=tuple(kept)))
 
     async def describe(self, choice: PointChoice, expected: CatalogName | None = None) -> PointContent:
         """The topics of the catalog that a restore would choose, if the `expected` catalog were there."""
         store = await self._open(self.url)
-        names = [*await list_catalogs(store), *filter(None, [expected])]
+        names = [*await list_catalogs(store, with_kept=True), *filter(None, [expected])]
         name = choose_catalog(store.url, names, at_ms=choice.at_ms, number=choice.number)
         catalog = await _read(store, str(name))
         saved = (each for each in catalog.topics.values() if not each.is_pending)
@@ -132,4 +134,5 @@ def _point(name: CatalogName) -> RestorePoint:
 def _topic(topic: CatalogTopic) -> PointTopic:
     logs = topic.partitions
     records = sum(each.end_offset - each.start_offset for each in logs)
-    return PointTopic(topic.name, len(logs), records, sum(each.size for each in logs), len(topic.behind))
+    size, is_left_out = sum(log.size for log in logs), topic.left_out_ends is not None
+    return PointTopic(topic.name, len(logs), records, size, len(topic.behind), is_left_out)

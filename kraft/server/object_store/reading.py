@@ -19,9 +19,13 @@ T = TypeVar("T")
 ReadExtent = Callable[[Extent], Awaitable[Buffer]]
 
 
-async def list_catalogs(store: ObjectStore) -> list[CatalogName]:
-    """All catalogs, the oldest first. Attempts that were never committed may share a number."""
-    return sorted([name async for each in store.list(CATALOGS) if (name := CatalogName.parse(each.name))])
+async def list_catalogs(store: ObjectStore, *, with_kept: bool = False) -> list[CatalogName]:
+    """The catalogs, the oldest first. Attempts that were never committed may share a number.
+
+    A kept point has the number of the catalog that it copies. It can be restored, but no round follows it.
+    """
+    names = [CatalogName.parse(stored.name) async for stored in store.list(CATALOGS)]
+    return sorted(name for name in names if name is not None and (with_kept or not name.kept_as))
 
 
 async def read_catalog(store: ObjectStore, name: str) -> Catalog:

@@ -43,11 +43,28 @@ def has_missed_purges(view: LogView, remote: RemoteLog) -> bool:
     return is_behind and remote.source != source_of(view) and not has_tiered_records(view)
 
 
-def needs_renewal(view: LogView, remote: RemoteLog) -> bool:
-    """Whether a smaller copy of a compacted log is due, or under way."""
+def needs_renewal(view: LogView, remote: RemoteLog, *, is_old: bool) -> bool:
+    """Whether a new copy of a compacted log is due, or under way.
+
+    The copy keeps the records that compaction has removed from the disk since the copy began. A copy that has
+    grown to twice the local size is renewed at once. Any other copy is renewed when it `is_old`, so that a
+    removed record leaves the bucket in a bounded time, and a log is not uploaded again after each cleaning.
+    """
     if not view.is_compacted or has_tiered_records(view):
         return False
-    return remote.renewal is not None or remote.size > 2 * view.size + RENEWAL_SLACK
+    is_oversized = remote.size > 2 * view.size + RENEWAL_SLACK
+    return remote.renewal is not None or is_oversized or (is_old and _was_cleaned_since(view, remote))
+
+
+def _was_cleaned_since(view: LogView, remote: RemoteLog) -> bool:
+    """Whether compaction has worked on the local log since the upload of `remote` began."""
+    if not remote.spans:
+        return False
+    epoch, purge_count = remote.source
+    has_purged = view.purged_to > remote.began.purged_to or (
+        epoch == view.latest_epoch and view.purge_count > purge_count
+    )
+    return has_purged or view.compacted_to > remote.began.compacted_to
 
 
 def is_current(view: LogView, remote: RemoteLog, start: int, end: int) -> bool:
@@ -105,8 +122,10 @@ def kept_end(view: LogView, remote: RemoteLog, agreed: int, trusted_end: int) ->
         unrefuted = min(view.epochs[0].start_offset, first, remote.end_offset)
         return min(max(agreed, unrefuted), max(trusted_end, first))
     kept = min(agreed, trusted_end)
+    # A compacted copy cannot be truncated: its tail may have replaced earlier records.
     is_compacted = view.is_compacted or remote.compacted_to > remote.start_offset
-    return 0 if (is_compacted and kept < remote.end_offset) or has_missed_purges(view, remote) else kept
+    must_begin_again = (is_compacted and kept < remote.end_offset) or has_missed_purges(view, remote)
+    return 0 if must_begin_again else kept
 
 
 def trimmed(view: LogView, remote: RemoteLog, start: int, kept: int) -> Reading[RemoteLog]:

@@ -51,7 +51,13 @@ from metadata.controller.decision import (
 from metadata.controller.partitions.bulk_changes import AT_ONCE
 from metadata.controller.partitions.partitions import elect_for_leaderless
 from metadata.controller.settings.min_isr import MIN_ISR, clear_elrs_ahead, outdated_elrs, with_cleared_elrs
-from metadata.controller.settings.tiering import check_tiered, check_untiered, is_tiered
+from metadata.controller.settings.tiering import (
+    check_left_out,
+    check_tiered,
+    check_untiered,
+    is_left_out,
+    is_tiered,
+)
 from metadata.image import SCHEMAS, ConfigResource
 from metadata.levels import Level, allows, require
 from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, MetadataRecord
@@ -214,6 +220,8 @@ def check_topic_configs(view: View, topic: str, overrides: Mapping[str, str]) ->
     """Raise KafkaError(INVALID_CONFIG) for a wrong override, or for a key that some node may not obey."""
     validate_topic_configs(overrides)
     _check_levels(view, TOPIC_KEYS, overrides)
+    if is_left_out(overrides):
+        check_left_out(topic, overrides)
     if is_tiered(overrides):
         check_tiered(view, topic, overrides)
     else:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.bucket_keys import STORE_URL
 from metadata.configs.keys import TOPIC_KEYS, ConfigLayers, value_of
-from metadata.configs.topic_keys import COPY_DISABLE, DELETE_ON_DISABLE, REMOTE_STORAGE
+from metadata.configs.topic_keys import BACKUP_ENABLE, COPY_DISABLE, DELETE_ON_DISABLE, REMOTE_STORAGE
 from metadata.configs.types import invalid_value
 from metadata.controller.decision import View
 from metadata.image import INTERNAL_TOPICS
@@ -16,6 +16,19 @@ from metadata.image import INTERNAL_TOPICS
 def is_tiered(overrides: Mapping[str, str]) -> bool:
     """Whether a topic with these valid overrides is tiered."""
     return REMOTE_STORAGE in overrides and bool(_number(REMOTE_STORAGE, ConfigLayers(overrides)))
+
+
+def is_left_out(overrides: Mapping[str, str]) -> bool:
+    """Whether a topic with these valid overrides is left out of the backup."""
+    return BACKUP_ENABLE in overrides and not _number(BACKUP_ENABLE, ConfigLayers(overrides))
+
+
+def check_left_out(topic: str, overrides: Mapping[str, str]) -> None:
+    """Raise KafkaError(INVALID_CONFIG) unless a topic with these overrides may be left out of the backup."""
+    if topic in INTERNAL_TOPICS:
+        raise _invalid(f"The internal topic {topic} cannot be left out of the backup.")
+    if is_tiered(overrides):
+        raise _invalid(f"A tiered topic keeps its records in the bucket, so it needs {BACKUP_ENABLE}=true.")
 
 
 def check_tiered(view: View, topic: str, overrides: Mapping[str, str]) -> None:

@@ -38,7 +38,10 @@ def backup(evidence: Evidence) -> Iterator[Finding]:
     behind = tuple(f"{it.name} ({counted(it.behind, 'partition')})" for it in status.topics if it.behind)
     if behind or lines:
         summary = "Retention and compaction wait for the backup, so the disks may fill."
-        advice = "No record leaves a disk before its upload. Mend the backup, and watch the free space."
+        advice = (
+            "No record leaves a disk before its upload. Mend the backup, and watch the free space. "
+            "To give up a topic's backlog and its backup, set backup.enable=false for the topic."
+        )
         yield Finding("backup-holds-retention", "warning", summary, behind, advice, "kraft log-dirs")
 
 

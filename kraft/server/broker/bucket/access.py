@@ -23,9 +23,10 @@ from kraft.server.object_store.store import ObjectStore, OpenStore
 from logstore.remote.extents import BucketError, DamagedObjectError, Extent, MissingObjectError, Reading
 from logstore.remote.remote_log import RemoteLog
 from metadata.bucket_damage import whole_bucket_damage
-from metadata.configs.bucket_keys import SECRETS_KEY, STORE_URL
+from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION, SECRETS_KEY, STORE_URL
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.backups.catalog import Catalog
+from replication.backups.expiry import upkeep_period_ms
 from replication.backups.rounds import is_coordinator
 from replication.partition import LocalReplica
 
@@ -104,6 +105,12 @@ class BucketAccess(Part):
         if self.base.configuration.awaits_restore(self.image):
             return ""  # a catalog would show a part of the topics as the whole cluster
         return self.image.bucket.url if is_coordinator(self.image, self.base.identity.node_id) else ""
+
+    @property
+    def upkeep_period_ms(self) -> int:
+        """See `replication.backups.expiry.upkeep_period_ms`."""
+        current = self.base.configuration.current
+        return upkeep_period_ms(current(self.image, BACKUP_RETENTION), current(self.image, BACKUP_INTERVAL))
 
     @property
     def secrets_key(self) -> str | None:

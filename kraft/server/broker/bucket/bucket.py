@@ -35,6 +35,8 @@ PEER_CALLS: Final[tuple[str, ...]] = (
     "backup.report",
     "backup.remains",
     "backup.create",
+    "backup.keep",
+    "backup.release_kept",
     "replica.head",
 )
 """The calls of other brokers that the service's parts register. Such a call loads the service."""

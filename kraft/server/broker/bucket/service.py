@@ -22,6 +22,8 @@ from kraft.server.broker.bucket.tiers.followers import FollowerStarts
 from kraft.server.broker.bucket.tiers.local_retention import offload_segments
 from kraft.server.broker.bucket.tiers.log_starts import LogStarts
 from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
+from kraft.server.broker.bucket.upkeep.keeping import Keeping
+from kraft.server.broker.bucket.upkeep.repacking import Repacking
 from kraft.server.broker.bucket.upkeep.upkeep import Upkeep
 from kraft.server.broker.bucket.upload.uploader import Uploader
 from kraft.server.broker.disks.durability import SparedRecords
@@ -46,16 +48,19 @@ class BucketService:
         self.restores = TopicRestores(access)
         self.last_rounds = LastRounds(access, calls)
         self._mender = Mender(access, calls)
+        repacking = Repacking(access)
+        self.keeping = Keeping(access, calls, repacking, guard)
         self.parts: tuple[Part, ...] = (
             access,  # first, so that the other parts find the new image there
             self.reads,
             calls,
             Claiming(access, calls),
             RoundMember(access, calls, Uploader(access)),
-            BackupCoordinator(access, calls),
+            BackupCoordinator(access, calls, repacking),
             self.last_rounds,
             guard,
-            Upkeep(access, calls, guard),
+            self.keeping,
+            Upkeep(access, calls, repacking, self.keeping, guard),
             scrubber,
             self._mender,
             self._log_starts,

@@ -10,8 +10,14 @@ from metadata.configs.keys import TOPIC_KEYS, ConfigLayers, validate_topic_confi
 from metadata.configs.validation_keys import VALIDATION
 from metadata.controller.settings.min_isr import MIN_ISR
 
-_OF_THE_SOURCE: Final = ("leader.replication.", "follower.replication.", "remote.", "local.retention.")
-"""Keys that refer to the source's brokers and tiered storage."""
+_OF_THE_SOURCE: Final = (
+    "leader.replication.",
+    "follower.replication.",
+    "remote.",
+    "local.retention.",
+    "backup.",
+)
+"""Keys that refer to the source's brokers and its bucket."""
 _OF_A_TIERED_COPY: Final = ("segment.ms", "segment.bytes")
 """Keys that a tiered copy sets itself, since only whole segments leave its disks."""
 _OF_DURABILITY: Final = ("flush.messages", "flush.ms", "unclean.leader.election.enable")

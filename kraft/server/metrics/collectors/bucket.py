@@ -8,6 +8,7 @@ from kraft.server.broker.broker import BrokerServer
 from kraft.server.metrics.catalogue import BucketMetrics
 from kraft.server.metrics.exposition import Exposition
 from metadata.configs.bucket_keys import BACKUP_INTERVAL
+from metadata.controller.settings.tiering import is_left_out
 from replication.backups.names import CatalogName
 from replication.tiers.limits import uploaded_end
 
@@ -47,7 +48,12 @@ async def collect_remote_logs(broker: BrokerServer, out: Exposition) -> None:
     sizes, lags = Counter[str](), Counter[str]()
     async for chunk in out.chunks(broker.replicas.led()):
         for replica in chunk:
-            if broker.replicas.by_key(replica.key) is replica and (remote := replica.log.remote) is not None:
+            remote, is_hosted = replica.log.remote, broker.replicas.by_key(replica.key) is replica
+            if (
+                remote is not None
+                and is_hosted
+                and not is_left_out(broker.replicas.image.configs.topic(replica.topic))
+            ):
                 sizes[replica.topic] += remote.size
                 lags[replica.topic] += replica.log.end_offset - max(
                     uploaded_end(replica), replica.log.start_offset

@@ -70,7 +70,7 @@ class LogBuild:
         named = access.base.configuration.current_value(access.image, SKIP_DAMAGED)
         skips = isinstance(named, tuple) and self.topic in named
         catalog = await self._source.catalog()
-        remote = catalog.remote_log((state.source_topic_id.bytes, self._index)) or RemoteLog()
+        remote = catalog.restored_log((state.source_topic_id.bytes, self._index))
         builder = self._builder or await self._begin(remote, catalog.name.time_ms, skips=skips)
         async with contextlib.aclosing(
             self._source.segments(remote.spans, self._next_offset, skips=skips)

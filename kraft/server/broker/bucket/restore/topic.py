@@ -16,7 +16,7 @@ from kraft.server.object_store.reading import list_catalogs
 from kraft.server.object_store.secrets import metadata_of
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import STORE_URL
-from metadata.configs.topic_keys import TIERING
+from metadata.configs.topic_keys import BACKUP_ENABLE, TIERING
 from metadata.controller.bucket.restores import first_factor
 from metadata.controller.commands.bucket_commands import BucketReply, ConfirmMetadata
 from metadata.controller.commands.restore_commands import RestoreOneTopic
@@ -55,6 +55,11 @@ class TopicRestores:
             raise BucketError(f"the cluster has no bucket. Set {STORE_URL}")
         choice = await self._choose(url, asked)
         chosen = choice.chosen
+        if chosen.topic.left_out_ends is not None:
+            raise BucketError(
+                f"the restore point {chosen.catalog.name.number} has no records of {asked.topic}, because "
+                f"the topic had {BACKUP_ENABLE}=false. Choose an earlier point with --at"
+            )
         saved_image = await asyncio.to_thread(metadata_of, chosen.catalog, None)
         saved_topic = saved_image.topics.find(chosen.topic_id)
         if saved_topic is None:
@@ -96,6 +101,7 @@ class TopicRestores:
         store = await self._access.open(url)
         newest = await self._access.current_catalog()
         bucket = self._access.image.bucket
-        unexpired = [name for name in await list_catalogs(store) if name.number >= bucket.expired_below]
+        listing = await list_catalogs(store, with_kept=True)
+        unexpired = [name for name in listing if not bucket.has_expired(str(name), name.number)]
         committed = [name for name in unexpired if name.number < bucket.next_number]
         return await TopicSearch(store, committed, newest, asked).choose()

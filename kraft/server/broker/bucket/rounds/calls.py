@@ -12,6 +12,7 @@ import msgspec
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.backups import CreatedBackup
+from kafkawire.private.restore_points import KeepPoint, KeptReply, ReleasePoint
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.part import Part
 from kraft.server.transport.errors import PeerError, PeerTimeout
@@ -97,6 +98,8 @@ RELEASE: Final = Call("backup.release", str, Notes)
 UPLOAD: Final = Call("backup.upload", Upload, Uploads)
 REPORT: Final = Call("backup.report", Outcome, type(None))
 REMAINS: Final = Call("backup.remains", str, Remains)
+KEEP: Final = Call("backup.keep", KeepPoint, KeptReply)
+RELEASE_KEPT: Final = Call("backup.release_kept", ReleasePoint, KeptReply)
 CREATE: Final = Call("backup.create", str, CreatedBackup)
 
 

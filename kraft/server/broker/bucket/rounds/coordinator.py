@@ -16,6 +16,7 @@ from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import CREATE, REPORT, Calls, Outcome, serving_brokers
 from kraft.server.broker.bucket.rounds.round import Result, Rounds
 from kraft.server.broker.bucket.rounds.status import STATUS_TIMEOUT, restore_point
+from kraft.server.broker.bucket.upkeep.repacking import Repacking
 from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError
@@ -37,9 +38,10 @@ class BackupCoordinator(Part):
 
     runs_from = Stage.UNFENCED
 
-    def __init__(self, access: BucketAccess, calls: Calls) -> None:
+    def __init__(self, access: BucketAccess, calls: Calls, repacking: Repacking) -> None:
         self._access = access
         self._calls = calls
+        self._repacking = repacking
         self._tenure: Tenure | None = None
         calls.serve(CREATE, self._create)
 
@@ -48,7 +50,7 @@ class BackupCoordinator(Part):
         async with asyncio.TaskGroup() as group:
             while True:
                 url = self._access.coordinated_url
-                self._tenure = Tenure(self._access, self._calls) if url else None
+                self._tenure = Tenure(self._access, self._calls, self._repacking) if url else None
                 task = group.create_task(self._tenure.run()) if self._tenure else None
                 while self._access.coordinated_url == url:
                     await self._access.base.metadata.changed()
@@ -70,13 +72,13 @@ class BackupCoordinator(Part):
 class Tenure:
     """The time of one coordinator with one bucket. Tickets count the requests for a restore point."""
 
-    def __init__(self, access: BucketAccess, calls: Calls) -> None:
+    def __init__(self, access: BucketAccess, calls: Calls, repacking: Repacking) -> None:
         self._woken = asyncio.Event()
         """Set to have the time of the next round reconsidered."""
         self._access = access
         self._calls = calls
         self._now = access.base.clock.monotonic
-        self._rounds = Rounds(access, calls)
+        self._rounds = Rounds(access, calls, repacking)
         self._token = access.token()
         self._asked = self._serving = self._served = 0
         self._asked_at = -inf

@@ -91,7 +91,9 @@ class RoundMember(Part):
             self._log_ends = [
                 (each, each.leader_epoch, each.log.end_offset)
                 for each in self._base.replicas
-                if isinstance(each.role, LeaderRole) and each.high_watermark < each.log.end_offset
+                if isinstance(each.role, LeaderRole)
+                and each.high_watermark < each.log.end_offset
+                and each.settings.has_bucket
             ]
         for pause in COMMIT_PAUSES:
             if self._log_ends:

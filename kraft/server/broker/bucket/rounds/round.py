@@ -23,10 +23,12 @@ from kraft.server.broker.bucket.rounds.calls import (
     Upload,
     serving_brokers,
 )
+from kraft.server.broker.bucket.rounds.catalog_room import CatalogRoom
 from kraft.server.broker.bucket.rounds.cutter import Cutter
 from kraft.server.broker.bucket.rounds.lost_catalog import check_covers, earlier_catalog, is_lost
 from kraft.server.broker.bucket.rounds.member import UPLOAD_BUDGET
 from kraft.server.broker.bucket.rounds.takeover import adopt_newer_catalog
+from kraft.server.broker.bucket.upkeep.repacking import Repacked, Repacking
 from kraft.server.object_store.catalog_writing import encode_with_base
 from kraft.server.object_store.secrets import metadata_of, split_metadata
 from kraft.server.stepping.pace import in_turns
@@ -68,10 +70,12 @@ class Result(NamedTuple):
 class Rounds:
     """The rounds of one coordinator."""
 
-    def __init__(self, access: BucketAccess, calls: Calls) -> None:
+    def __init__(self, access: BucketAccess, calls: Calls, repacking: Repacking) -> None:
         self._access = access
         self._base = access.base
         self._calls = calls
+        self._repacking = repacking
+        self._room = CatalogRoom(access)
         self._cutter = Cutter(access, calls)
         self._saved: tuple[CatalogName, str | None, object] | None = None
         """A catalog, with the secrets key and the restorable metadata that it is known to match."""
@@ -105,7 +109,9 @@ class Rounds:
         if (
             before is None
             or image.bucket.next_number < self._least_number
+            or image.bucket.next_number <= self._repacking.used_number
             or has_work
+            or self._repacking.has_work
             or rounds.completes(cut, before)
             or not await self._has_metadata(before, image)
         ):
@@ -183,14 +189,18 @@ class Rounds:
     async def _save(self, before: Catalog | None, number: int, cut: Cut, time_ms: int) -> bool:
         """Upload, and write the catalog if it has news. Returns whether only the time was too short."""
         began = self._base.clock.monotonic()
-        logs = await self._upload(number, cut)
-        is_late = self._base.clock.monotonic() - began >= UPLOAD_BUDGET
-        topics = await self._base.turns.finish(
-            rounds.catalog_topics(cut, before, lambda key: logs.get(key) or self._access.remote_log(key))
-        )
+        async with self._room.held(number) as has_room:
+            logs = await self._upload(number, cut) if has_room else self._skip_upload(cut)
+            is_late = self._base.clock.monotonic() - began >= UPLOAD_BUDGET
+            topics = await self._base.turns.finish(
+                rounds.catalog_topics(cut, before, lambda key: logs.get(key) or self._access.remote_log(key))
+            )
+            repacked = await self._repacking.step(number, topics) if has_room else Repacked(topics)
+        topics = repacked.topics
         if (
             before is None
             or number < self._least_number
+            or number <= self._repacking.used_number
             or rounds.has_progress(before, topics)
             or rounds.completes(cut, before)
             or not await self._has_metadata(before, cut.image)
@@ -201,7 +211,15 @@ class Rounds:
             await self._write(before, name, cut.image, topics)
             if before is not None:
                 _report_dropped_records(before, logs, cut.image)
+        self._repacking.confirm(repacked)
         return is_late and any(cut.behind.get(key) is Obstacle.NOT_UPLOADED for key in logs)
+
+    def _skip_upload(self, cut: Cut) -> dict[TopicIdPartition, RemoteLog]:
+        """Leave the last free bytes to the catalog, which may drop a deleted topic."""
+        self.problems["room"] = f"{cut.image.bucket.url} is full, so nothing is uploaded"
+        for cuts in cut.by_leader.values():
+            cut.behind.update(dict.fromkeys(cuts, Obstacle.NOT_UPLOADED))
+        return {}
 
     async def _upload(self, number: int, cut: Cut) -> dict[TopicIdPartition, RemoteLog]:
         """The changed remote logs. Adds the unfinished partitions to those that are behind."""
@@ -245,13 +263,10 @@ class Rounds:
             name, cluster_id, topics, metadata, secrets, rounds.origins(image), deleted, defaults
         )
         catalog = replace(catalog, authority=await authority_to_save(access, before))
+        catalog = replace(catalog, repacked_ms=self._repacking.repacked_ms(before, name.time_ms))
         store = await access.store()
-        if allows(image, Level.CHECKED_BACKUPS):
-            old_base = None if before is None else before.base
-            new_base_name = data_name(name.number, access.token())
-            catalog, data = await encode_with_base(store, catalog, old_base, new_base_name)
-        else:
-            data = await asyncio.to_thread(encode_catalog, catalog)
+        async with self._room.storing(catalog):
+            catalog, data = await self._encode(catalog, before, image)
         point, revives = str(name) if name.is_whole else "", rounds.revives(image, before, catalog)
         # Expiry must not take a skipped catalog for this catalog's ancestor.
         revives |= name.number != expected or (
@@ -262,10 +277,22 @@ class Rounds:
         )
         # Readers trust each stored catalog, and the uploads rest on the predecessor of this number.
         check_commit(await self._calls.command(ConfirmMetadata()), commit)
-        await store.put(str(name), data)
+        async with self._room.storing(catalog):
+            await store.put(str(name), data)
+        self._room.stored(name)
         access.offer(catalog)
         self._saved = name, key, rounds.restorable(image)
         await self._calls.command(commit)
+
+    async def _encode(
+        self, catalog: Catalog, before: Catalog | None, image: MetadataImage
+    ) -> tuple[Catalog, bytes]:
+        """The catalog with its base, if it has one, and the bytes of its object."""
+        if not allows(image, Level.CHECKED_BACKUPS):
+            return catalog, await asyncio.to_thread(encode_catalog, catalog)
+        old_base = None if before is None else before.base
+        new_base_name = data_name(catalog.name.number, self._access.token())
+        return await encode_with_base(await self._access.store(), catalog, old_base, new_base_name)
 
 
 def restores_alike(catalog: Catalog, image: MetadataImage, key: str | None) -> bool:

@@ -20,10 +20,12 @@ from kraft.server.broker.bucket.checks.wording import damage_lines
 from kraft.server.broker.bucket.problems import backup_end, gather_problems
 from kraft.server.broker.bucket.rounds.calls import CREATE, REPORT, Calls, Outcome
 from logstore.remote.extents import BucketError
-from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION, STORE_URL
+from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION, KEEP_PERIODS, STORE_URL, keep_key
 from metadata.controller.commands.bucket_commands import ConfirmMetadata
+from metadata.controller.settings.tiering import is_left_out
 from metadata.image import MetadataImage
 from metadata.levels import Level, require
+from replication.backups.expiry import forgetting_bound_ms
 from replication.backups.names import CatalogName
 from replication.backups.rounds import Lag, coordinator_of, is_coordinator
 
@@ -119,12 +121,17 @@ class BackupState:
             async with asyncio.timeout(STATUS_TIMEOUT):
                 await self._access.current_catalog()
         image, catalog, current = self._access.image, self._access.catalog, self._base.configuration.current
+        schedule = {period: current(image, keep_key(period)) for period in KEEP_PERIODS}
         return BackupStatus(
             url=image.bucket.url or None,
             restore_point=restore_point(image),
             age_ms=self.age_ms,
             interval_ms=current(image, BACKUP_INTERVAL),
             retention_ms=current(image, BACKUP_RETENTION),
+            forgets_within_ms=forgetting_bound_ms(
+                current(image, BACKUP_RETENTION), current(image, BACKUP_INTERVAL)
+            ),
+            schedule={period: count for period, count in schedule.items() if count},
             lacks_secrets=catalog is not None and catalog.secrets == b"",
             problems=problems,
             ended=backup_end(image),
@@ -144,7 +151,8 @@ class BackupState:
                 yield
             origin = restored.urls[0] if restored and restored.urls[0] != image.bucket.url else None
             behind, is_restoring = len(found.behind) if found else 0, bool(restored and restored.needs_logs)
-            topics.append(TopicInBucket(topic.name, size, behind, is_restoring, origin))
+            left_out = is_left_out(image.configs.topic(topic.name))
+            topics.append(TopicInBucket(topic.name, size, behind, is_restoring, origin, is_left_out=left_out))
         return topics
 
     async def create(

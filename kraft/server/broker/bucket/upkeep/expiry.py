@@ -2,25 +2,32 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
+from kraft.server.broker.bucket.upkeep.keeping import Keeping
 from kraft.server.object_store.reaching import reached_extents
 from kraft.server.object_store.reading import list_catalogs, read_catalog, read_extent
 from kraft.server.object_store.store import ObjectStore
+from kraft.server.stepping.pace import in_turns
 from logstore.remote.extents import BucketError, Extent
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION
 from metadata.controller.commands.bucket_commands import ExpireCatalogs
-from replication.backups.expiry import ExpiryPlan, kept_revivals, plan_expiry
+from metadata.levels import Level, allows
+from replication.backups.expiry import (
+    PERIODS_PER_RETENTION,
+    ExpiryPlan,
+    check_deletion,
+    kept_revivals,
+    plan_expiry,
+)
 from replication.backups.lineage import has_fork
 from replication.backups.names import DATA, CatalogName
 
-RUNS_PER_RETENTION: Final = 8
-MIN_ROUNDS_PER_RUN: Final = 20
-"""Each run lists the bucket, so restore points expire in groups."""
 NAMES_PER_DELETE: Final = 1000
 LOOK_EVERY: Final = 3600.0
 """Seconds between the looks for a clone's catalogs, while the cluster writes catalogs."""
@@ -29,13 +36,18 @@ LOOK_EVERY: Final = 3600.0
 class Expiry:
     """Expiry in one bucket. No request is made while nothing can be due."""
 
-    def __init__(self, access: BucketAccess, calls: Calls, guard: DeletionGuard) -> None:
+    def __init__(self, access: BucketAccess, calls: Calls, keeping: Keeping, guard: DeletionGuard) -> None:
         self._guard = guard
         self._access = access
         self._calls = calls
-        self._listed_point = access.image.bucket.restore_point
-        self._next_point_ms = 0 if self._listed_point else None
-        """The time of the first restore point after the oldest kept; 0 if unknown, and None without one."""
+        self._keeping = keeping
+        self._listed_catalog = access.image.bucket.catalog
+        """The newest catalog at the last run."""
+        self._next_catalog_ms = 0 if self._listed_catalog else None
+        """The time of the first catalog that was too young at the last run; 0 if unknown, None without one.
+
+        When that catalog is older than the retention time, its predecessors can expire.
+        """
         self._seen_catalog = access.image.bucket.catalog
         self._look_at = access.base.clock.monotonic() + LOOK_EVERY
         self._is_forked = False
@@ -43,22 +55,27 @@ class Expiry:
     async def run_if_due(self) -> None:
         """Raises BucketError, KafkaError."""
         image, base = self._access.image, self._access.base
-        newest = CatalogName.parse(image.bucket.restore_point)
-        if self._next_point_ms is None and newest and image.bucket.restore_point != self._listed_point:
-            self._next_point_ms = newest.time_ms
-        retention = base.configuration.current(image, BACKUP_RETENTION)
-        interval = base.configuration.current(image, BACKUP_INTERVAL)
-        delay = max(retention // RUNS_PER_RETENTION, MIN_ROUNDS_PER_RUN * interval)
-        kept_from_ms = base.directories.expiry.now_ms() - retention
-        is_due = self._next_point_ms is not None and self._next_point_ms + delay <= kept_from_ms
-        is_busy, self._seen_catalog = image.bucket.catalog != self._seen_catalog, image.bucket.catalog
-        is_allowed = (
-            is_due and not base.directories.expiry.is_held and not any(it.restored for it in image.topics)
-        )
-        if is_allowed and await self._guard.may_delete():
-            await self._run(kept_from_ms, kept_from_ms - delay)
-        elif self._is_forked or (is_busy and base.clock.monotonic() >= self._look_at):
-            await self._own_catalogs(await self._access.store(), kept_from_ms - delay)
+        newest = CatalogName.parse(image.bucket.catalog)
+        if self._keeping.has_released:
+            self._keeping.has_released, self._next_catalog_ms = False, 0
+        if self._next_catalog_ms is None and newest and image.bucket.catalog != self._listed_catalog:
+            self._next_catalog_ms = newest.time_ms
+        retention_ms = base.configuration.current(image, BACKUP_RETENTION)
+        delay_ms = self._access.upkeep_period_ms
+        kept_from_ms = base.directories.expiry.now_ms() - retention_ms
+        alone_from_ms = kept_from_ms - delay_ms
+        if newest is not None and not newest.is_whole:  # the uploads may be waiting for room
+            interval_ms = base.configuration.current(image, BACKUP_INTERVAL)
+            delay_ms = min(delay_ms, max(retention_ms // PERIODS_PER_RETENTION, 2 * interval_ms))
+        is_due = self._next_catalog_ms is not None and self._next_catalog_ms + delay_ms <= kept_from_ms
+        must_wait = base.directories.expiry.is_held or any(topic.restored for topic in image.topics)
+        has_new_catalog = image.bucket.catalog != self._seen_catalog
+        self._seen_catalog = image.bucket.catalog
+        if is_due and not must_wait and await self._guard.may_delete():
+            async with self._keeping.lock:
+                await self._run(kept_from_ms, kept_from_ms - delay_ms // 2, alone_from_ms)
+        elif self._is_forked or (has_new_catalog and base.clock.monotonic() >= self._look_at):
+            await self._own_catalogs(await self._access.store(), alone_from_ms)
 
     async def _own_catalogs(self, store: ObjectStore, alone_from_ms: int) -> list[CatalogName]:
         """Raises BucketError if a clone may be running, since each copy would delete the other's objects."""
@@ -72,23 +89,38 @@ class Expiry:
             )
         return names
 
-    async def _run(self, kept_from_ms: int, alone_from_ms: int) -> None:
+    async def _run(self, kept_from_ms: int, partial_from_ms: int, alone_from_ms: int) -> None:
         store = await self._access.store()
         bucket = self._access.image.bucket
         names = await self._own_catalogs(store, alone_from_ms)
-        if (plan := plan_expiry(names, bucket, kept_from_ms)) is not None:
-            reached = await self._reached(store, plan)
-            await self._calls.command(
-                ExpireCatalogs(store.url, plan.oldest, bucket.revivals, kept_revivals(bucket, plan.oldest))
+        # An older release would refuse to restore a whole catalog that is below the expired number.
+        passes_whole_points = allows(self._access.image, Level.CHECKED_BACKUPS)
+        plan = plan_expiry(names, bucket, kept_from_ms, partial_from_ms if passes_whole_points else None)
+        if plan is not None:
+            known_pages: set[Extent] = set()
+            reached = await self._reached(store, plan.roots, known_pages)
+            revivals = kept_revivals(bucket, plan.oldest)
+            image = await self._calls.command(
+                ExpireCatalogs(store.url, plan.oldest, bucket.revivals, revivals)
             )
-            await _delete(store, plan, reached)
-        later = (each.time_ms for each in names if each.is_whole and each.time_ms > kept_from_ms)
-        self._listed_point, self._next_point_ms = bucket.restore_point, min(later, default=None)
+            # The kept points are listed after the commit: see `keeping`.
+            kept = [str(name) for name in await list_catalogs(store, with_kept=True) if name.kept_as]
+            reached |= await self._reached(store, kept, known_pages)
+            check = partial(check_deletion, bucket=image.bucket, in_use=await self._objects_in_use())
+            await _delete(store, plan, reached, check)
+        young = (
+            name.time_ms
+            for name in names
+            if name.time_ms > (kept_from_ms if name.is_whole else partial_from_ms)
+        )
+        self._listed_catalog, self._next_catalog_ms = bucket.catalog, min(young, default=None)
 
-    async def _reached(self, store: ObjectStore, plan: ExpiryPlan) -> set[str]:
+    async def _reached(
+        self, store: ObjectStore, catalogs: Sequence[str], known_pages: set[Extent]
+    ) -> set[str]:
+        """The objects that these catalogs need, except for those below the known pages."""
         reached: set[str] = set()
-        known_pages: set[Extent] = set()
-        for name in plan.roots:
+        for name in catalogs:
             catalog = await read_catalog(store, name)
             if catalog.base is not None:
                 reached.add(catalog.base.object_name)
@@ -97,17 +129,32 @@ class Expiry:
                 reached.add(extent.object_name)
         return reached
 
+    async def _objects_in_use(self) -> set[str]:
+        """The objects that the catalog in memory names itself, without its index pages."""
+        catalog, in_use = self._access.catalog, set[str]()
+        async for log in in_turns(catalog.remote_logs() if catalog else (), self._access.base.clock):
+            in_use.update(span.content.object_name for span in log.spans)
+            in_use.update(layer.object_name for layer in log.producer_layers)
+        return in_use
 
-async def _delete(store: ObjectStore, plan: ExpiryPlan, reached: set[str]) -> None:
+
+async def _delete(
+    store: ObjectStore, plan: ExpiryPlan, reached: set[str], check: Callable[[Sequence[str]], None]
+) -> None:
     """Catalogs go first, so each listed catalog has its objects."""
-    for at in range(0, len(plan.expired), NAMES_PER_DELETE):
-        await store.delete([str(each) for each in plan.expired[at : at + NAMES_PER_DELETE]])
+
+    async def delete(names: Sequence[str]) -> None:
+        check(names)
+        await store.delete(names)
+
+    for first in range(0, len(plan.expired), NAMES_PER_DELETE):
+        await delete([str(name) for name in plan.expired[first : first + NAMES_PER_DELETE]])
     garbage: list[str] = []
     async for name, _ in store.list(DATA):
         if plan.is_garbage(name, reached):
             garbage.append(name)
         if len(garbage) == NAMES_PER_DELETE:
-            await store.delete(garbage)
+            await delete(garbage)
             garbage = []
     if garbage:
-        await store.delete(garbage)
+        await delete(garbage)

@@ -1,4 +1,4 @@
-"""The part that runs expiry and the copies from origins, while this broker is the backup coordinator."""
+"""The part that runs the jobs between the rounds, while this broker is the backup coordinator."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
 from kraft.server.broker.bucket.upkeep.expiry import Expiry
+from kraft.server.broker.bucket.upkeep.keeping import Keeping
 from kraft.server.broker.bucket.upkeep.origins import copy_from_origins
+from kraft.server.broker.bucket.upkeep.repacking import Repacking
 from kraft.server.broker.part import Part, Stage
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import BACKUP_INTERVAL
@@ -27,24 +29,36 @@ class Upkeep(Part):
 
     runs_from = Stage.UNFENCED
 
-    def __init__(self, access: BucketAccess, calls: Calls, guard: DeletionGuard) -> None:
+    def __init__(
+        self, access: BucketAccess, calls: Calls, repacking: Repacking, keeping: Keeping, guard: DeletionGuard
+    ) -> None:
         self._guard = guard
         self._access = access
         self._calls = calls
+        self._repacking = repacking
+        self._keeping = keeping
 
     async def run(self) -> None:
         """See `Part`."""
         access, calls = self._access, self._calls
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._serve("expiry", lambda: Expiry(access, calls, self._guard).run_if_due))
+            group.create_task(
+                self._serve("expiry", lambda: Expiry(access, calls, self._keeping, self._guard).run_if_due)
+            )
+            group.create_task(self._serve("repacking", self._new_repacking))
+            group.create_task(self._serve("the schedule", lambda: self._keeping.follow_schedule))
             group.create_task(self._serve("copying", lambda: partial(copy_from_origins, access, calls)))
+
+    def _new_repacking(self) -> Callable[[], Awaitable[None]]:
+        self._repacking.restart()
+        return self._repacking.survey_if_due
 
     async def _serve(self, subject: str, new_work: Callable[[], Callable[[], Awaitable[None]]]) -> None:
         """Each job follows the coordinator's role by itself: the other job may sleep through a change."""
         while True:
-            while not (url := self._access.coordinated_url):
+            while not self._access.coordinated_url:
                 await self._access.base.metadata.changed()
-            await self._repeat(url, subject, new_work())
+            await self._repeat(self._access.coordinated_url, subject, new_work())
 
     async def _repeat(self, url: str, subject: str, work: Callable[[], Awaitable[None]]) -> None:
         access, intervals = self._access, 1
@@ -55,7 +69,7 @@ class Upkeep(Part):
             except (BucketError, KafkaError) as error:
                 cause = error.message if isinstance(error, KafkaError) else error
                 problem, intervals = f"{subject} waits: {cause}", min(2 * intervals, MAX_SKIPPED_CHECKS)
-            access.note_problem(subject, problem, delays_backup=subject != "expiry")
+            access.note_problem(subject, problem, delays_backup=subject == "copying")
             interval = access.base.configuration.current(access.image, BACKUP_INTERVAL) / 1000
             await asyncio.sleep(intervals * min(interval, LONGEST_CHECK_INTERVAL))
         access.note_problem(subject, None)

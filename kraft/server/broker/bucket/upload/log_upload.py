@@ -19,7 +19,7 @@ from logstore.producers.producers import ProducerStates
 from logstore.producers.snapshots import decode_snapshot
 from logstore.remote.extents import DamagedObjectError, Extent, MissingObjectError, Reading
 from logstore.remote.producer_layers import merge_layers
-from logstore.remote.remote_log import RemoteLog
+from logstore.remote.remote_log import CopyBegin, RemoteLog
 from logstore.remote.spans import without_head
 from logstore.remote.upload.basis import (
     OvertakenError,
@@ -87,14 +87,28 @@ class LogUpload:
 
         Raises OvertakenError, BucketError, StorageError, and KafkaError if the local log is damaged.
         """
-        growth = self._growth = self._growth or await self._begin()
-        span = None
+        if self._growth is None:
+            self._growth = await self._begin()
+            if self._only_drops_head(self._growth.remote):
+                self.drafts.add(await self._run(self._growth.draft()), None)
+        growth, span = self._growth, None
         if growth.remote.end_offset < self.cut.end_offset:
             span = await self._run(growth.add_segment(self._round.puts.packer, most_bytes))
         self.drafts.add(await self._run(growth.draft()), None if span is None else span.content.object_name)
         if growth.remote.end_offset == self.cut.end_offset:
             self.is_done, self._growth = True, None
         return 0 if span is None else span.size
+
+    def _only_drops_head(self, remote: RemoteLog) -> bool:
+        """Whether `remote` is the previous log with a later start, and has work ahead.
+
+        Such a log is worth a draft of its own. A full bucket takes no new segment, and gets room only from a
+        catalog that drops the records which retention has deleted.
+        """
+        previous = self._previous
+        has_later_start = bool(previous.spans) and remote.start_offset > previous.start_offset
+        keeps_end = previous.end_offset <= remote.end_offset < self.cut.end_offset
+        return has_later_start and keeps_end and self.damaged_at is None
 
     async def _begin(self) -> Growth:
         view, (_, start, end) = self._view, self.cut
@@ -104,6 +118,9 @@ class LogUpload:
         remote = bridged(view, remote, start)
         if remote.end_offset > end:  # a later cut is in the catalog
             raise OvertakenError
+        if not remote.spans:
+            now_ms = self._round.access.base.directories.expiry.now_ms()
+            remote = replace(remote, began=CopyBegin(now_ms, view.compacted_to, view.purged_to))
         producers = await self._producers(remote)
         self._check()
         may_add_layer = self.damaged_at is None and allows(self._round.access.image, Level.CHECKED_BACKUPS)

@@ -31,6 +31,7 @@ from logstore.remote.remote_log import RemoteLog
 from logstore.remote.upload.basis import has_tiered_records, is_current, needs_renewal
 from logstore.remote.upload.drafts import Drafts
 from logstore.remote.upload.packing import Packer
+from metadata.controller.settings.tiering import is_left_out
 from replication.backups.cuts import PartitionCut, Uploaded
 from replication.backups.names import data_name
 from replication.holds import RetentionHold
@@ -69,13 +70,21 @@ class Uploader:
 
     def has_work(self, replica: LocalReplica) -> bool:
         """Whether a cut would change the remote log of a partition that this broker leads."""
+        if is_left_out(self._access.image.configs.topic(replica.topic)):
+            return False
         remote, log = self._access.remote_log(replica.key), replica.log
         return (
             remote is None
             or replica.key in self._access.damaged
             or not is_current(log.view, remote, log.start_offset, replica.high_watermark)
-            or needs_renewal(log.view, remote)
+            or self._needs_renewal(replica, remote)
         )
+
+    def _needs_renewal(self, replica: LocalReplica, remote: RemoteLog) -> bool:
+        now_ms = self._access.base.directories.expiry.now_ms()
+        # A copy from the future stems from a wrong clock, and must not put the renewal off.
+        is_old = abs(now_ms - remote.began.time_ms) >= self._access.upkeep_period_ms
+        return needs_renewal(replica.log.view, remote, is_old=is_old)
 
     async def upload(
         self, number: int, cuts: Mapping[TopicIdPartition, PartitionCut], budget_seconds: float
@@ -133,7 +142,7 @@ class Uploader:
             return _Work(Uploaded(remote, is_complete=False), resumed, damaged_at=damaged_at)
         self._repairs.pop(replica.key, None)
         upload = None if is_complete else LogUpload(shared, replica, cut, remote, damaged_at)
-        if not needs_renewal(view, remote):
+        if not self._needs_renewal(replica, remote):
             return _Work(Uploaded(replace(remote, renewal=None), is_complete), upload, damaged_at=damaged_at)
         # Even an empty renewal holds back the purges that would make a copy start again.
         renewal = remote.renewal if remote.renewal is not None and damaged_at is None else RemoteLog()

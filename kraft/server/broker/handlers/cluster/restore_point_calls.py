@@ -4,7 +4,15 @@ from __future__ import annotations
 
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.restore_points import CopiesQuery, PointChoice, PointQuery, Repair, VerifyStep
+from kafkawire.private.restore_points import (
+    CopiesQuery,
+    KeepPoint,
+    PointChoice,
+    PointQuery,
+    ReleasePoint,
+    Repair,
+    VerifyStep,
+)
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.network.dispatch import Request
 
@@ -15,7 +23,7 @@ METADATA_WAIT = 1.0
 async def answer_point_call(
     context: BrokerContext,
     request: Request,
-    asked: CopiesQuery | PointQuery | PointChoice | VerifyStep | Repair,
+    asked: CopiesQuery | PointQuery | PointChoice | VerifyStep | Repair | KeepPoint | ReleasePoint,
     timeout: float,
 ) -> object:
     """The reply to a call, within about `timeout` seconds. Raises KafkaError."""
@@ -36,5 +44,7 @@ async def answer_point_call(
             return await inspector.verify(asked, timeout)
         case CopiesQuery():
             return inspector.compare_copies(asked, rights.topic_filter(request))
+        case KeepPoint() | ReleasePoint():
+            return await context.bucket.service.keeping.forward(asked)
         case Repair():
             return inspector.repair(asked)

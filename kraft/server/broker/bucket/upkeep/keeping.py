@@ -1,0 +1,213 @@
+"""Keeps restore points beyond `backup.retention.ms`, by name and by schedule, and releases them.
+
+A kept point is a repacked copy of the point's catalog. Without the repacking, a point that is kept for a year
+would also keep the records that were removed before the point was made, in the objects that they shared.
+
+One coordinator never keeps and expires at the same time. A former coordinator may still be at work, so the
+controller orders the two jobs as well:
+
+- Keeping stores the copy, and then checks with the controller that the original has not expired.
+- Expiry lets the controller commit its plan, and then lists the kept points.
+
+So either expiry finds the copy and spares its objects, or keeping notices the expiry and gives the copy up.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.restore_points import KeepPoint, KeptReply, ReleasePoint
+from kraft.process.events import Events
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.rounds.calls import KEEP, RELEASE_KEPT, Calls
+from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
+from kraft.server.broker.bucket.upkeep.repacking import Repacking
+from kraft.server.broker.part import Part
+from kraft.server.object_store.reading import list_catalogs, read_catalog, read_extent
+from kraft.server.object_store.repacking import RepackStep, survey
+from kraft.server.object_store.store import ObjectStore
+from logstore.remote.extents import BucketError
+from metadata.configs.bucket_keys import KEEP_PERIODS, keep_key
+from metadata.controller.commands.bucket_commands import ConfirmMetadata
+from metadata.levels import Level, allows, require
+from replication.backups import kept_points
+from replication.backups.catalog import Catalog, encode_catalog
+from replication.backups.choice import attempts_at, choose_catalog
+from replication.backups.names import CatalogName, data_name
+from replication.backups.rounds import coordinator_of
+
+CALL_WAIT: Final = 3.0
+"""Seconds for which a call waits for its work. The caller then asks again."""
+MAX_REQUESTS: Final = 8
+
+_Request = KeepPoint | ReleasePoint
+
+
+class Keeping(Part):
+    """Serves requests one by one. Expiry holds `lock` while it runs, and resets `has_released`."""
+
+    def __init__(
+        self, access: BucketAccess, calls: Calls, repacking: Repacking, guard: DeletionGuard
+    ) -> None:
+        self.lock = asyncio.Lock()
+        self.has_released = False
+        self._access = access
+        self._calls = calls
+        self._repacking = repacking
+        self._guard = guard
+        self._queue: asyncio.Queue[_Request] = asyncio.Queue()
+        self._outcomes: dict[_Request, asyncio.Future[KafkaError | None]] = {}
+        """The waiting requests. The result of each is its error, if any."""
+        self._followed: object = None
+        """The schedule and the current periods, as they were when the schedule was last applied."""
+        self._events = Events("broker")
+        calls.serve(KEEP, self._answer)
+        calls.serve(RELEASE_KEPT, self._answer)
+
+    async def run(self) -> None:
+        """See `Part`."""
+        while True:
+            request = await self._queue.get()
+            failure = None
+            try:
+                async with self.lock:
+                    await self._serve(request)
+            except BucketError as error:
+                failure = KafkaError(ErrorCode.INVALID_REQUEST, str(error))
+            except KafkaError as error:
+                failure = error
+            self._outcomes.pop(request).set_result(failure)
+
+    async def forward(self, request: _Request) -> KeptReply:
+        """Answer KEEP_POINT or RELEASE_POINT on any broker. Raises KafkaError."""
+        require(self._access.image, Level.CHECKED_BACKUPS, "A kept restore point")
+        coordinator = coordinator_of(self._access.image)
+        if coordinator is None:
+            return KeptReply()
+        if isinstance(request, KeepPoint):
+            return await self._calls.ask(coordinator, KEEP, request)
+        return await self._calls.ask(coordinator, RELEASE_KEPT, request)
+
+    async def _answer(self, request: _Request) -> KeptReply:
+        if request not in self._outcomes:
+            if not self._access.coordinated_url or len(self._outcomes) >= MAX_REQUESTS:
+                return KeptReply()
+            self._outcomes[request] = asyncio.get_running_loop().create_future()
+            self._queue.put_nowait(request)
+        outcome = self._outcomes[request]
+        await asyncio.wait([outcome], timeout=CALL_WAIT)
+        failure = outcome.result() if outcome.done() else None
+        if failure is not None:
+            raise failure
+        return KeptReply(is_done=outcome.done())
+
+    async def _serve(self, request: _Request) -> None:
+        """A request that is already fulfilled changes nothing, since its caller may have missed the reply."""
+        store = await self._access.store()
+        names = await self._restorable(store)
+        namesakes = [name for name in names if name.kept_as and name.kept_as == request.name]
+        if isinstance(request, ReleasePoint):
+            await self._release(store, namesakes)
+            return
+        kept_points.check_new_name(request.name)
+        if namesakes and namesakes[0].number != request.number:
+            raise BucketError(f"restore point {namesakes[0].number} is already kept as {request.name}")
+        if namesakes:
+            return
+        named = [name for name in names if name.kept_as and not kept_points.is_scheduled(name.kept_as)]
+        if len(named) >= kept_points.MAX_NAMED_POINTS:
+            raise BucketError(f"{len(named)} points are kept by name, which is the limit. Release one")
+        choose_catalog(store.url, names, number=request.number)  # raises the error for an unknown number
+        await self._keep(store, names, request.number, request.name)
+
+    async def follow_schedule(self) -> None:
+        """Apply `backup.keep.*` when a new period has its first point. Raises BucketError, KafkaError."""
+        access, image = self._access, self._access.image
+        newest = CatalogName.parse(image.bucket.restore_point)
+        is_restoring = any(topic.restored for topic in image.topics)
+        if newest is None or is_restoring or not allows(image, Level.CHECKED_BACKUPS):
+            return
+        counts = {name: access.base.configuration.current(image, keep_key(name)) for name in KEEP_PERIODS}
+        periods = [kept_points.scheduled_name(name, newest.time_ms) for name in counts if counts[name]]
+        if not periods or self._followed == (image.bucket.url, counts, periods):
+            return
+        async with self.lock:
+            store = await access.store()
+            names = await self._restorable(store)
+            plan = kept_points.plan_schedule(names, counts)
+            for name, point in plan.keep.items():
+                names.append(await self._keep(store, names, point.number, name))
+            await self._release(store, plan.release)
+        self._followed = image.bucket.url, counts, periods
+
+    async def _restorable(self, store: ObjectStore) -> list[CatalogName]:
+        bucket = self._access.image.bucket
+        return [
+            name
+            for name in await list_catalogs(store, with_kept=True)
+            if name.kept_as
+            or (name.number < bucket.next_number and not bucket.has_expired(str(name), name.number))
+        ]
+
+    async def _keep(
+        self, store: ObjectStore, names: Sequence[CatalogName], number: int, name: str
+    ) -> CatalogName:
+        """Store a copy of the catalog `number`. An earlier copy is preferred, as that needs no repacking."""
+        attempts = attempts_at(names, number)
+        source = next((attempt for attempt in attempts if attempt.kept_as), attempts[0])
+        object_number = self._repacking.used_number = self._access.image.bucket.next_number
+        catalog = await self._repacked(store, await read_catalog(store, str(source)), object_number)
+        copy = replace(catalog, name=source.kept_copy(self._access.token(), name))
+        data = await asyncio.to_thread(encode_catalog, copy)
+        await self._check_unexpired(store, source, object_number)
+        await store.put(str(copy.name), data)
+        try:
+            await self._check_unexpired(store, source, object_number)
+        except (BucketError, KafkaError):
+            await store.delete([str(copy.name)])
+            raise
+        self._events.info("backup.kept", name=name, point=number)
+        return copy.name
+
+    async def _repacked(self, store: ObjectStore, catalog: Catalog, object_number: int) -> Catalog:
+        topics = {
+            topic_id: replace(topic, partitions=tuple(replace(log, renewal=None) for log in topic.partitions))
+            for topic_id, topic in catalog.topics.items()
+        }
+        read = partial(read_extent, [store])
+        work = await survey(store, read, catalog)
+        damage = f"{min(work.missing_objects)} is missing" if work.missing_objects else None
+        while work.offsets and damage is None:
+            step = RepackStep(store, read, lambda: data_name(object_number, self._access.token()))
+            topics, work = await step.run(work, topics)
+            damage = step.damage
+        if damage is not None:
+            raise BucketError(f"restore point {catalog.name.number} cannot be kept: {damage}")
+        return replace(catalog, topics=topics, origins=())
+
+    async def _check_unexpired(self, store: ObjectStore, source: CatalogName, object_number: int) -> None:
+        """Raise BucketError if some expiry may delete the source's objects, or the copy's new objects."""
+        bucket = (await self._calls.command(ConfirmMetadata())).bucket
+        is_released = source.kept_as and source not in await list_catalogs(store, with_kept=True)
+        has_expired = bucket.has_expired(str(source), source.number) or bucket.expired_below >= object_number
+        if is_released or has_expired or bucket.url != store.url:
+            raise BucketError(f"restore point {source.number} has expired meanwhile")
+
+    async def _release(self, store: ObjectStore, points: Sequence[CatalogName]) -> None:
+        catalogs = [str(point) for point in points]
+        for topic in self._access.image.topics:
+            if topic.restored and topic.restored.catalog in catalogs:
+                raise BucketError(f"the topic {topic.name} is being restored from that point")
+        if points:
+            if not await self._guard.may_delete():
+                raise BucketError("no point is released while another copy of this cluster may be running")
+            self.has_released = True
+            await store.delete(catalogs)
+        for point in points:
+            self._events.info("backup.released", name=point.kept_as, point=point.number)

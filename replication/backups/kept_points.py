@@ -1,0 +1,92 @@
+"""The names of kept restore points, and the schedule that keeps some points by itself.
+
+A kept point is a copy of a catalog, whose object name has the point's name. So the bucket alone says what is
+kept, and metadata that go back to an older state cannot release a point.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Final, NamedTuple
+
+from logstore.remote.extents import BucketError
+from metadata.configs.bucket_keys import KEEP_PERIODS
+from replication.backups.names import CatalogName
+
+MAX_NAMED_POINTS: Final = 1000
+"""Each run of expiry reads each kept point."""
+
+_PERIOD_FORMATS: Final = {
+    "hourly": "%Y-%m-%d-%H",
+    "daily": "%Y-%m-%d",
+    "weekly": "%G-w%V",
+    "monthly": "%Y-%m",
+    "yearly": "%Y",
+}
+_TIMES: Final = ("now", "today", "yesterday")
+_LAST_MS: Final = 253_402_300_799_999
+"""The end of the year 9999."""
+
+
+class SchedulePlan(NamedTuple):
+    """The points to keep, by their new names, and the kept points that the schedule no longer wants."""
+
+    keep: dict[str, CatalogName]
+    release: list[CatalogName]
+
+
+def is_point_name(text: str) -> bool:
+    """Whether the text of `--at` names a kept point, and is no number or time."""
+    return re.fullmatch("[a-z][a-z0-9_-]{0,62}", text) is not None and text not in _TIMES
+
+
+def is_scheduled(name: str) -> bool:
+    """Whether the schedule owns a point of this name."""
+    return name.partition("-")[0] in KEEP_PERIODS and "-" in name
+
+
+def check_new_name(name: str) -> None:
+    """Raise BucketError unless a user may keep a point under this name."""
+    if not is_point_name(name):
+        raise BucketError(
+            f"{name[:100]!r} cannot name a point. Use up to 63 lower-case letters, digits, - and _, begin "
+            "with a letter, and use no word for a time"
+        )
+    if is_scheduled(name):
+        raise BucketError(f"names that begin with {name.partition('-')[0]}- belong to the schedule")
+
+
+def find_kept(url: str, names: Sequence[CatalogName], name: str) -> CatalogName:
+    """The catalog of the kept point `name`. Raises BucketError."""
+    for catalog in reversed(names):
+        if catalog.kept_as == name:
+            return catalog
+    raise BucketError(f"{name!r} is not a time, and {url} keeps no point of that name")
+
+
+def scheduled_name(period: str, time_ms: int) -> str:
+    """The name of the point for the period that contains a time, such as `daily-2026-01-31`. Days are UTC."""
+    moment = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=min(time_ms, _LAST_MS))
+    return f"{period}-{moment.strftime(_PERIOD_FORMATS[period])}"
+
+
+def plan_schedule(names: Sequence[CatalogName], counts: Mapping[str, int]) -> SchedulePlan:
+    """Keep the first whole point of each of the last `counts[period]` periods that have a point.
+
+    `names` are the catalogs that can be restored, sorted. As in restic, a period without a point does not
+    count. So a cluster that was idle or down for a month loses none of its daily points. A count of 0
+    releases nothing either, since a coordinator that merely lacks the key must not delete a year of points.
+    """
+    whole_points = [name for name in names if name.is_whole and not name.kept_as]
+    kept = [name for name in names if is_scheduled(name.kept_as) and counts[name.kept_as.partition("-")[0]]]
+    wanted: dict[str, CatalogName] = {}
+    for period, count in counts.items():
+        firsts = {scheduled_name(period, point.time_ms): point for point in reversed(whole_points)}
+        firsts |= {point.kept_as: point for point in kept if point.kept_as.startswith(period)}
+        wanted.update(sorted(firsts.items(), reverse=True)[:count])
+    return SchedulePlan(
+        {name: point for name, point in sorted(wanted.items()) if not point.kept_as},
+        [point for point in kept if wanted.get(point.kept_as) != point],
+    )
