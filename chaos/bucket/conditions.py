@@ -16,7 +16,7 @@ from chaos.cluster.simulation import COPIES
 from chaos.simulation.planting import Replacement
 from chaos.simulation.scenario import override
 from kraft.server.broker.bucket.reads import problems
-from kraft.server.broker.bucket.rounds import member
+from kraft.server.broker.bucket.rounds import catalog_room, member
 from kraft.server.broker.bucket.rounds import round as rounds
 from kraft.server.broker.bucket.upkeep import expiry
 from kraft.server.broker.bucket.upload import uploader
@@ -87,6 +87,7 @@ SMALL_LIMITS: tuple[Replacement, ...] = (
     (member, "UPLOAD_BUDGET", UPLOAD_BUDGET),
     (rounds, "UPLOAD_BUDGET", UPLOAD_BUDGET),
     (catalog_writing, "SMALLEST_BASE", 1200),
+    (catalog_room, "MARGIN_BYTES", 200),
     (building, "SYNCED_BYTES", 1500),
     (expiry_rules, "MIN_ROUNDS_PER_PERIOD", 2),
     (repacking, "COPIES_PER_STEP", 12),
@@ -121,6 +122,8 @@ class Setup:
     """The mean time between two batches of a plain writer."""
     length: float
     """The share of a plan's length for which the first cluster runs amid faults."""
+    has_small_bucket: bool = False
+    """Whether the bucket fills. Only for a scenario whose records all expire."""
 
     def settings(self, rates: FaultRates) -> dict[str, str]:
         """The nodes' configuration."""

@@ -29,6 +29,7 @@ from chaos.bucket.conditions import (
     TIERED,
     draw_setup,
 )
+from chaos.bucket.forgetting import ForgettingJudge
 from chaos.bucket.judged_cluster import JudgedCluster, watching
 from chaos.bucket.readers import Auditor, LastAuditor
 from chaos.bucket.stores import StoreFault, Trouble
@@ -60,6 +61,8 @@ PATIENCE = 45.0
 """Seconds for each step without faults. They exceed the longest back-off."""
 OUTAGE = 3.0
 """Seconds before and after the skipped hours of a long outage."""
+BACKLOG, ROOM = 20.0, 9000
+"""Seconds of writes without a store, and the free bytes of the small bucket afterwards."""
 
 
 class BucketHistory:
@@ -159,6 +162,8 @@ class BucketHistory:
         self._world.run_for(self._phase * self._rng.uniform(0.5, 1.0))
         if setup.has_long_outage:
             self._lose_the_store_for_hours()
+        if setup.has_small_bucket:
+            self._fill_the_bucket()
 
     def _start_applications(self) -> None:
         own = self._own
@@ -199,6 +204,19 @@ class BucketHistory:
         for topic in self._setup.workloads:
             asked = RestoreTopic(topic, "preview", validate_only=True)
             self._do(f"preview the restore of {topic}", partial(restores.restore_topic, own, asked))
+
+    def _fill_the_bucket(self) -> None:
+        """A backlog grows beyond the bucket's room. Retention deletes each record after its upload."""
+        world, own = self._world, self._own
+        self._steps.append("bucket-full")
+        self._heal()
+        world.stores.faults.append(StoreFault(Trouble.AWAY))
+        world.run_for(BACKLOG)
+        world.kill_clients()
+        world.stores.capacity = sum(map(len, own.store.objects.values())) + ROOM
+        world.stores.faults.clear()
+        world.overcome(lambda: verdicts.unsaved(own), 3 * PATIENCE)
+        world.stores.capacity = None
 
     def _restore_topic(self) -> None:
         topic, share = self._rng.choice(self._setup.workloads), self._rng.choice((0.0, 0.3, 0.5, 1.0))
@@ -281,6 +299,7 @@ class BucketHistory:
         self._world.start(auditor := LastAuditor(own))
         self._await(lambda: () if auditor.done else (f"a consumer is stuck at {auditor.positions}",))
         wanted = (
+            ForgettingJudge().unforgotten,
             verdicts.unsettled,
             verdicts.unrestored,
             verdicts.unsaved,

@@ -39,7 +39,7 @@ from kraft.server.broker.bucket.upload import log_upload
 from kraft.server.broker.bucket.upload.uploader import Uploader
 from kraft.server.broker.disks import log_cleaner
 from kraft.server.broker.handlers.records import client_reads
-from kraft.server.object_store import confirming
+from kraft.server.object_store import confirming, repacking
 from kraft.server.object_store.reaching import reached_extents
 from kraft.server.object_store.reading import read_catalog, read_extent
 from kraft.server.object_store.store import ObjectStore
@@ -50,6 +50,7 @@ from logstore.remote.extents import BucketError, MissingObjectError
 from logstore.remote.reads.cache import ExtentCache
 from logstore.remote.reads.reader import RemoteReader
 from logstore.remote.spans import Span
+from logstore.remote.upload import basis
 from logstore.remote.upload.drafts import Drafts
 from replication.backups import restored_metadata
 from replication.backups.expiry import ExpiryPlan
@@ -310,6 +311,26 @@ MUTANTS: Mapping[str, Mutant] = {
             expiry, "plan_expiry", lambda plan, names, it, *args: plan(names, replace(it, revivals=()), *args)
         ),
         small_story(DELETED_TOPIC, "trim", backup_retention=5.0),
+    ),
+    "shared-objects-stay": Mutant(
+        "a removed record stays for as long as any record of its object is needed",
+        ((repacking, "_is_mixed", lambda *_args: False),),
+        small_story(STEADY, "trim", workloads=(EVENTS, FLEETING)),
+    ),
+    "truncated-records-stay": Mutant(
+        "the records below the log start stay in the first remote segment",
+        ((repacking, "_has_removed_records", lambda *_args: False),),
+        small_story(STEADY, "trim"),
+    ),
+    "compacted-records-stay": Mutant(
+        "a compacted log is uploaded anew only when its copy has twice the local size",
+        ((basis, "_was_cleaned_since", lambda *_args: False),),
+        small_story(workloads=(ACCOUNTS,), length=0.4),
+    ),
+    "full-bucket-stays-full": Mutant(
+        "nothing after the last whole point expires, and a whole point needs the whole backlog",
+        _around(expiry, "plan_expiry", lambda plan, *args: plan(*args[:3])),
+        small_story(workloads=(FLEETING,), has_small_bucket=True, length=0.1),
     ),
     "restore-opens-empty-log": Mutant(
         "a replica of a restored topic does not wait for its log",

@@ -20,7 +20,7 @@ from chaos.simulation.trace import Trace
 from kafkawire.aliases import Buffer
 from kraft.server.object_store.confirming import Receipt, put_confirmed
 from kraft.server.object_store.store import ObjectStore, StoredObject
-from logstore.remote.extents import BucketError, Extent, MissingObjectError
+from logstore.remote.extents import BucketError, Extent, MissingObjectError, StoreFullError
 
 LATENCY = (0.002, 0.015)
 SLOW_LATENCY = (0.3, 1.5)
@@ -66,6 +66,8 @@ class Stores:
         self.rng = rng
         self.trace = trace
         self.faults: list[StoreFault] = []
+        self.capacity: int | None = None
+        """The bytes that each prefix takes, if they are limited."""
         self.met = Counter[str]()
         """The requests that have met each kind of trouble."""
         self.writers: dict[str, set[int]] = {}
@@ -133,6 +135,10 @@ class _NodeStore:
 
     async def put(self, name: str, data: Buffer) -> None:
         self._prefix.requests.append(("put", name))
+        capacity = self._stores.capacity
+        if capacity is not None and sum(map(len, self._prefix.objects.values())) + len(data) > capacity:
+            await asyncio.sleep(self._latency(()))
+            raise StoreFullError(f"{self.url} is full")
         is_new_data = name.startswith("data/") and name not in self._stores.ever_put
         await put_confirmed(self, name, data, partial(self._send, name, bytes(data), may_change=is_new_data))
 

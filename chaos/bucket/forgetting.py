@@ -1,0 +1,73 @@
+"""The judge's rule that no removed record outlives its bound.
+
+The rule searches the bytes of all objects, so it trusts neither the catalogs nor the brokers' readers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from chaos.bucket.judged_cluster import JudgedCluster
+from chaos.bucket.ledger import local_batches
+from chaos.cluster.checks.convergence import stored_records
+from chaos.cluster.checks.invariants import ViolationError
+from replication.backups.expiry import forgetting_bound_ms
+
+WORK_INTERVALS = 8
+WORK_SECONDS = 3.0
+"""The time for the work itself: each job wakes once in an interval, and a step of repacking is small."""
+
+
+class ForgettingJudge:
+    """Judges a healed cluster. The bound does not run while a broker reports a problem with the bucket."""
+
+    def __init__(self) -> None:
+        self._overdue_at: dict[str, float] = {}
+
+    def unforgotten(self, own: JudgedCluster) -> Iterator[str]:
+        """Removed records that the bucket still has. Raises ViolationError for one beyond its bound."""
+        setup, now = own.setup, own.world.simulator.now
+        bound = forgetting_bound_ms(round(setup.backup_retention * 1000), round(setup.backup_interval * 1000))
+        allowed = bound / 1000 + WORK_INTERVALS * setup.backup_interval + WORK_SECONDS
+        if _is_hindered(own):
+            self._overdue_at.clear()
+        stored = b"".join(own.store.objects.values())
+        remaining = [place for value, place in _removed_values(own).items() if value in stored]
+        for place in remaining:
+            if now > self._overdue_at.setdefault(place, now + allowed):
+                raise ViolationError(
+                    f"{place} was removed over {allowed:g} s ago, and is still in the bucket"
+                )
+        return (f"{place} was removed, and is still in the bucket" for place in remaining)
+
+
+def _is_hindered(own: JudgedCluster) -> bool:
+    brokers = filter(None, map(own.broker, own.brokers))
+    has_problem = any(broker.context.bucket.service.access.problems for broker in brokers)
+    return has_problem or any(topic.restored for topic in own.image.topics)
+
+
+def _removed_values(own: JudgedCluster) -> dict[bytes, str]:
+    """The values that no replica of any topic has any more, each with the place where it was."""
+    removed: dict[bytes, str] = {}
+    live: list[bytes] = []
+    for ledger in own.ledgers.values():
+        records = stored_records(ledger.last.between(0, ledger.last.end))
+        logs = [] if ledger.is_deleted else [it.log for it in own.replicas((ledger.topic, ledger.index))]
+        offsets: set[int] = set()
+        for log in logs:
+            offsets.update(range(log.start_offset, log.local_start_offset))  # tiered records
+            on_disk = stored_records(local_batches(log, log.start_offset, log.end_offset))
+            offsets.update(record.offset for record in on_disk if record.offset >= log.start_offset)
+        for record in records:
+            if record.offset in offsets:
+                live.append(record.value or b"")
+            elif _is_distinct(record.value) and not ledger.topic.startswith("__"):
+                removed[record.value or b""] = f"offset {record.offset} of {ledger.name}"
+    live_bytes = b"\0".join(live)
+    return {value: place for value, place in removed.items() if value not in live_bytes}
+
+
+def _is_distinct(value: bytes | None) -> bool:
+    """Whether a value is too long to occur in an object by chance."""
+    return value is not None and len(value) >= 8

@@ -1,0 +1,48 @@
+"""Under steady load, the bucket follows the data that its restore points need."""
+
+import random
+
+import pytest
+
+from chaos.bucket.cluster import scripted_cluster
+from chaos.bucket.objects import ObjectReader
+from chaos.simulation.planting import replaced
+from logstore.remote.upload import merging, packing
+from tests.bucket.restore.scripts import create
+from tests.bucket.rounds.scripts import forked, points
+from tests.bucket.upkeep.test_forgetting import write
+
+pytestmark = pytest.mark.cluster
+
+INTERVAL, ROUNDS_PER_RETENTION = 0.1, 40
+SCALE = 64
+"""All sizes are so many times smaller than real ones. The busy topic stands for 200 kB in a round."""
+
+
+def ratio(cluster):
+    """The bytes of all objects, over those of the distinct batches in all restore points."""
+    reader, catalogs = ObjectReader(cluster.store.objects), points(cluster)
+    logs = {log for catalog in catalogs for log in catalog.remote_logs()}
+    needed = {batch for log in logs for batch in reader.batches(log)}
+    return sum(map(len, cluster.store.objects.values())) / sum(map(len, needed))
+
+
+@pytest.mark.parametrize("retention_times", [5, pytest.param(100, marks=pytest.mark.long)])
+@forked
+def test_the_bucket_is_at_most_twice_the_data_that_its_points_need(retention_times):
+    retention_ms = str(round(INTERVAL * ROUNDS_PER_RETENTION * 1000))
+    settings = {"backup.interval.ms": str(round(INTERVAL * 1000)), "backup.retention.ms": retention_ms}
+    large_bytes, chance = packing.LARGE_BYTES // SCALE, random.Random(1)
+    with replaced([(packing, "LARGE_BYTES", large_bytes), (merging, "LARGE_BYTES", large_bytes)]):
+        cluster = scripted_cluster(settings, brokers=1)
+        for number in range(100):
+            create(cluster, f"quiet-{number}", configs={"retention.ms": "-1", "segment.ms": "1000"})
+        create(cluster, "busy", configs={"retention.ms": retention_ms, "segment.ms": "1000"})
+        simulator = cluster.world.simulator
+        end, number = simulator.now + retention_times * ROUNDS_PER_RETENTION * INTERVAL, 0
+        while simulator.now < end:
+            write(cluster, "busy", (None, chance.randbytes(2 * 200_000 // SCALE)))
+            write(cluster, f"quiet-{number % 100}", (None, chance.randbytes(100)))
+            number += 1
+        print(f"ratio after {number} writes: {ratio(cluster):.2f}")
+        assert ratio(cluster) <= 2
