@@ -5,6 +5,21 @@ from __future__ import annotations
 from tests.planted.planting import PlantedEdit
 
 BUGS = {
+    # The bucket grows with time, and not with the data.
+    "points-repeat-producers": PlantedEdit(
+        "logstore.remote.producer_layers:next_layer",
+        "not layers or not snapshot",
+        "True",
+        "bucket/upkeep/test_unchanged_state.py",
+        "test_a_round_uploads_only_the_new_producers",
+    ),
+    "points-repeat-partitions": PlantedEdit(
+        "kraft.server.object_store.catalog_writing:_is_worth_keeping",
+        "catalogs < CATALOGS_PER_BASE",
+        "False",
+        "bucket/upkeep/test_unchanged_state.py",
+        "test_catalogs_do_not_repeat_idle_partitions_and_get_over_a_lost_base",
+    ),
     # A request or a flipped bit ends a node.
     "configs-repeated-in-reply": PlantedEdit(
         "metadata.controller.topics.topics:_ShownConfigs.of",

@@ -1,5 +1,6 @@
 """Under steady load, the bucket follows the data that its restore points need."""
 
+import asyncio
 import random
 
 import pytest
@@ -10,12 +11,12 @@ from chaos.simulation.planting import replaced
 from logstore.remote.upload import merging, packing
 from tests.bucket.restore.scripts import create
 from tests.bucket.rounds.scripts import forked, points
-from tests.bucket.upkeep.test_forgetting import write
+from tests.bucket.upkeep.test_forgetting import send
 
 pytestmark = pytest.mark.cluster
 
-INTERVAL, ROUNDS_PER_RETENTION = 0.1, 40
-SCALE = 64
+INTERVAL, ROUNDS_PER_RETENTION = 0.2, 40
+SCALE = 16
 """All sizes are so many times smaller than real ones. The busy topic stands for 200 kB in a round."""
 
 
@@ -27,7 +28,7 @@ def ratio(cluster):
     return sum(map(len, cluster.store.objects.values())) / sum(map(len, needed))
 
 
-@pytest.mark.parametrize("retention_times", [5, pytest.param(100, marks=pytest.mark.long)])
+@pytest.mark.parametrize("retention_times", [4, pytest.param(100, marks=pytest.mark.long)])
 @forked
 def test_the_bucket_is_at_most_twice_the_data_that_its_points_need(retention_times):
     retention_ms = str(round(INTERVAL * ROUNDS_PER_RETENTION * 1000))
@@ -38,11 +39,14 @@ def test_the_bucket_is_at_most_twice_the_data_that_its_points_need(retention_tim
         for number in range(100):
             create(cluster, f"quiet-{number}", configs={"retention.ms": "-1", "segment.ms": "1000"})
         create(cluster, "busy", configs={"retention.ms": retention_ms, "segment.ms": "1000"})
-        simulator = cluster.world.simulator
-        end, number = simulator.now + retention_times * ROUNDS_PER_RETENTION * INTERVAL, 0
-        while simulator.now < end:
-            write(cluster, "busy", (None, chance.randbytes(2 * 200_000 // SCALE)))
-            write(cluster, f"quiet-{number % 100}", (None, chance.randbytes(100)))
-            number += 1
-        print(f"ratio after {number} writes: {ratio(cluster):.2f}")
+
+        async def load(client):
+            for number in range(retention_times * ROUNDS_PER_RETENTION):
+                await send(cluster, client, "busy", (None, chance.randbytes(200_000 // SCALE)))
+                if number % 4 == 0:
+                    await send(cluster, client, f"quiet-{number // 4 % 100}", (None, chance.randbytes(100)))
+                await asyncio.sleep(INTERVAL)
+
+        cluster.do(load, timeout=2 * retention_times * ROUNDS_PER_RETENTION * INTERVAL)
+        print(f"ratio: {ratio(cluster):.2f} with {len(points(cluster))} points")
         assert ratio(cluster) <= 2

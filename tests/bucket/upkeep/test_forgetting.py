@@ -71,21 +71,26 @@ def test_a_kept_point_has_its_own_records_until_its_release_and_no_others():
     assert holds(cluster, b"of audit")
 
 
-SHORT = {"backup.interval.ms": "100", "backup.retention.ms": "1000", "log.cleaner.backoff.ms": "200"}
+SHORT = {
+    "backup.interval.ms": "100",
+    "backup.retention.ms": "1000",
+    "log.cleaner.enable": "true",
+    "log.cleaner.backoff.ms": "200",
+}
 TIERED = {"remote.storage.enable": "true", "local.retention.ms": "1", "segment.ms": "100"}
 COMPACTED = {"cleanup.policy": "compact", "max.compaction.lag.ms": "100", "delete.retention.ms": "100"}
 
 
-def write(cluster, topic, *records):
+async def send(cluster, client, topic, *records):
     """Append one batch with these keys and values."""
+    batch = memoryview(build_batch([(cluster.world.now_ms, key, value) for key, value in records]))
+    request = ProduceRequest(None, -1, 10_000, [ProducePartition(topic, 0, batch)])
+    response = await client.call((await client.leader(topic, 0)).node_id, ApiKey.PRODUCE, request)
+    assert not response.results[0].error_code
 
-    async def send(client):
-        batch = memoryview(build_batch([(cluster.world.now_ms, key, value) for key, value in records]))
-        request = ProduceRequest(None, -1, 10_000, [ProducePartition(topic, 0, batch)])
-        response = await client.call((await client.leader(topic, 0)).node_id, ApiKey.PRODUCE, request)
-        assert not response.results[0].error_code
 
-    cluster.do(send)
+def write(cluster, topic, *records):
+    cluster.do(lambda client: send(cluster, client, topic, *records))
 
 
 def alter(cluster, topic, configs):
@@ -136,7 +141,7 @@ def test_a_removed_record_leaves_an_idle_bucket_within_the_bound(way):
     await_logs(second := restored(cluster))
     ask(second, Side.has, "audit", {0: b"kept for ever"})
     if way.startswith("inside"):
-        assert b"a neighbour" in bytes(ask(second, Side.fetch, "people", offset=1).records)
+        assert ask(second, Side.values, "people", offset=1) == {1: b"a neighbour"}
     if way == "left out":
         assert append(second, "people", b"next") == 2
 
