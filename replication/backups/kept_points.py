@@ -63,7 +63,7 @@ def find_kept(url: str, names: Sequence[CatalogName], name: str) -> CatalogName:
     for catalog in reversed(names):
         if catalog.kept_as == name:
             return catalog
-    raise BucketError(f"{name!r} is not a time, and {url} keeps no point of that name")
+    raise BucketError(f"{name!r} is neither a number nor a time, and {url} keeps no point of that name")
 
 
 def scheduled_name(period: str, time_ms: int) -> str:

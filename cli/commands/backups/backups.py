@@ -136,7 +136,8 @@ async def _named(reader: PointReader, at: str | None) -> PointChoice:
         return PointChoice((await require_kept(reader, at or "")).restore_point.number)
     except OperationError as error:
         if error.kind is FailureKind.NOT_FOUND:
-            error.reason = f"{at!r} is not a time, and no restore point is kept under that name"
+            reason = f"{at!r} is not a time, and no restore point is kept under that name"
+            raise OperationError(FailureKind.INVALID, reason, error.next_step) from None
         raise
 
 

@@ -102,7 +102,7 @@ def test_a_hold_outlasts_a_paused_coordinator_only_by_its_limit():
 
 
 @forked
-def test_a_round_of_a_thousand_partitions_costs_two_requests_a_broker():
+def test_a_round_of_a_thousand_partitions_costs_three_requests_a_broker():
     cluster = scripted_cluster(ON_REQUEST, brokers=2)
     create(cluster, *[(1,), (2,)] * 500)
     first = back_up(cluster)
@@ -114,7 +114,8 @@ def test_a_round_of_a_thousand_partitions_costs_two_requests_a_broker():
     cluster.world.run_for(1.5)
     assert status(cluster).restore_point.number == first.number + 1
     assert ends(cluster.catalog) == [1] * 1000
-    assert sorted(verb for verb, _ in cluster.store.requests) == ["get", "put", "put", "put"]
+    # Each broker puts its records. The catalog and its new base are put once, and read by the other broker.
+    assert sorted(verb for verb, _ in cluster.store.requests) == ["get", "get", "put", "put", "put", "put"]
 
 
 @forked

@@ -1,8 +1,11 @@
 """Keeps room for the catalog in a bucket that is full.
 
-Only a new catalog lets old objects expire. If a round's uploads took the last free byte, its catalog would
-not fit, and the bucket would stay full for ever. So after a catalog has found no room, each round first puts
-a placeholder of the catalog's size, and deletes the placeholder between the uploads and the catalog.
+Only a new catalog lets old objects expire, including those of a failed round. If a round's uploads took the
+last free byte, its catalog would not fit, and the bucket would stay full for ever. So a round may first put a
+placeholder of the catalog's size, and delete the placeholder between the uploads and the catalog.
+
+That costs two requests, and is needed in two cases only: after a catalog has found no room, and when the
+newest catalog is older than the retention time. Otherwise earlier catalogs are left, whose expiry makes room.
 """
 
 from __future__ import annotations
@@ -13,7 +16,8 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from kraft.server.broker.bucket.access import BucketAccess
-from logstore.remote.extents import StoreFullError
+from logstore.remote.extents import BucketError, StoreFullError
+from metadata.configs.bucket_keys import BACKUP_RETENTION
 from replication.backups.catalog import Catalog, encode_catalog
 from replication.backups.names import CatalogName, data_name
 
@@ -22,28 +26,35 @@ MARGIN_BYTES: Final = 16 << 10
 
 
 class CatalogRoom:
-    """The room for the catalogs of one coordinator. Costs no request while catalogs fit."""
+    """The room for the catalogs of one coordinator."""
 
     def __init__(self, access: BucketAccess) -> None:
         self._access = access
         self._needed_bytes = 0
 
     @contextlib.asynccontextmanager
-    async def held(self, number: int) -> AsyncIterator[bool]:
+    async def held(self, number: int, before: Catalog | None) -> AsyncIterator[bool]:
         """Hold the room during the uploads. Gives False if not even the placeholder fits."""
-        if not self._needed_bytes:
+        base, size = self._access.base, self._needed_bytes
+        kept_from_ms = base.directories.expiry.now_ms() - base.configuration.current(
+            self._access.image, BACKUP_RETENTION
+        )
+        if not size and before is not None and before.name.time_ms <= kept_from_ms:
+            size = await _room_for(before)
+        if not size:
             yield True
             return
         store, name = await self._access.store(), data_name(number, self._access.token())
         try:
-            await store.put(name, bytes(self._needed_bytes))
+            await store.put(name, bytes(size))
         except StoreFullError:
             yield False
             return
         try:
             yield True
         finally:
-            await store.delete([name])
+            with contextlib.suppress(BucketError):  # expiry removes the placeholder later
+                await store.delete([name])
 
     @contextlib.asynccontextmanager
     async def storing(self, catalog: Catalog) -> AsyncIterator[None]:
@@ -51,10 +62,14 @@ class CatalogRoom:
         try:
             yield
         except StoreFullError:
-            self._needed_bytes = len(await asyncio.to_thread(encode_catalog, catalog)) + MARGIN_BYTES
+            self._needed_bytes = await _room_for(catalog)
             raise
 
     def stored(self, name: CatalogName) -> None:
         """Note a stored catalog. A whole catalog shows that the uploads fit too."""
         if name.is_whole:
             self._needed_bytes = 0
+
+
+async def _room_for(catalog: Catalog) -> int:
+    return len(await asyncio.to_thread(encode_catalog, catalog)) + MARGIN_BYTES

@@ -189,7 +189,7 @@ class Rounds:
     async def _save(self, before: Catalog | None, number: int, cut: Cut, time_ms: int) -> bool:
         """Upload, and write the catalog if it has news. Returns whether only the time was too short."""
         began = self._base.clock.monotonic()
-        async with self._room.held(number) as has_room:
+        async with self._room.held(number, before) as has_room:
             logs = await self._upload(number, cut) if has_room else self._skip_upload(cut)
             is_late = self._base.clock.monotonic() - began >= UPLOAD_BUDGET
             topics = await self._base.turns.finish(
@@ -201,6 +201,7 @@ class Rounds:
             before is None
             or number < self._least_number
             or number <= self._repacking.used_number
+            or not has_room  # the catalog lets the objects of the failed attempts expire
             or rounds.has_progress(before, topics)
             or rounds.completes(cut, before)
             or not await self._has_metadata(before, cut.image)
