@@ -34,13 +34,20 @@ KEEP_PERIODS: Final = {
     "monthly": "months",
     "yearly": "years",
 }
+_KEEP_KEYS: Final = {
+    "hourly": "backup.keep.hourly",
+    "daily": "backup.keep.daily",
+    "weekly": "backup.keep.weekly",
+    "monthly": "backup.keep.monthly",
+    "yearly": "backup.keep.yearly",
+}
 
 SHORTEST_SECRETS_KEY: Final = 16
 
 
 def keep_key(period: str) -> str:
     """The key of the schedule for one of the KEEP_PERIODS."""
-    return f"backup.keep.{period}"
+    return _KEEP_KEYS[period]
 
 
 def parse_options(text: str) -> dict[str, str]:

@@ -45,7 +45,9 @@ def test_the_bucket_is_at_most_twice_the_data_that_its_points_need(retention_tim
                 await send(cluster, client, "busy", (None, chance.randbytes(200_000 // SCALE)))
                 if number % 4 == 0:
                     await send(cluster, client, f"quiet-{number // 4 % 100}", (None, chance.randbytes(100)))
-                await asyncio.sleep(INTERVAL)
+                next_round = asyncio.Event()
+                asyncio.get_running_loop().call_later(INTERVAL, next_round.set)  # in virtual time
+                await next_round.wait()
 
         cluster.do(load, timeout=2 * retention_times * ROUNDS_PER_RETENTION * INTERVAL)
         print(f"ratio: {ratio(cluster):.2f} with {len(points(cluster))} points")
