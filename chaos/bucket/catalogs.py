@@ -51,6 +51,8 @@ class CatalogJudge:
         self._ledgers = ledgers
         self._copies: dict[tuple[TopicIdPartition, RemoteLog, int, bool], Copy] = {}
         self._expired_below = 0
+        self._spared = ""
+        """The newest whole catalog at the last expiry, which stays whatever its number is."""
         self._since_expiry: set[str] = set()
         world.stores.on_put.append(self._stored)
         world.stores.on_delete.append(self._deleted)
@@ -114,11 +116,13 @@ class CatalogJudge:
 
     def bucket_changed(self, old: BucketRecord, new: BucketRecord, retention_ms: int) -> None:
         """Follow the committed metadata."""
+        if new.restore_point != self._spared and self._is_below(self._spared):
+            self._spared = ""  # the next expiry may delete the point, and until then it is a leftover
         if new.expired_below != old.expired_below:
-            self._expired_below = new.expired_below
+            self._expired_below, self._spared = new.expired_below, new.restore_point
             self._since_expiry.clear()
             for name in (each.catalog.name for each in self.committed):
-                is_needed = str(name) == new.restore_point or name.time_ms > self._world.now_ms - retention_ms
+                is_needed = name.time_ms > self._world.now_ms - retention_ms
                 if name.is_whole and is_needed and name.number < new.expired_below:
                     raise ViolationError(f"{name} expires too early")
         if new.catalog and new.catalog != old.catalog:
@@ -129,9 +133,17 @@ class CatalogJudge:
             for copy in judged.copies.values():
                 copy.ledger.uploaded(copy.branch, copy.remote)
 
+    def _is_below(self, catalog: str) -> bool:
+        name = CatalogName.parse(catalog)
+        return name is not None and name.number < self._expired_below
+
+    def _stays(self, judged: JudgedCatalog) -> bool:
+        name = judged.catalog.name
+        return name.number >= self._expired_below or str(name) == self._spared
+
     def kept(self) -> list[JudgedCatalog]:
         """The committed catalogs that have not expired."""
-        return [each for each in self.committed if each.catalog.name.number >= self._expired_below]
+        return [each for each in self.committed if self._stays(each)]
 
     def check_objects(self, judged: JudgedCatalog) -> None:
         """Check that a catalog has its objects, in the own prefix or in those of its origins."""
@@ -143,12 +155,12 @@ class CatalogJudge:
         if url == self._url:
             self._world.exercised["objects expired"] += 1
             for each in self.judged.values():
-                if name in each.objects and each.catalog.name.number >= self._expired_below:
+                if name in each.objects and self._stays(each):
                     raise ViolationError(f"{each.catalog.name} is kept, and {name} is deleted")
 
     def leftovers(self) -> Iterator[str]:
         """The objects that the last expiry should have deleted."""
-        young = (each for each in self.judged.values() if each.catalog.name.number >= self._expired_below)
+        young = (each for each in self.judged.values() if self._stays(each))
         needed = self._since_expiry.union(*(each.objects for each in young))
         for name in self._world.stores[self._url].objects:
             number = found.number if (found := CatalogName.parse(name)) else data_number(name)

@@ -68,6 +68,7 @@ class Stores:
         self.faults: list[StoreFault] = []
         self.capacity: int | None = None
         """The bytes that each prefix takes, if they are limited."""
+        self.bytes_in_flight = 0
         self.met = Counter[str]()
         """The requests that have met each kind of trouble."""
         self.writers: dict[str, set[int]] = {}
@@ -135,12 +136,20 @@ class _NodeStore:
 
     async def put(self, name: str, data: Buffer) -> None:
         self._prefix.requests.append(("put", name))
-        capacity = self._stores.capacity
-        if capacity is not None and sum(map(len, self._prefix.objects.values())) + len(data) > capacity:
-            await asyncio.sleep(self._latency(()))
-            raise StoreFullError(f"{self.url} is full")
-        is_new_data = name.startswith("data/") and name not in self._stores.ever_put
-        await put_confirmed(self, name, data, partial(self._send, name, bytes(data), may_change=is_new_data))
+        stores = self._stores
+        if stores.capacity is not None:
+            used = sum(map(len, self._prefix.objects.values())) + stores.bytes_in_flight
+            if used + len(data) > stores.capacity:
+                await asyncio.sleep(self._latency(()))
+                raise StoreFullError(f"{self.url} is full")
+        is_new_data = name.startswith("data/") and name not in stores.ever_put
+        stores.bytes_in_flight += len(data)
+        try:
+            await put_confirmed(
+                self, name, data, partial(self._send, name, bytes(data), may_change=is_new_data)
+            )
+        finally:
+            stores.bytes_in_flight -= len(data)
 
     async def _send(self, name: str, data: bytes, *, may_change: bool) -> Receipt:
         troubles = await self._admit()

@@ -31,6 +31,8 @@ class CatalogRoom:
     def __init__(self, access: BucketAccess) -> None:
         self._access = access
         self._needed_bytes = 0
+        self.was_held = False
+        """Whether the last round needed a placeholder."""
 
     @contextlib.asynccontextmanager
     async def held(self, number: int, before: Catalog | None) -> AsyncIterator[bool]:
@@ -41,6 +43,7 @@ class CatalogRoom:
         )
         if not size and before is not None and before.name.time_ms <= kept_from_ms:
             size = await _room_for(before)
+        self.was_held = bool(size)
         if not size:
             yield True
             return

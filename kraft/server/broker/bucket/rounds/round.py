@@ -197,11 +197,13 @@ class Rounds:
             )
             repacked = await self._repacking.step(number, topics) if has_room else Repacked(topics)
         topics = repacked.topics
+        # Only a catalog of this number lets the objects of a failed upload expire, which may fill the bucket.
+        may_have_orphans = self._room.was_held and Obstacle.NOT_UPLOADED in cut.behind.values()
         if (
             before is None
             or number < self._least_number
             or number <= self._repacking.used_number
-            or not has_room  # the catalog lets the objects of the failed attempts expire
+            or may_have_orphans
             or rounds.has_progress(before, topics)
             or rounds.completes(cut, before)
             or not await self._has_metadata(before, cut.image)
