@@ -276,7 +276,8 @@ class ClusterHistory:
         """Run the history. Raises ViolationError or any unhandled exception."""
         served = TOPIC if "steady-clients" in self._shape.rare_clients else None
         watch = Watch(self.simulator.checks, self.invariants, self._started_after_power_loss, served)
-        with watch.watching(), longer_pauses(), shared_images(), thread_races(self.plan):
+        races = thread_races(self.plan, may_pause=not self.has_windows_rules)
+        with watch.watching(), longer_pauses(), shared_images(), races:
             for machine in self._machines.values():
                 machine.start()
             self._await("the cluster does not come up", 30.0, self._serves)

@@ -22,15 +22,24 @@ LARGE_APPEND_BYTES: Final = (1, 100, 200)
 
 
 @contextmanager
-def thread_races(plan: Plan) -> Iterator[None]:
-    """In some histories, let threads write most batches, and let jobs pause between their file operations."""
+def thread_races(plan: Plan, *, may_pause: bool = True) -> Iterator[None]:
+    """In some histories, let threads write most batches, and let jobs pause between their file operations.
+
+    `may_pause` must be false for a storage that holds a lock during its operations, as `WindowsStorage` does.
+    The event loop would wait for the lock of a paused job, which only the event loop can resume.
+    """
     rng = plan.chance("thread races")
     if rng.random() >= RACING_SHARE or not plan.has("thread-races"):
         yield
         return
     pauses, large = JobPauses(rng), rng.choice(LARGE_APPEND_BYTES)
     try:
-        with replaced([(SimulatedDisk, "pauses", pauses), (change_runner, "LARGE_APPEND_BYTES", large)]):
+        with replaced(
+            [
+                (SimulatedDisk, "pauses", pauses if may_pause else None),
+                (change_runner, "LARGE_APPEND_BYTES", large),
+            ]
+        ):
             yield
     finally:
         pauses.end_all()
