@@ -8,15 +8,17 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 import psutil
 import pytest
 
 import kraft
-from tests.waiting import eventually
+from tests.waiting import PATIENCE, equal_to, eventually
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
+BOOTSTRAP = re.compile(r"^bootstrap: (\S+)\s", re.MULTILINE)
 QUICK = ("log.retention.check.interval.ms=200", "log.cleaner.backoff.ms=200")
 
 
@@ -28,75 +30,104 @@ def readme_commands(*starts: str) -> list[list[str]]:
 
 
 def output_of(command: list[str]) -> str:
-    ran = subprocess.run(command, capture_output=True, encoding="utf-8", input="", check=False)
+    ran = subprocess.run(
+        command, capture_output=True, encoding="utf-8", input="", check=False, timeout=PATIENCE
+    )
     assert ran.returncode == 0, ran.stdout + ran.stderr
     return ran.stdout
 
 
+class DevCluster(NamedTuple):
+    bootstrap: str
+    data: Path
+
+
 @pytest.fixture(scope="module")
-def dev(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """The README's cluster, with its data directory. No node may outlive the kill of its parent."""
-    data = tmp_path_factory.mktemp("data")
+def dev(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
+    """The README's cluster, which the commands then use. No node may outlive the kill of its parent.
+
+    Under Wine, the connections of an earlier test can keep a port busy. So no test expects a fixed port.
+    """
+    data, screen = tmp_path_factory.mktemp("data"), tmp_path_factory.mktemp("screen") / "output"
     command = readme_commands("kraft-node dev --brokers")[0]
-    command += ["--registry-port", "8081", "--data-dir", str(data), *(f"--set={each}" for each in QUICK)]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
-        printed = ""
-        for line in process.stdout:
-            printed += line
-            if line.startswith("bootstrap:"):
-                break
-        try:
-            assert "bootstrap:" in printed, printed
-            nodes = [psutil.Process(int(pid)) for pid in re.findall(r"pid (\d+)", printed)]
-            yield data
-            assert [node for node in nodes if not node.is_running()] == []
-        finally:
-            process.kill()
-    assert psutil.wait_procs(nodes, timeout=120)[1] == []
+    command += ["--registry-port", "0", "--data-dir", str(data), *(f"--set={setting}" for setting in QUICK)]
+    with screen.open("wb") as output:
+        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+    try:
+        printed = eventually(
+            lambda: screen.read_text(encoding="utf-8", errors="replace"),
+            lambda text: BOOTSTRAP.search(text) or process.poll() is not None,
+        )
+        assert process.poll() is None, printed
+        (bootstrap,) = BOOTSTRAP.findall(printed)
+        nodes = [psutil.Process(int(pid)) for pid in re.findall(r"pid (\d+)", printed)]
+        assert len(nodes) >= 3, printed
+        with pytest.MonkeyPatch.context() as environment:
+            environment.setenv("KRAFT_BOOTSTRAP", bootstrap)
+            yield DevCluster(bootstrap, data)
+        assert [node for node in nodes if not node.is_running()] == []
+    finally:
+        process.kill()
+        process.wait(PATIENCE)
+    assert psutil.wait_procs(nodes, timeout=PATIENCE)[1] == []
     for log in data.glob("*.log"):
         assert "Traceback" not in log.read_text(encoding="utf-8")
 
 
-def test_the_first_example_of_the_readme(dev: Path) -> None:
+def test_the_first_example_of_the_readme(dev: DevCluster) -> None:
     commands = readme_commands("kraft topics create orders", "kraft produce orders", "kraft consume orders")
     assert sorted([output_of(each) for each in commands][-1].split()) == ["milk", "tea"]
 
 
-def test_retention_compaction_and_deletion_beside_a_reader(dev: Path) -> None:
-    small = {"segment.ms": "1", "file.delete.delay.ms": "0"}
-    policies = {
-        "expiring": {"retention.bytes": "1"},  # keeps the newest record, for which the reader waits
-        "compacted": {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0"},
-    }
-    with kraft.sync.connect("127.0.0.1:9092") as client:
-        for name, policy in policies.items():
-            topic = client.topic(name, key=str, value=str)
-            topic.create(partitions=1, replicas=3, config=small | policy)
-            with topic.read() as reader:
-
-                def first_record_is_gone(topic=topic, name=name, reader=reader) -> bool:
-                    topic.send("newer", key="key")
-                    next(reader)
-                    segments = list(dev.glob(f"broker-*/{name}-0/{0:020}.log"))
-                    return not any(b"oldest" in content_of(each) for each in segments)
-
-                topic.send("oldest", key="key")
-                assert next(reader).value == "oldest"
-                eventually(first_record_is_gone)
-                output_of(["kraft", "topics", "delete", name, "--yes"])
-                eventually(lambda name=name: list(dev.glob(f"broker-*/{name}-0*")), lambda left: not left)
+POLICIES = {
+    "expiring": {"retention.bytes": "1"},  # keeps the newest record, for which the reader waits
+    "compacted": {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0"},
+    "truncated": {},
+}
 
 
-def content_of(segment: Path) -> bytes:
+@pytest.mark.parametrize("name", POLICIES)
+def test_a_record_and_then_its_topic_leave_the_disks_beside_a_reader(dev: DevCluster, name: str) -> None:
+    config = {"segment.ms": "1", "file.delete.delay.ms": "0"} | POLICIES[name]
+    with kraft.sync.connect(dev.bootstrap) as client:
+        topic = client.topic(name, key=str, value=str)
+        topic.create(partitions=1, replicas=3, config=config)
+        with topic.read() as reader:
+
+            def send_and_read(value: str) -> None:
+                topic.send(value, key="key")
+                assert [record.value for record in eventually(reader.poll)] == [value]
+
+            def copies_of_oldest() -> list[Path]:
+                segments = dev.data.glob(f"broker-*/{name}-0/*.log")
+                return [segment for segment in segments if may_hold(segment, b"oldest")]
+
+            def copies_after_a_newer_record() -> list[Path]:
+                send_and_read("newer")
+                return copies_of_oldest()
+
+            send_and_read("oldest")
+            eventually(copies_of_oldest, lambda copies: len(copies) == 3)
+            if name == "truncated":
+                send_and_read("newer")
+                output_of(["kraft", "topics", "truncate", name, "--before-offset", "1", "--execute"])
+            eventually(copies_after_a_newer_record, equal_to([]))
+            output_of(["kraft", "topics", "delete", name, "--yes"])
+            eventually(lambda: list(dev.data.glob(f"broker-*/{name}-0*")), equal_to([]))
+
+
+def may_hold(segment: Path, value: bytes) -> bool:
     """This read is in the node's way, as a virus scanner would be."""
     try:
-        return segment.read_bytes()
-    except (FileNotFoundError, PermissionError):
-        return b""
+        return value in segment.read_bytes()
+    except FileNotFoundError:
+        return False
+    except PermissionError:
+        return True
 
 
-def test_names_that_windows_cannot_hold_are_refused(dev: Path) -> None:
-    with kraft.sync.connect("127.0.0.1:9092") as client:
+def test_names_that_windows_cannot_hold_are_refused(dev: DevCluster) -> None:
+    with kraft.sync.connect(dev.bootstrap) as client:
         for name in ("Invoices", "con", "long" * 50):
             client.topic(name).create()
             client.topic(name).send(b"stored")
@@ -105,29 +136,31 @@ def test_names_that_windows_cannot_hold_are_refused(dev: Path) -> None:
                 client.topic(name).create()
 
 
-def test_the_schemas_of_the_readme(dev: Path, tmp_path: Path) -> None:
+def test_the_schemas_of_the_readme(dev: DevCluster, tmp_path: Path) -> None:
     schema = tmp_path / "order.proto"
     schema.write_text('syntax = "proto3"; message Order { string item = 1; }')
     output_of(["kraft", "schemas", "register", "tea-value", str(schema)])
     assert "tea-value" in output_of(["kraft", "schemas", "list"])
 
 
-def test_the_backup_of_the_readme(dev: Path) -> None:
-    Path("/tmp/bucket").mkdir(parents=True, exist_ok=True)
+def test_the_backup_of_the_readme(dev: DevCluster, tmp_path: Path) -> None:
+    bucket = (tmp_path / "bucket").as_uri()
+    (tmp_path / "bucket").mkdir()
     for command in readme_commands("kraft configs set --cluster object.storage.url", "kraft backups create"):
-        output_of(command)
-    output_of(["kraft", "backups", "verify", "file:///tmp/bucket"])
+        output_of([word.replace("file:///tmp/bucket", bucket) for word in command])
+    output_of(["kraft", "backups", "verify", bucket])
 
 
 def test_a_feature_for_linux_says_so_in_one_line() -> None:
     for command in (["kraft", "chaos", "demo"], ["kraft-node", "run", "--processes", "2"]):
-        ran = subprocess.run(command, capture_output=True, text=True, input="", check=False)
+        ran = subprocess.run(command, capture_output=True, text=True, input="", check=False, timeout=PATIENCE)
         (line,) = ran.stderr.splitlines()
         assert ran.returncode != 0
         assert "Linux" in line
 
 
-def test_the_quick_start_of_the_sdk(dev: Path) -> None:
+def test_the_quick_start_of_the_sdk(dev: DevCluster) -> None:
     page = (ROOT / "docs/sdk/README.md").read_text(encoding="utf-8")
     program = re.findall(r"(?s)```python\n(.*?)```", page)[0].replace('"orders"', '"sales"')
-    assert output_of([sys.executable, "-c", program.replace('"invoices"', '"bills"')]) == "A-1: 12.50\n"
+    program = program.replace('"invoices"', '"bills"').replace("localhost:9092", dev.bootstrap)
+    assert output_of([sys.executable, "-c", program]) == "A-1: 12.50\n"
