@@ -88,10 +88,8 @@ class RestoreStart:
     def check(self, config: NodeConfig) -> _Choice:
         """Check the backup at the first start, and store the choice."""
         try:
-            url, at = (
-                str(parse_url(str(config.settings[RESTORE_URL]))),
-                str(config.settings[RESTORE_POINT] or ""),
-            )
+            url = str(parse_url(str(config.settings[RESTORE_URL])))
+            at = str(config.settings[RESTORE_POINT] or "")
             if (own := config.settings[STORE_URL]) and str(parse_url(str(own))) == url:
                 raise FormatError(f"{STORE_URL}: is the backup itself. Give the new cluster another prefix.")
             if self._choice is None:
@@ -221,13 +219,15 @@ def _time_ms(text: str) -> int:
         ) from None
 
 
-def _check_security(config: NodeConfig, origin: MetadataImage) -> None:
-    had = {each.protocol for broker in origin.brokers.values() for each in broker.secured_listeners}
+def _check_security(config: NodeConfig, old: MetadataImage) -> None:
+    had = {listener.protocol for broker in old.brokers.values() for listener in broker.secured_listeners}
     has = [config.network.protocols[name] for name, _ in config.network.listeners]
+    had_logins = any("SASL" in name for name in had)
+    had_tls = any("SSL" in name for name in had)
     lacks = {
-        "logins": any("SASL" in each for each in had) and not any(each.uses_sasl for each in has),
-        "TLS": any("SSL" in each for each in had) and not any(each.uses_tls for each in has),
-        "ACLs": bool(origin.acls) and not config.settings[_AUTHORIZER],
+        "logins": had_logins and not any(protocol.uses_sasl for protocol in has),
+        "TLS": had_tls and not any(protocol.uses_tls for protocol in has),
+        "ACLs": bool(old.acls) and not config.settings[_AUTHORIZER],
     }
     if missing := ", ".join(filter(lacks.get, lacks)):
         raise BucketError(

@@ -27,7 +27,7 @@ MAX_REASON_LENGTH: Final = 300
 _LAST_OFFSET: Final = 2**63 - 1
 
 
-def whole_bucket_damage(object_name: str, reason: str) -> BucketDamage:
+def bucket_wide_damage(object_name: str, reason: str) -> BucketDamage:
     """An entry that keeps the records of all partitions on their disks."""
     return BucketDamage(ALL_TOPICS, 0, 0, _LAST_OFFSET, object_name, reason)
 
@@ -41,7 +41,7 @@ def with_findings(known: Iterable[BucketDamage], found: Iterable[BucketDamage]) 
     whole_bucket = _joined(by_partition.pop((ALL_TOPICS, 0), []))
     entries = [entry for neighbours in by_partition.values() for entry in _joined(neighbours)]
     if len(entries) > MAX_ENTRIES:
-        whole_bucket = [whole_bucket_damage("", "more partitions are damaged than the cluster can list")]
+        whole_bucket = [bucket_wide_damage("", "more partitions are damaged than the cluster can list")]
     return (*whole_bucket, *entries[:MAX_ENTRIES])
 
 

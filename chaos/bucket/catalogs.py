@@ -69,7 +69,7 @@ class CatalogJudge:
                     self._copies[key] = self._judge_log(name, ledger, remote, is_behind=is_behind)
                 copies[topic_id, index] = self._copies[key]
         until = self._instant(catalog, copies) if catalog.name.is_whole else self._world.instant
-        objects = {name}.union(*(each.objects for each in copies.values()))
+        objects = {name}.union(*(log_copy.objects for log_copy in copies.values()))
         if catalog.base is not None:
             objects.add(catalog.base.object_name)
             self._world.exercised["catalogs with a base"] += 1
@@ -82,21 +82,21 @@ class CatalogJudge:
         branch = ledger.branch_of(batches, start, end, f"in {name}")
         ledger.check_start(start, self._world.now_ms, name)
         if ledger.topic == SHARE_GROUP_STATE and not is_behind:
-            last = {each.key: each.offset for each in stored_records(branch.between(0, end))}
+            last = {record.key: record.offset for record in stored_records(branch.between(0, end))}
             if any(key and key.startswith(_SHARE_SNAPSHOT) and last[key] < start for key in last):
                 raise ViolationError(f"{ledger.name} in {name} starts at {start}, after a queue's last state")
         if not is_behind:
             for problem in ledger.lost_keys(branch, batches, end):
                 raise ViolationError(f"{ledger.name} in {name} {problem}")
-        self._world.exercised["remote logs with index pages"] += any(each.height for each in remote.spans)
+        self._world.exercised["remote logs with index pages"] += any(span.height for span in remote.spans)
         self._world.exercised["compacted remote logs"] += batches != branch.between(start, end)
         return Copy(remote, ledger, branch, self.reader.reached(remote))
 
     def _instant(self, catalog: Catalog, copies: Mapping[TopicIdPartition, Copy]) -> Instant:
         """Check that all logs had their ends at one instant, and return the last such instant."""
         periods = {
-            key: each.ledger.ended_at(each.branch, each.remote.end_offset)
-            for key, each in copies.items()
+            key: log_copy.ledger.ended_at(log_copy.branch, log_copy.remote.end_offset)
+            for key, log_copy in copies.items()
             if not catalog.topics[key[0]].is_pending
         }
         periods |= {
@@ -105,8 +105,8 @@ class CatalogJudge:
             if key not in copies and not ledger.is_deleted
         }
         now = self._world.instant
-        since, ahead = max(((each[0], key) for key, each in periods.items()), default=(now, None))
-        until, behind = min(((each[1], key) for key, each in periods.items()), default=(now, None))
+        since, ahead = max(((period[0], key) for key, period in periods.items()), default=(now, None))
+        until, behind = min(((period[1], key) for key, period in periods.items()), default=(now, None))
         if ahead and behind and since > until:
             raise ViolationError(
                 f"{catalog.name} is of no instant: it has a batch of {self._ledgers[ahead].name} "
@@ -121,7 +121,7 @@ class CatalogJudge:
         if new.expired_below != old.expired_below:
             self._expired_below, self._spared = new.expired_below, new.restore_point
             self._since_expiry.clear()
-            for name in (each.catalog.name for each in self.committed):
+            for name in (judged.catalog.name for judged in self.committed):
                 is_needed = name.time_ms > self._world.now_ms - retention_ms
                 if name.is_whole and is_needed and name.number < new.expired_below:
                     raise ViolationError(f"{name} expires too early")
@@ -143,7 +143,7 @@ class CatalogJudge:
 
     def kept(self) -> list[JudgedCatalog]:
         """The committed catalogs that have not expired."""
-        return [each for each in self.committed if self._stays(each)]
+        return [judged for judged in self.committed if self._stays(judged)]
 
     def check_objects(self, judged: JudgedCatalog) -> None:
         """Check that a catalog has its objects, in the own prefix or in those of its origins."""
@@ -154,14 +154,14 @@ class CatalogJudge:
     def _deleted(self, url: str, name: str) -> None:
         if url == self._url:
             self._world.exercised["objects expired"] += 1
-            for each in self.judged.values():
-                if name in each.objects and self._stays(each):
-                    raise ViolationError(f"{each.catalog.name} is kept, and {name} is deleted")
+            for judged in self.judged.values():
+                if name in judged.objects and self._stays(judged):
+                    raise ViolationError(f"{judged.catalog.name} is kept, and {name} is deleted")
 
     def leftovers(self) -> Iterator[str]:
         """The objects that the last expiry should have deleted."""
-        young = (each for each in self.judged.values() if self._stays(each))
-        needed = self._since_expiry.union(*(each.objects for each in young))
+        young = (judged for judged in self.judged.values() if self._stays(judged))
+        needed = self._since_expiry.union(*(judged.objects for judged in young))
         for name in self._world.stores[self._url].objects:
             number = found.number if (found := CatalogName.parse(name)) else data_number(name)
             if number is not None and number < self._expired_below and name not in needed:

@@ -79,14 +79,14 @@ class BucketCluster(WatchedCluster):
         self.shape = shape
         self.url = settings.get(STORE_URL) or f"s3://logs/shop-{number}"
         self.store = world.stores[self.url]
-        self.brokers = tuple(number * IDS + 1 + each for each in range(shape.brokers))
+        self.brokers = tuple(number * IDS + 1 + index for index in range(shape.brokers))
         super().__init__(simulator.checks)
         settings = {**shape.settings(), **SETTINGS, STORE_URL: self.url, **settings}
         self.site = Site(
             simulator,
             world.streams,
             world.plan.chance,
-            tuple(number * IDS + FIRST_CONTROLLER + each for each in range(shape.controllers)),
+            tuple(number * IDS + FIRST_CONTROLLER + index for index in range(shape.controllers)),
             {key: value for key, value in settings.items() if value},
             shape.quorum(),
             lambda process, error: simulator.checks.append(partial(self._failed, process, error)),
@@ -95,7 +95,7 @@ class BucketCluster(WatchedCluster):
             open_store=world.stores.open,
         )
         nodes = (*self.site.controllers, *self.brokers)
-        self.machines = {each: Machine(self.site, each, DiskConditions()) for each in nodes}
+        self.machines = {node_id: Machine(self.site, node_id, DiskConditions()) for node_id in nodes}
         common = simulator, world.streams, Recorder(simulator), world.plan.chance
         self.context = ClientContext(*common, self.brokers, TOPIC, COPIES, shape.partitions)
 

@@ -41,7 +41,7 @@ LOSES_OBJECT = "store-loses-object"
 VERIFY_EVERY = 3.0
 """Seconds between the brokers' own checks of the bucket."""
 FAULTS: Mapping[str, tuple[float, float, float]] = {
-    **{each.value: (2.0, 8.0, 0.6) for each in Trouble},
+    **{trouble.value: (2.0, 8.0, 0.6) for trouble in Trouble},
     "kill": (2.0, 6.0, 0.5),
     "power-cut": (2.0, 6.0, 0.6),
     "power-cut-all": (6.0, 12.0, 0.5),
@@ -66,7 +66,7 @@ FAULTS: Mapping[str, tuple[float, float, float]] = {
 """Like `chaos.cluster.conditions.FAULTS`. The last four kinds are clients' requests."""
 CALM = 0.1
 DENSE = 0.12
-"""The shares of the clusters without faults, and of the short histories in which most cuts meet a commit."""
+"""The shares of the clusters without faults, and of the short histories in which most holds meet a commit."""
 
 TIERED = {"remote.storage.enable": "true", "local.retention.ms": "500"}
 FOR_EVER = {"retention.ms": str(1 << 62)}
@@ -105,7 +105,7 @@ class Setup:
 
     workloads: tuple[str, ...]
     tiers_events: bool
-    """Only without tiering does an unclean election cut records out of the bucket."""
+    """Only without tiering does an unclean election truncate the copy in the bucket."""
     tiered: tuple[str, ...]
     """The topics that are tiered besides EVENTS. ACCOUNTS is compacted first, and tiered at half-time."""
     retention: Mapping[str, str]
@@ -147,8 +147,8 @@ class Setup:
             FLEETING: {"retention.ms": "500"},
             ACCOUNTS: key_writers.CONFIGS,
         }
-        names = self.workloads + (COPIES,) * (TOPIC in self.workloads)
-        return {each: special.get(each, FOR_EVER) for each in names}
+        names = (*self.workloads, COPIES) if TOPIC in self.workloads else self.workloads
+        return {topic: special.get(topic, FOR_EVER) for topic in names}
 
     def tiering(self, topic: str) -> dict[str, str]:
         """The further configs that a topic gets once the cluster has a bucket."""
@@ -164,7 +164,7 @@ def draw_setup(plan: Plan) -> Setup:
     setup = Setup(
         workloads=workloads or (EVENTS,),
         tiers_events=True,
-        tiered=tuple(each for each in (SCRATCH, ACCOUNTS, TOPIC, COPIES, TASKS) if rng.random() < 0.5),
+        tiered=tuple(topic for topic in (SCRATCH, ACCOUNTS, TOPIC, COPIES, TASKS) if rng.random() < 0.5),
         retention=rng.choice((FOR_EVER, BY_SIZE, BY_AGE)),
         backup_interval=0.1 if is_dense else rng.choice((0.4, 1.0, 1.0, 2.0)),
         backup_retention=rng.choice((0.0, 2.0, 5.0)),
@@ -185,18 +185,23 @@ def draw_rates(plan: Plan, rng: random.Random) -> FaultRates:
         for kind, (low, high, missing) in FAULTS.items()
         if rng.random() >= missing
     }
-    # The outages of an unclean election leave no room for another loss.
-    omitted = FAULTS if rng.random() < CALM else ("power-cut", "replace-disk") if UNCLEAN in drawn else ()
+    omitted: tuple[str, ...] = ()
+    if rng.random() < CALM:
+        omitted = tuple(FAULTS)
+    elif UNCLEAN in drawn:  # the outages of an unclean election leave no room for another loss
+        omitted = ("power-cut", "replace-disk")
     every = {kind: mean for kind, mean in drawn.items() if kind not in omitted and plan.has(kind)}
     return override(FaultRates(every, rng.uniform(0.1, 1.2), rng.uniform(0.2, 2.0)), plan.scenario.rates)
 
 
-def draw_shape(setup: Setup, origin: ClusterShape | None, rng: random.Random) -> ClusterShape:
-    """The machines of one cluster. A restored cluster has another number of brokers than its origin."""
+def draw_shape(setup: Setup, old_cluster: ClusterShape | None, rng: random.Random) -> ClusterShape:
+    """The machines of one cluster. A restored cluster has another number of brokers than the old one."""
     brokers = (
-        rng.choice([each for each in (1, 2, 3, 4) if each != origin.brokers]) if origin else setup.brokers
+        rng.choice([count for count in (1, 2, 3, 4) if count != old_cluster.brokers])
+        if old_cluster
+        else setup.brokers
     )
-    shape = origin or replace(SHAPE, partitions=1, flush=setup.flush)
+    shape = old_cluster or replace(SHAPE, partitions=1, flush=setup.flush)
     return replace(
         shape, brokers=brokers, replicas=min(shape.replicas, brokers), min_isr=min(shape.min_isr, brokers)
     )

@@ -22,13 +22,15 @@ class BucketFaults(FullDisks):
     def __init__(self, stores: Stores, *args: Any) -> None:
         super().__init__(*args)
         self._stores = stores
-        self._actions |= {each.value: partial(self._trouble, each) for each in Trouble}
+        self._actions |= {trouble.value: partial(self._trouble, trouble) for trouble in Trouble}
         self._actions[UNCLEAN] = self._elect_uncleanly
 
     def _trouble(self, trouble: Trouble) -> str:
         rng, faults = self._rng, self._stores.faults
         node_id = (
-            rng.choice([None, *(each.node_id for each in self._brokers())]) if rng.random() < 0.6 else None
+            rng.choice([None, *(machine.node_id for machine in self._brokers())])
+            if rng.random() < 0.6
+            else None
         )
         fault = StoreFault(trouble, node_id, 1.0 if trouble is Trouble.AWAY else rng.choice((0.2, 0.5, 1.0)))
         faults.append(fault)
@@ -38,21 +40,19 @@ class BucketFaults(FullDisks):
     def _elect_uncleanly(self) -> str | None:
         """Keep a broker down. Then let only that broker run for a while."""
         up = self._brokers()
-        if (
-            len(up) < 2
-            or self._kept_down
-            or self._loss_budget.is_spent()
-            or EVENTS not in self._image().topics
-        ):
+        is_other_loss_under_way = self._kept_down or self._loss_budget.is_spent()
+        if len(up) < 2 or is_other_loss_under_way or EVENTS not in self._image().topics:
             return None
         stale, seconds = self._rng.choice(up), self._rng.uniform(*STALE_FOR)
-        self._keep_only([each for each in up if each is not stale])
+        self._keep_only([machine for machine in up if machine is not stale])
         self._after(seconds, self._keep_only, [stale])
         self._after(seconds + self._rng.uniform(*STALE_FOR), self._keep_only, list(self._machines.values()))
         return str(stale.node_id)
 
     def _keep_only(self, running: list[Machine]) -> None:
-        for machine in () if self._healed else self._machines.values():
+        if self._healed:
+            return
+        for machine in self._machines.values():
             if machine in running:
                 self._release(machine)
             elif not machine.is_controller:
@@ -60,7 +60,7 @@ class BucketFaults(FullDisks):
 
     def crowd(self, rng: random.Random) -> None:
         """Add faults within the next moments, since a restore is too short to meet many by chance."""
-        kinds = [each for each in self._rates.every if each in self._actions]
+        kinds = [kind for kind in self._rates.every if kind in self._actions]
         for kind in rng.choices(kinds, k=3) if kinds else ():
             self._after(rng.expovariate(3.0), self.happen_now, kind)
 

@@ -53,7 +53,11 @@ def _removed_values(own: JudgedCluster) -> dict[bytes, str]:
     live: list[bytes] = []
     for ledger in own.ledgers.values():
         records = stored_records(ledger.last.between(0, ledger.last.end))
-        logs = [] if ledger.is_deleted else [it.log for it in own.replicas((ledger.topic, ledger.index))]
+        logs = (
+            []
+            if ledger.is_deleted
+            else [replica.log for replica in own.replicas((ledger.topic, ledger.index))]
+        )
         offsets: set[int] = set()
         for log in logs:
             offsets.update(range(log.start_offset, log.local_start_offset))  # tiered records

@@ -96,9 +96,9 @@ class BucketHistory:
             thread_races(self._plan),
         ):
             self._begin()
-            if self._story in (ONE_TOPIC, DELETED_TOPIC) or (
-                self._story != STEADY and self._rng.random() < 0.2
-            ):
+            is_about_a_topic = self._story in (ONE_TOPIC, DELETED_TOPIC)
+            may_restore_a_topic = self._story != STEADY
+            if is_about_a_topic or (may_restore_a_topic and self._rng.random() < 0.2):
                 self._restore_topic()
             if self._story == LAGGING_BROKER:
                 self._let_a_broker_lag()
@@ -119,20 +119,22 @@ class BucketHistory:
 
     def result(self, problem: str | None) -> ClusterResult:
         """Build the history's result. Committed batches count as operations."""
-        world, faults = self._world, [each.faults for each in self._clusters]
-        ledgers = [ledger for each in self._clusters for ledger in each.ledgers.values()]
-        forks = Counter({"elections that lost records": sum(len(each.branches) - 1 for each in ledgers)})
+        world, faults = self._world, [cluster.faults for cluster in self._clusters]
+        ledgers = [ledger for cluster in self._clusters for ledger in cluster.ledgers.values()]
+        forks = Counter({"elections that lost records": sum(len(ledger.branches) - 1 for ledger in ledgers)})
         return ClusterResult(
             world.plan.seed,
             problem,
             world.trace.checksum,
-            sum(len(each.last.entries) for each in ledgers),
+            sum(len(ledger.last.entries) for ledger in ledgers),
             world.simulator.callbacks_run,
             world.simulator.now - world.simulator.began,
-            (*(f"{each}#0" for each in self._steps), *chain(*(each.happened for each in faults))),
+            (*(f"{step}#0" for step in self._steps), *chain(*(injector.happened for injector in faults))),
             self._setup.workloads,
             tuple(
-                sum((each.exercised for each in faults), world.exercised + world.stores.met + forks).items()
+                sum(
+                    (injector.exercised for injector in faults), world.exercised + world.stores.met + forks
+                ).items()
             ),
         )
 
@@ -179,9 +181,8 @@ class BucketHistory:
         """Writes and stops go on without the store."""
         world, own = self._world, self._own
         self._steps.append("store-away-for-hours")
-        world.stores.faults.append(
-            outage := StoreFault(Trouble.AWAY, self._rng.choice((None, None, own.brokers[0])))
-        )
+        outage = StoreFault(Trouble.AWAY, self._rng.choice((None, None, own.brokers[0])))
+        world.stores.faults.append(outage)
         world.run_for(OUTAGE)
         world.trace.note("hours pass")
         world.simulator.skip(self._rng.uniform(2, 10) * 3600)
@@ -191,7 +192,7 @@ class BucketHistory:
         trials.write_without_store(own)
         trials.stop_without_store(own)
         world.run_for(OUTAGE)
-        if any(each.replicas.candidates for each in map(own.broker, own.brokers) if each is not None):
+        if any(broker.replicas.candidates for broker in map(own.broker, own.brokers) if broker is not None):
             world.run_for(BRIEF_WAIT + OUTAGE)  # so that clients meet a leader without a catalog
         world.stores.faults.clear()
 
@@ -224,23 +225,23 @@ class BucketHistory:
         self._do(f"restore {topic}", partial(operators.restore_topic, self._own, topic, share))
         if self._story == DELETED_TOPIC:
             self._await(partial(verdicts.unrestored, self._own))
-            self._stop([each for each in self._world.clients if isinstance(each, Auditor)])
+            self._stop([client for client in self._world.clients if isinstance(client, Auditor)])
             self._do("delete the restored topic", partial(operators.delete_restored_topic, self._own))
         self._world.run_for(self._phase * self._rng.random())
 
     def _restore_cluster(self, *, loses_origin: bool = False) -> None:
-        world, origin = self._world, self._own
+        world, old_cluster = self._world, self._own
         if loses_origin:
-            self._await(partial(verdicts.unrestored, origin))
+            self._await(partial(verdicts.unrestored, old_cluster))
         self._until("no restore point comes", partial(self._points, loses_origin=loses_origin))
         if loses_origin:
             self._steps.append("origin-gone")
-            origin.ancestors[0].store.objects.clear()
+            old_cluster.ancestors[0].store.objects.clear()
         point = self._rng.choice(("", self._rng.choice(self._points(loses_origin=loses_origin))))
-        origin.faults.destroy()
+        old_cluster.faults.destroy()
         world.kill_clients()
-        green_status.put_back(origin)
-        self._clusters.append(own := JudgedCluster(world, self._setup, origin, point))
+        green_status.put_back(old_cluster)
+        self._clusters.append(own := JudgedCluster(world, self._setup, old_cluster, point))
         for machine in own.machines.values():
             machine.start()
         self._begin_faults()
@@ -258,11 +259,11 @@ class BucketHistory:
         """The kept restore points that have the topics of all applications."""
         needed = self._setup.topics(self._own.rates).keys() - {SCRATCH}
         return [
-            str(each.name)
-            for each, *_ in self._own.catalogs.kept()
-            if each.name.is_whole
-            and needed <= {topic.name for topic in each.topics.values()}
-            and not (loses_origin and each.origins)
+            str(catalog.name)
+            for catalog, *_ in self._own.catalogs.kept()
+            if catalog.name.is_whole
+            and needed <= {topic.name for topic in catalog.topics.values()}
+            and not (loses_origin and catalog.origins)
         ]
 
     def _check_offsets(self) -> None:
@@ -273,7 +274,7 @@ class BucketHistory:
     def _finish_applications(self) -> None:
         own, world = self._own, self._world
         self._heal()
-        self._stop([each for each in world.clients if not isinstance(each, workloads.EagerCopier)])
+        self._stop([client for client in world.clients if not isinstance(client, workloads.EagerCopier)])
         self._await(lambda: chain(verdicts.unsettled(own), verdicts.wrong_copies(own)))
         self._stop(list(world.clients))
         if TASKS in self._setup.workloads:
@@ -307,7 +308,7 @@ class BucketHistory:
             verdicts.unexpired,
             verdicts.unrecovered,
         )
-        self._await(lambda: chain.from_iterable(each(own) for each in wanted))
+        self._await(lambda: chain.from_iterable(verdict(own) for verdict in wanted))
         own.check_disks()
         if EVENTS in self._setup.workloads:
             self._world.start(reader := trials.ColdReader(own))
@@ -325,9 +326,9 @@ class BucketHistory:
         self._own.faults.heal()
 
     def _stop(self, clients: list[SimulatedClient]) -> None:
-        for each in clients:
-            each.stop()
-        self._await(lambda: (f"{each.name} does not finish" for each in clients if not each.done))
+        for client in clients:
+            client.stop()
+        self._await(lambda: (f"{client.name} does not finish" for client in clients if not client.done))
 
     def _do(self, what: str, job: Callable[[ClusterClient], Awaitable[object]]) -> None:
         self._world.trace.note("operator:", what)
@@ -336,8 +337,8 @@ class BucketHistory:
             lambda: () if errand.stopping.is_set() else (f"the operator cannot {what}: {errand.refusal}",)
         )
 
-    def _until(self, complaint: str, holds: Callable[[], object]) -> None:
-        self._await(lambda: () if holds() else (complaint,))
+    def _until(self, complaint: str, is_true: Callable[[], object]) -> None:
+        self._await(lambda: () if is_true() else (complaint,))
 
     def _await(self, obstacles: Callable[[], Iterable[str]]) -> None:
         world, since = self._world, self._world.simulator.now

@@ -27,27 +27,33 @@ from replication.partition import LocalReplica
 
 
 class JudgedCluster(BucketCluster):
-    """With an `origin`, the cluster is a restore of the catalog `point`, or of the newest one."""
+    """With an `old_cluster`, this is a restore of its catalog `point`, or of its newest one."""
 
     def __init__(
-        self, world: World, setup: Setup, origin: JudgedCluster | None = None, point: str = ""
+        self, world: World, setup: Setup, old_cluster: JudgedCluster | None = None, point: str = ""
     ) -> None:
-        self.ancestors: list[JudgedCluster] = [] if origin is None else [origin, *origin.ancestors]
+        self.ancestors: list[JudgedCluster] = (
+            [] if old_cluster is None else [old_cluster, *old_cluster.ancestors]
+        )
         plan = replace(world.plan, seed=world.plan.seed * IDS + len(self.ancestors))
         rng = plan.chance("cluster")
         self.rates = draw_rates(plan, rng)
-        shape = draw_shape(setup, None if origin is None else origin.shape, rng)
+        shape = draw_shape(setup, None if old_cluster is None else old_cluster.shape, rng)
         settings = setup.settings(self.rates)
-        if origin is not None:
+        if old_cluster is not None:
             brokers = str(shape.brokers)
-            settings |= {"restore.url": origin.url, "restore.point": point, "restore.min.brokers": brokers}
+            settings |= {
+                "restore.url": old_cluster.url,
+                "restore.point": point,
+                "restore.min.brokers": brokers,
+            }
         elif setup.is_store_late:
             settings[STORE_URL] = ""
         super().__init__(world, shape, settings)
         world.trace.note(f"brokers {self.brokers}", self.rates)
         self.setup = setup
         self.context = replace(self.context, reads_queue_from_first=True)
-        self.context.recorder.records = 0 if origin is None else origin.context.recorder.records
+        self.context.recorder.records = 0 if old_cluster is None else old_cluster.context.recorder.records
         self.ledgers: dict[TopicIdPartition, PartitionLedger] = {}
         self.catalogs = CatalogJudge(world, self.url, self.ledgers)
         self.faults = BucketFaults(
@@ -75,14 +81,16 @@ class JudgedCluster(BucketCluster):
         return sorted((topic.name, index) for topic, index, _ in self.image.topics.partitions())
 
     def events(self) -> Iterator[Event]:
-        """The events of this cluster's clients, after those of its origins up to the restored instants."""
-        for origin in self.ancestors[:1]:
+        """The events of this cluster's clients, after those of its ancestors up to the restored instants."""
+        for old_cluster in self.ancestors[:1]:
             until = self._source(self.image.restore.catalog).until
-            yield from (each for each in origin.events() if each.at <= until.time)
+            yield from (event for event in old_cluster.events() if event.at <= until.time)
         yield from self.context.recorder.events
 
     def _source(self, name: str) -> JudgedCatalog:
-        return next(found for each in (self, *self.ancestors) if (found := each.catalogs.judged.get(name)))
+        return next(
+            found for cluster in (self, *self.ancestors) if (found := cluster.catalogs.judged.get(name))
+        )
 
     def _failed(self, process: NodeProcess, error: BaseException) -> None:
         self.faults.failed(process, error)
@@ -126,8 +134,8 @@ class JudgedCluster(BucketCluster):
         for header, _, _ in self.ledgers[leader.key].committed(leader, self.world.instant):
             if header.producer_id >= 0 and not header.is_control:
                 self._producers.add(producer := header.producer_id)
-                if any(producer in each._producers for each in self.ancestors):
-                    raise ViolationError(f"an origin has given the producer id {producer} too")
+                if any(producer in ancestor._producers for ancestor in self.ancestors):
+                    raise ViolationError(f"an ancestor has given the producer id {producer} too")
 
     def check_disks(self) -> None:
         """Check that each running replica has deleted only what it may. Raises ViolationError."""
@@ -162,7 +170,7 @@ def watching(clusters: Sequence[JudgedCluster]) -> AbstractContextManager[None]:
         return wrapper
 
     observers = {"_set_role": JudgedCluster.elected, "_set_high_watermark": JudgedCluster.committed}
-    wrapped = [(LocalReplica, name, observed(name, each)) for name, each in observers.items()]
+    wrapped = [(LocalReplica, name, observed(name, observer)) for name, observer in observers.items()]
     return replaced([WATCHABLE_REPLICAS, *wrapped])
 
 

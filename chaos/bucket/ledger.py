@@ -40,7 +40,7 @@ class Entry(NamedTuple):
 
 
 def split(data: Buffer) -> list[bytes]:
-    """The whole batches in some bytes."""
+    """The complete batches in some bytes."""
     return [bytes(data[position : position + header.size]) for position, header in headers(data)]
 
 
@@ -72,18 +72,18 @@ class Branch:
 
     def count_below(self, offset: int) -> int:
         """The number of batches that end at or before `offset`."""
-        return bisect_right(self.entries, offset, key=lambda each: each.header.next_offset)
+        return bisect_right(self.entries, offset, key=lambda entry: entry.header.next_offset)
 
     def between(self, start: int, end: int) -> list[bytes]:
-        """The batches from the one that holds `start`, up to `end`."""
+        """The batches from the one that contains `start`, up to `end`."""
         found = self.entries[self.count_below(start) : self.count_below(end)] if start < end else ()
-        return [each.content for each in found]
+        return [entry.content for entry in found]
 
     def ended_at(self, end: int) -> tuple[Instant, Instant]:
         """The instants from which and until which `end` was the committed end."""
         count = self.count_below(end)
         since = self.entries[count - 1].committed if count else Instant(0.0)
-        return since, min([self.replaced, *(each.committed for each in self.entries[count : count + 1])])
+        return since, min([self.replaced, *(entry.committed for entry in self.entries[count : count + 1])])
 
     def visible(self) -> list[StoredRecord]:
         """The records under `read_committed`."""
@@ -156,7 +156,7 @@ class PartitionLedger:
     def inherit(self, source: PartitionLedger, branch: Branch, remote: RemoteLog, now: Instant) -> None:
         """Begin as the restore of `remote`, which is a copy of the source's `branch`."""
         entries = branch.entries[: branch.count_below(remote.end_offset)]
-        self.last.entries = [each._replace(committed=now) for each in entries]
+        self.last.entries = [entry._replace(committed=now) for entry in entries]
         self.was_compacted, self.may_have_gaps = source.was_compacted, source.may_have_gaps
         self.trimmed = self.catalog_start = remote.start_offset
         self.released = remote.end_offset if self.is_tiered else remote.compacted_to
@@ -167,7 +167,7 @@ class PartitionLedger:
         start = self.trimmed
         for branch in self.branches:
             entries = branch.entries[branch.count_below(self.trimmed) :]
-            left = sum(len(each.content) for each in entries) + UNCOMMITTED_BYTES
+            left = sum(len(entry.content) for entry in entries) + UNCOMMITTED_BYTES
             for header, content, _ in entries:
                 if (left := left - len(content)) < size and header.max_timestamp >= now_ms - age:
                     break
@@ -206,9 +206,11 @@ class PartitionLedger:
         """As `Branch.ended_at`, over all branches that equal `branch` up to `end`."""
         count = branch.count_below(end)
         alike = (
-            each for each in self.branches if each is branch or each.entries[:count] == branch.entries[:count]
+            other
+            for other in self.branches
+            if other is branch or other.entries[:count] == branch.entries[:count]
         )
-        return branch.ended_at(end)[0], max(each.ended_at(end)[1] for each in alike)
+        return branch.ended_at(end)[0], max(other.ended_at(end)[1] for other in alike)
 
     def elected(self, leader: LocalReplica, now: Instant, *, is_current: bool) -> None:
         """Check a new leader. `is_current` unless the metadata name a later leader already."""
@@ -216,9 +218,10 @@ class PartitionLedger:
         if not self.may_fork:
             if is_current and log.end_offset < last.end:
                 raise ViolationError(f"{last.end} is committed, and the new leader is {leader!r}")
-        elif all(each.header.partition_leader_epoch < leader.leader_epoch for each in last.entries[-1:]):
+        elif all(entry.header.partition_leader_epoch < leader.leader_epoch for entry in last.entries[-1:]):
             shared = max(
-                (Branch(each.shared_with(log)) for each in reversed(self.branches)), key=lambda it: it.end
+                (Branch(earlier.shared_with(log)) for earlier in reversed(self.branches)),
+                key=lambda candidate: candidate.end,
             ).entries
             if shared != last.entries and leader.leader_epoch > last.first_epoch:
                 last.replaced, self.catalog_start = now, 0
@@ -227,9 +230,11 @@ class PartitionLedger:
 
     def committed(self, leader: LocalReplica, now: Instant) -> list[Entry]:
         """Take the new batches below a leader's high watermark."""
-        branch = next(each for each in reversed(self.branches) if each.first_epoch <= leader.leader_epoch)
+        branch = next(
+            earlier for earlier in reversed(self.branches) if earlier.first_epoch <= leader.leader_epoch
+        )
         batches = local_batches(leader.log, branch.end, leader.high_watermark)
-        entries = [Entry(read_header(each), each, now) for each in batches]
+        entries = [Entry(read_header(data), data, now) for data in batches]
         branch.entries += entries
         return entries
 
@@ -249,19 +254,19 @@ class PartitionLedger:
         if batches and expected and _is_remainder(batches[0], expected[0], start):
             expected[0] = batches[0]
         if list(batches) != expected:
-            offsets = [read_header(each).base_offset for each in batches]
+            offsets = [read_header(data).base_offset for data in batches]
             if offsets != sorted(set(offsets)):
                 yield f"has batches out of order: {offsets}"
             for offset, batch in zip(offsets, batches, strict=True):
                 if not branch.has(batch):
                     yield f"has a batch at {offset} that is not committed"
             if not (self.was_compacted or self.may_have_gaps):
-                wrong = sorted(read_header(each).base_offset for each in set(expected) ^ set(batches))
+                wrong = sorted(read_header(data).base_offset for data in set(expected) ^ set(batches))
                 yield f"lacks or adds the batches at {wrong} in the range from {start} to {end}"
 
     def lost_keys(self, branch: Branch, batches: Sequence[bytes], end: int) -> Iterator[str]:
-        """The keys whose last value at `end` a copy of a whole compacted log does not show."""
+        """The keys whose last value at `end` a copy of an entire compacted log does not show."""
         if self.was_compacted and batches != (expected := branch.between(0, end)):
             yield from wrong_keys(
-                *(stored_records(visible_batches(list(each))) for each in (batches, expected))
+                *(stored_records(visible_batches(list(copy))) for copy in (batches, expected))
             )

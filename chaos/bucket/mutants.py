@@ -78,12 +78,12 @@ def _has_closed_segment(has_work: _Original, uploader: Uploader, replica: LocalR
 
 
 def _stop_at_gap(segments_from: _Original, reader: RemoteReader, offset: int, *args: Any) -> Iterator[Span]:
-    return (each for each in segments_from(reader, offset, *args) if each.base_offset <= offset)
+    return (span for span in segments_from(reader, offset, *args) if span.base_offset <= offset)
 
 
 def _with_aborts_from(first: Callable[[Span], int]) -> tuple[Replacement]:
     def leaves(original: _Original, reader: RemoteReader, spans: Sequence[Span], matches: _Original) -> Any:
-        return original(reader, [replace(each, aborted_from=first(each)) for each in spans], matches)
+        return original(reader, [replace(span, aborted_from=first(span)) for span in spans], matches)
 
     return _around(RemoteReader, "_leaves", leaves)
 
@@ -117,11 +117,11 @@ async def _delete_once(delete: _Original, *args: Any) -> None:
 async def _delete_known(
     delete: _Original, store: ObjectStore, plan: ExpiryPlan, reached: set[str], *args: Any
 ) -> None:
-    unknown = {each.name async for each in store.list("data")}
+    unknown = {stored.name async for stored in store.list("data")}
     for name in plan.expired:
         logs = (await read_catalog(store, str(name))).remote_logs()
         unknown -= {
-            each.object_name async for each in reached_extents(partial(read_extent, [store]), logs, set())
+            extent.object_name async for extent in reached_extents(partial(read_extent, [store]), logs, set())
         }
     await delete(store, plan, reached | unknown, *args)
 
@@ -180,7 +180,7 @@ MUTANTS: Mapping[str, Mutant] = {
         _OUTAGE,
     ),
     "diverged-upload-kept": Mutant(
-        "the uploaded end is not cut after an unclean election (KAFKA-15241)",
+        "the uploaded end is not lowered after an unclean election (KAFKA-15241)",
         ((log_upload, "kept_end", lambda _content, remote, *_args: remote.end_offset),),
         small_story(STEADY, UNCLEAN, brokers=2, length=0.35, tiers_events=False),
     ),
@@ -288,7 +288,7 @@ MUTANTS: Mapping[str, Mutant] = {
         ((Scrubber, "_is_regular_scan_due", lambda *_args: False),),
         small_story(STEADY, LOSES_OBJECT, length=0.1),
     ),
-    "cut-without-hold": Mutant(
+    "snapshot-without-hold": Mutant(
         "the brokers note their high watermarks, and do not hold them",
         _around(WatermarkHold, "begin", _only_take_notes),
         small_story(workloads=(EVENTS, FLEETING), brokers=3, backup_interval=0.1, pause=0.002, length=0.08),
@@ -308,7 +308,9 @@ MUTANTS: Mapping[str, Mutant] = {
     "revivals-ignored": Mutant(
         "expiry deletes old objects that a restored topic has brought back",
         _around(
-            expiry, "plan_expiry", lambda plan, names, it, *args: plan(names, replace(it, revivals=()), *args)
+            expiry,
+            "plan_expiry",
+            lambda plan, names, record, *args: plan(names, replace(record, revivals=()), *args),
         ),
         small_story(DELETED_TOPIC, "trim", backup_retention=5.0),
     ),
@@ -328,7 +330,7 @@ MUTANTS: Mapping[str, Mutant] = {
         small_story(workloads=(ACCOUNTS,), length=0.4),
     ),
     "full-bucket-stays-full": Mutant(
-        "nothing after the last whole point expires, and a whole point needs the whole backlog",
+        "nothing after the last whole point expires, and a whole point needs the entire backlog",
         _around(expiry, "plan_expiry", lambda plan, *args: plan(*args[:3])),
         small_story(workloads=(FLEETING,), has_small_bucket=True, length=0.1),
     ),

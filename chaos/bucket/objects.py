@@ -40,7 +40,7 @@ class ObjectReader:
 
     def _read_page(self, page: Span) -> tuple[Span, ...]:
         spans = msgspec.msgpack.decode(self.read(page.content), type=tuple[Span, ...])
-        if page.size != sum(each.size for each in spans):
+        if page.size != sum(span.size for span in spans):
             raise ViolationError(f"{page} has the wrong size")
         return spans
 
@@ -62,15 +62,15 @@ class ObjectReader:
 
     def segments(self, log: RemoteLog) -> list[Span]:
         """The remote segments."""
-        return [each for each in self.spans(log.spans) if not each.height]
+        return [span for span in self.spans(log.spans) if not span.height]
 
     def batches(self, log: RemoteLog) -> list[bytes]:
-        """The batches, from the one that holds the log start."""
-        batches = (batch for each in self.segments(log) for batch in self._batches(each))
-        return [each for each in batches if read_header(each).next_offset > log.start_offset]
+        """The batches, from the one that contains the log start."""
+        batches = (batch for span in self.segments(log) for batch in self._batches(span))
+        return [batch for batch in batches if read_header(batch).next_offset > log.start_offset]
 
     def reached(self, log: RemoteLog) -> set[str]:
         """The names of the objects that a remote log needs."""
-        extents = [extent for each in self.spans(log.spans) for extent in (each.content, each.aborted)]
-        names = {each.object_name for each in (*extents, *log.producer_layers) if each is not None}
+        extents = [extent for span in self.spans(log.spans) for extent in (span.content, span.aborted)]
+        names = {extent.object_name for extent in (*extents, *log.producer_layers) if extent is not None}
         return names if log.renewal is None else names | self.reached(log.renewal)

@@ -44,10 +44,11 @@ async def create_backup(own: JudgedCluster, cluster: ClusterClient) -> None:
     while (point := reply.restore_point) is None:
         await asyncio.sleep(0.1 if reply.ticket else 0.0)
         reply = await call(CREATE_BACKUP, CreateBackup(reply.ticket), cluster)
-    judged = next(each for each in own.catalogs.committed if each.catalog.name.number == point.number)
+    judged = next(judged for judged in own.catalogs.committed if judged.catalog.name.number == point.number)
     for key, (branch, end) in ends.items():
         ledger, found = own.ledgers[key], judged.copies[key].remote.end_offset if key in judged.copies else 0
-        if (found < end and branch is ledger.last and not ledger.is_deleted) or not point.is_whole:
+        must_still_have_them = branch is ledger.last and not ledger.is_deleted
+        if (found < end and must_still_have_them) or not point.is_whole:
             raise ViolationError(
                 f"{ledger.name} had {end} before a request, and {found} in the reply {point}"
             )
@@ -57,9 +58,11 @@ async def create_backup(own: JudgedCluster, cluster: ClusterClient) -> None:
 async def restore_topic(own: JudgedCluster, topic: str, share: float, cluster: ClusterClient) -> None:
     """Restore a topic from the point at `share` of the kept points. Beyond them, the cluster chooses."""
     if REVIVED not in own.image.topics:
-        catalogs = (each.catalog for each in own.catalogs.kept() if each.catalog.name.is_whole)
+        catalogs = (judged.catalog for judged in own.catalogs.kept() if judged.catalog.name.is_whole)
         numbers = [
-            each.name.number for each in catalogs if any(it.name == topic for it in each.topics.values())
+            catalog.name.number
+            for catalog in catalogs
+            if any(saved.name == topic for saved in catalog.topics.values())
         ]
         number = next(iter(numbers[int(share * len(numbers)) :]), None)
         await restores.restore_topic(own, RestoreTopic(topic, REVIVED, number=number), cluster)

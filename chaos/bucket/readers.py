@@ -30,7 +30,7 @@ class Auditor(RepeatingClient):
 
     def names(self) -> list[PartitionName]:
         """The partitions of the clients' topics that keep their ids."""
-        return [each for each in self.own.partitions() if each[0] not in (*INTERNAL_TOPICS, SCRATCH)]
+        return [name for name in self.own.partitions() if name[0] not in (*INTERNAL_TOPICS, SCRATCH)]
 
     def leader(self, name: PartitionName) -> int:
         """The leader in the committed metadata."""
@@ -42,7 +42,7 @@ class Auditor(RepeatingClient):
 
     async def session(self, cluster: ClusterClient) -> None:
         broker_id, rng = self.rng.choice(self.own.brokers), self.rng
-        if not (names := [each for each in self.names() if self.leader(each) == broker_id]):
+        if not (names := [name for name in self.names() if self.leader(name) == broker_id]):
             return
         if broker_id not in cluster.brokers:
             await cluster.metadata(())
@@ -70,20 +70,20 @@ class Auditor(RepeatingClient):
         ]
         request = FetchRequest(-1, round(WAIT * 1000), 1, sizes[0], int(is_committed), 0, -1, parts, [], "")
         began, response = self.now, await cluster.call(broker_id, ApiKey.FETCH, request, TIMEOUT)
-        found = {(each.topic, each.partition): each for each in response.results}
-        batches = {name: split(each.records.view) for name, each in found.items()}
-        for problem in _broken_limits([each for each in batches.values() if each], *sizes):
-            raise ViolationError(problem)
-        if (
-            self.now - began < WAIT / 2
-            and found
-            and all(_must_wait(it, positions[name]) for name, it in found.items())
+        found = {(result.topic, result.partition): result for result in response.results}
+        batches = {name: split(result.records.view) for name, result in found.items()}
+        for problem in _broken_limits(
+            [of_partition for of_partition in batches.values() if of_partition], *sizes
         ):
+            raise ViolationError(problem)
+        is_immediate = self.now - began < WAIT / 2
+        has_nothing = all(_must_wait(result, positions[name]) for name, result in found.items())
+        if is_immediate and found and has_nothing:
             raise ViolationError(f"a fetch of {positions} returns nothing at once, so clients would spin")
-        for name, each in found.items():
-            self._check_error(name, positions[name], ErrorCode.of(each.error_code))
+        for name, result in found.items():
+            self._check_error(name, positions[name], ErrorCode.of(result.error_code))
             if batches[name]:
-                aborted = (each.aborted or ()) if is_committed else None
+                aborted = (result.aborted or ()) if is_committed else None
                 positions[name] = self._check(name, positions[name], batches[name], aborted)
         return batches
 
@@ -110,7 +110,7 @@ class Auditor(RepeatingClient):
                 raise ViolationError(
                     f"read_committed shows or hides {min(wrong) - 1} of {ledger.name} wrongly"
                 )
-        is_remote = any(offset < each.log.local_start_offset for each in self.own.replicas(name))
+        is_remote = any(offset < replica.log.local_start_offset for replica in self.own.replicas(name))
         self.own.world.exercised["reads from the bucket"] += is_remote
         return end
 
@@ -127,9 +127,9 @@ class Auditor(RepeatingClient):
         found = (await cluster.call(leader, ApiKey.LIST_OFFSETS, request, TIMEOUT)).topics[0].partitions[0]
         if not found.error_code:
             matches, start = list(_not_older(ledger.last, time_ms)), ledger.deletable(self.now_ms())
-            right = [each for each in matches if each < start] + [each for each in matches if each >= start][
-                :1
-            ]
+            maybe_deleted = [match for match in matches if match < start]
+            kept = [match for match in matches if match >= start]
+            right = maybe_deleted + kept[:1]
             if found.offset not in right and not (found.offset == -1 and matches[0] < start):
                 raise ViolationError(
                     f"a search by time in {ledger.name} gives {found.offset}, not {right[-1]}"
@@ -144,7 +144,7 @@ class LastAuditor(Auditor):
     def __init__(self, own: JudgedCluster) -> None:
         super().__init__(own)
         self.positions = dict.fromkeys(self.names(), 0)
-        self._read: dict[PartitionName, list[bytes]] = {each: [] for each in self.positions}
+        self._read: dict[PartitionName, list[bytes]] = {name: [] for name in self.positions}
 
     async def session(self, cluster: ClusterClient) -> None:
         await cluster.metadata(())
@@ -183,13 +183,13 @@ def _ends(batches: Sequence[bytes]) -> set[int]:
 def _not_older(branch: Branch, time_ms: int) -> Iterator[int]:
     for header, content, _ in branch.entries:
         if header.max_timestamp >= time_ms:
-            yield from (each.offset for each in records(content, 0) if each.timestamp >= time_ms)
+            yield from (record.offset for record in records(content, 0) if record.timestamp >= time_ms)
 
 
 def _broken_limits(partitions: Sequence[Sequence[bytes]], most: int, most_each: int) -> Iterator[str]:
     """Only one batch of a response may exceed a limit."""
-    sizes = [[len(batch) for batch in each] for each in partitions]
+    sizes = [[len(batch) for batch in partition] for partition in partitions]
     if sum(map(sum, sizes)) > most and sum(map(len, sizes)) > 1:
         yield f"a fetch of at most {most} bytes returns the batches {sizes}"
-    if sum(len(each) for each in sizes if sum(each) > most_each) > 1:
+    if sum(len(size) for size in sizes if sum(size) > most_each) > 1:
         yield f"a fetch of at most {most_each} bytes a partition returns the batches {sizes}"

@@ -123,9 +123,9 @@ class NamedGaps:
 
     def judge(self, own: JudgedCluster) -> None:
         """Judge a cluster whose metadata were just restored. Raises ViolationError."""
-        origin = own.ancestors[0]
-        restored = origin.catalogs.judged[own.image.restore.catalog]
-        gap = sum(_gap(origin, key, restored, last) for key, last in _last_catalogs(origin).items())
+        old_cluster = own.ancestors[0]
+        restored = old_cluster.catalogs.judged[own.image.restore.catalog]
+        gap = sum(_gap(old_cluster, key, restored, last) for key, last in _last_catalogs(old_cluster).items())
         is_named = any(line["records"] >= gap or "at least" in line["reason"] for line in self._warnings)
         if gap and not is_named:
             raise ViolationError(f"the restore lacks {gap} uploaded records, and says {self._warnings}")
@@ -169,10 +169,12 @@ def _check_uploaded(own: JudgedCluster, topic_id: bytes, planned_end: str) -> No
         )
 
 
-def check_forgotten_url(origin: JudgedCluster) -> None:
+def check_forgotten_url(old_cluster: JudgedCluster) -> None:
     """Restore a cluster without a new URL. Raises ViolationError unless its status says so."""
-    origin.faults.destroy()
-    origin.world.kill_clients()
-    restored = scripted_cluster({RESTORE_URL: origin.url, STORE_URL: ""}, brokers=1, world=origin.world)
+    old_cluster.faults.destroy()
+    old_cluster.world.kill_clients()
+    restored = scripted_cluster(
+        {RESTORE_URL: old_cluster.url, STORE_URL: ""}, brokers=1, world=old_cluster.world
+    )
     if restored.do(partial(call, DESCRIBE_BACKUPS, Nothing())).ended is None:
         raise ViolationError("a restored cluster has no backup, and does not say so")

@@ -96,11 +96,11 @@ class Stores:
     def troubles(self, node_id: int) -> list[Trouble]:
         """Draw the troubles of one request."""
         found = [
-            each.trouble
-            for each in self.faults
-            if each.node_id in (None, node_id) and self.rng.random() < each.share
+            fault.trouble
+            for fault in self.faults
+            if fault.node_id in (None, node_id) and self.rng.random() < fault.share
         ]
-        self.met.update(f"requests under {each.value}" for each in found)
+        self.met.update(f"requests under {trouble.value}" for trouble in found)
         return found
 
     def store(self, url: str, name: str, data: bytes) -> None:
@@ -114,7 +114,7 @@ class Stores:
 
     def count_reads(self, extents: Iterable[Extent]) -> int:
         """The number of these extents in `reads`."""
-        return sum((each.object_name, each.position) in self.reads for each in extents)
+        return sum((extent.object_name, extent.position) in self.reads for extent in extents)
 
     def remove(self, url: str, names: Sequence[str]) -> None:
         """The effect of a delete."""
@@ -167,7 +167,7 @@ class _NodeStore:
         self._prefix.requests.append(("delete", ""))
         troubles = await self._admit()
         if Trouble.FAILS_DELETES in troubles:
-            names = [each for each in names if self._stores.rng.random() < 0.3]
+            names = [object_name for object_name in names if self._stores.rng.random() < 0.3]
             troubles = (*troubles, Trouble.LOSES_REPLIES)
         await self._change(troubles, partial(self._stores.remove, self.url, tuple(names)))
 
@@ -186,11 +186,11 @@ class _NodeStore:
         after = ""
         while True:
             troubles = await self._admit()
-            page = sorted([each async for each in self._prefix.list(folder) if each.name > after])
-            page = [each for each in page if each.name not in self._stores.lost]
+            page = sorted([stored async for stored in self._prefix.list(folder) if stored.name > after])
+            page = [stored for stored in page if stored.name not in self._stores.lost]
             await self._reply(troubles)
-            for each in reversed(page[:LISTING_PAGE]):
-                yield each
+            for stored in reversed(page[:LISTING_PAGE]):
+                yield stored
             if len(page) <= LISTING_PAGE:
                 return
             after = page[LISTING_PAGE - 1].name

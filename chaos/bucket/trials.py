@@ -21,22 +21,19 @@ class ColdReader(Auditor):
     async def session(self, cluster: ClusterClient) -> None:
         own, stores = self.own, self.own.world.stores
         remote = next(own.replicas(NAME)).log.remote
-        if (
-            remote is not None
-            and (spans := own.catalogs.reader.segments(remote))
-            and not own.ledger(NAME).may_fork
-        ):
+        spans = [] if remote is None else own.catalogs.reader.segments(remote)
+        if remote is not None and spans and not own.ledger(NAME).may_fork:
             await cluster.metadata(())
             stores.reads.clear()
             while not await self.search(cluster, NAME, 0.9):
                 await self.pause(0.3)
-            if (count := stores.count_reads(each.content for each in spans)) > MAX_READS:
+            if (count := stores.count_reads(span.content for span in spans)) > MAX_READS:
                 raise ViolationError(f"a search by time reads {count} remote segments")
             stores.faults[:] = [StoreFault(Trouble.SLOW)]
             positions = {NAME: remote.start_offset}
             while positions[NAME] == remote.start_offset:
                 await self.fetch(cluster, self.leader(NAME), positions, (1, 1), is_committed=True)
-                if (count := stores.count_reads(each.aborted for each in spans if each.aborted)) > MAX_READS:
+                if (count := stores.count_reads(span.aborted for span in spans if span.aborted)) > MAX_READS:
                     raise ViolationError(f"the read of one batch takes {count} indexes of aborts")
             stores.faults.clear()
             own.world.exercised["cold reads counted"] += 1
@@ -49,7 +46,11 @@ def write_without_store(own: JudgedCluster) -> None:
 
     def is_fine() -> bool:
         topic = own.image.topics.get(EVENTS)
-        return topic is None or len(own.promises) > count or any(each.recovering for each in topic.partitions)
+        return (
+            topic is None
+            or len(own.promises) > count
+            or any(partition.recovering for partition in topic.partitions)
+        )
 
     own.world.until("writes wait for the store", lambda: own.serves() and is_fine())
 

@@ -22,7 +22,9 @@ from metadata.image import CONSUMER_OFFSETS
 def unrestored(own: JudgedCluster) -> Iterator[str]:
     """Topics that still need their backup."""
     return (
-        f"the restore does not end: {each.name} {each.restored}" for each in own.image.topics if each.restored
+        f"the restore does not end: {topic.name} {topic.restored}"
+        for topic in own.image.topics
+        if topic.restored
     )
 
 
@@ -50,10 +52,12 @@ def wrong_replicas(own: JudgedCluster) -> Iterator[str]:
             start, end = replica.log.local_start_offset, replica.high_watermark
             batches = local_batches(replica.log, start, end)
             yield from (
-                f"{replica!r} {each}" for each in ledger.differences(ledger.last, batches, start, end)
+                f"{replica!r} {problem}" for problem in ledger.differences(ledger.last, batches, start, end)
             )
             if not start:
-                yield from (f"{replica!r} {each}" for each in ledger.lost_keys(ledger.last, batches, end))
+                yield from (
+                    f"{replica!r} {problem}" for problem in ledger.lost_keys(ledger.last, batches, end)
+                )
 
 
 def unsaved(own: JudgedCluster) -> Iterator[str]:
@@ -100,15 +104,17 @@ def unrecovered(own: JudgedCluster) -> Iterator[str]:
     """Problems that idle brokers still report, and memory that these brokers should free."""
     for broker in filter(None, map(own.broker, own.brokers)):
         yield from (
-            f"a broker reports: {each}"
-            for each in broker.context.bucket.service.access.problem_lines(only_delays=False)
+            f"a broker reports: {line}"
+            for line in broker.context.bucket.service.access.problem_lines(only_delays=False)
         )
         if size := broker.context.bucket.service.reads.cache.size:
             yield f"an idle broker keeps {size} bytes for remote reads"
 
 
 def _visible(own: JudgedCluster, topic: str) -> list[StoredRecord]:
-    return [each for name in own.partitions() if name[0] == topic for each in own.ledger(name).last.visible()]
+    return [
+        record for name in own.partitions() if name[0] == topic for record in own.ledger(name).last.visible()
+    ]
 
 
 def torn_transactions(own: JudgedCluster) -> Iterator[str]:
@@ -117,11 +123,11 @@ def torn_transactions(own: JudgedCluster) -> Iterator[str]:
         if topic not in own.image.topics or own.ledger((topic, 0)).may_fork:
             continue
         visible = _visible(own, topic)
-        counts = Counter((each.key, each.value) for each in visible)
+        counts = Counter((record.key, record.value) for record in visible)
         for (key, value), count in counts.items():
             if (key == TRANSACTION and count != EVENT_PARTITIONS) or (key is None and count > 1):
                 yield f"{value!r} shows {count} times in {topic}"
-        shown = {each.value for each in visible}
+        shown = {record.value for record in visible}
         for value, is_committed in own.promises.items():
             if (value in shown) != is_committed and (topic == EVENTS or not is_committed):
                 yield f"{value!r} is wrongly {'missing' if is_committed else 'shown'} in {topic}"
@@ -129,10 +135,10 @@ def torn_transactions(own: JudgedCluster) -> Iterator[str]:
 
 def wrong_copies(own: JudgedCluster) -> Iterator[str]:
     """Inputs of the exactly-once application that do not have one output, and outputs without an input."""
-    originals = {each.record: each.copy_of for each in own.events() if isinstance(each, Sent)}
-    inputs = Counter(record_of(each.value, each.key or b"") for each in _visible(own, TOPIC))
+    originals = {event.record: event.copy_of for event in own.events() if isinstance(event, Sent)}
+    inputs = Counter(record_of(record.value, record.key or b"") for record in _visible(own, TOPIC))
     outputs = Counter(
-        originals[record_of(each.value, each.key or b"")] or 0 for each in _visible(own, COPIES)
+        originals[record_of(record.value, record.key or b"")] or 0 for record in _visible(own, COPIES)
     )
     for record in inputs | outputs:
         if not inputs[record] == outputs[record] == 1:
@@ -142,12 +148,14 @@ def wrong_copies(own: JudgedCluster) -> Iterator[str]:
 def wrong_offsets(own: JudgedCluster) -> Iterator[str]:
     """Fetched offsets that differ from the committed offsets, or lie ahead of their logs."""
     stored = {
-        key: decode_offset(each.value, each.offset).offset if each.value else None
-        for each in _visible(own, CONSUMER_OFFSETS)
-        if each.key and isinstance(key := decode_key(each.key), OffsetKey)
+        key: decode_offset(record.value, record.offset).offset if record.value else None
+        for record in _visible(own, CONSUMER_OFFSETS)
+        if record.key and isinstance(key := decode_key(record.key), OffsetKey)
     }
-    fetched = (each for each in own.context.recorder.events if isinstance(each, OffsetFetched))
-    for key, offset in {OffsetKey(it.group, it.topic, it.partition): it.offset for it in fetched}.items():
+    fetched = (event for event in own.context.recorder.events if isinstance(event, OffsetFetched))
+    for key, offset in {
+        OffsetKey(event.group, event.topic, event.partition): event.offset for event in fetched
+    }.items():
         end = own.ledger((key.topic, key.partition)).last.end
         if offset != stored.get(key) or (offset or 0) > end:
             yield f"{key} is {offset}; the group has committed {stored.get(key)}, and the log ends at {end}"
@@ -156,10 +164,12 @@ def wrong_offsets(own: JudgedCluster) -> Iterator[str]:
 def lost_tasks(own: JudgedCluster) -> Iterator[str]:
     """Tasks of a drained queue that no worker has accepted, and that have no dead letter."""
     sent = (
-        each for each in own.events() if isinstance(each, Acknowledging) and each.verdict is Verdict.ACCEPT
+        event
+        for event in own.events()
+        if isinstance(event, Acknowledging) and event.verdict is Verdict.ACCEPT
     )
-    accepted = {offset for each in sent for offset in each.offsets}
-    dead = {each.value for each in _visible(own, queue_of(own.context).dead_letters)}
+    accepted = {offset for event in sent for offset in event.offsets}
+    dead = {record.value for record in _visible(own, queue_of(own.context).dead_letters)}
     for task in _visible(own, TASKS):
         if task.offset not in accepted and task.value not in dead:
             yield f"the task at {task.offset} is lost"

@@ -46,7 +46,7 @@ def applications(own: JudgedCluster) -> list[SimulatedClient]:
     """The clients of a cluster's workloads."""
     workloads, numbers = own.setup.workloads, own.world.client_numbers
     clients: list[SimulatedClient] = [
-        PlainWriter(own, each) for each in (EVENTS, FLEETING) if each in workloads
+        PlainWriter(own, topic) for topic in (EVENTS, FLEETING) if topic in workloads
     ]
     for topic, make in ((EVENTS, TransactionWriter), (SCRATCH, Recreator)):
         clients += [make(own)] if topic in workloads else []

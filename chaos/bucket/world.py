@@ -55,21 +55,21 @@ class World:
     def start(self, *clients: SimulatedClient) -> None:
         """Start clients."""
         self.clients += clients
-        for each in clients:
-            each.start()
+        for client in clients:
+            client.start()
 
     def run_for(self, seconds: float) -> None:
         """Let virtual time pass."""
         self.simulator.run(self.simulator.now + seconds)
-        self.clients[:] = [each for each in self.clients if not each.done]
+        self.clients[:] = [client for client in self.clients if not client.done]
         if self.simulator.callbacks_run > MAX_CALLBACKS:
             raise ViolationError(f"more than {MAX_CALLBACKS} callbacks: a process is in a busy loop")
 
     def until(
-        self, complaint: str, holds: Callable[[], object], timeout: float = CONVERGENCE_TIMEOUT
+        self, complaint: str, is_true: Callable[[], object], timeout: float = CONVERGENCE_TIMEOUT
     ) -> None:
-        """Run until a condition holds."""
-        self.overcome(lambda: () if holds() else (complaint,), timeout)
+        """Run until a condition is true."""
+        self.overcome(lambda: () if is_true() else (complaint,), timeout)
 
     def overcome(self, obstacles: Callable[[], Iterable[str]], timeout: float = CONVERGENCE_TIMEOUT) -> None:
         """Run until no obstacle is left."""

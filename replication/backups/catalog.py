@@ -44,7 +44,7 @@ class CatalogTopic(msgspec.Struct, frozen=True, omit_defaults=True):
     partitions: tuple[RemoteLog, ...]
     behind: tuple[int, ...] = ()
     is_pending: bool = False
-    """Whether the topic is being restored alone, and was never uploaded whole. The metadata then lack it."""
+    """Whether the topic is being restored alone, and its upload is unfinished. The metadata then lack it."""
     left_out_ends: tuple[int, ...] | None = None
     """The partitions' end offsets if the topic has `backup.enable=false`. Its remote logs are then empty."""
 

@@ -1,7 +1,7 @@
 """The limits of compaction, which must not remove what a restore point will need.
 
-A restore ends the log at a cut, and aborts the transactions that are open there. So a record may replace an
-older record only when the bucket has that record, and the marker of its transaction.
+A restore ends the log at a snapshot point, and aborts the transactions that are open there. So a record may
+replace an older record only when the bucket has that record, and the marker of its transaction.
 """
 
 from __future__ import annotations

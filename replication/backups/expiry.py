@@ -1,7 +1,11 @@
 """Chooses the catalogs that expire, and the catalogs that say which objects stay.
 
-If a catalog lacks an older object, no later catalog needs that object, unless a restored topic revives it. So
-expiry reads a few catalogs, however many there are. The objects of failed rounds go by the same rule.
+If a catalog lacks an older object, no later catalog needs that object. So expiry reads a few catalogs,
+however many there are. The objects of failed rounds go by the same rule.
+
+The exception is a *revival*. Suppose that a tiered topic is deleted after catalog 7, and restored before
+catalog 20. Catalog 20 then needs objects that catalogs 8 to 19 lack. The controller lists each such catalog
+in `BucketRecord.revivals`, and expiry reads these catalogs too.
 """
 
 from __future__ import annotations
@@ -15,7 +19,7 @@ from replication.backups.names import CatalogName, data_number
 
 PERIODS_PER_RETENTION: Final = 8
 MIN_ROUNDS_PER_PERIOD: Final = 20
-"""Expiry and repacking list the whole bucket, so neither runs after each round."""
+"""Expiry and repacking list the entire bucket, so neither runs after each round."""
 PERIODS_TO_FORGET: Final = 3
 """A removed record may wait one period each for a compacted log's renewal, for repacking, and for expiry."""
 

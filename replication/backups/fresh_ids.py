@@ -1,8 +1,8 @@
 """Keeps a restored cluster from giving ids that another cluster has given since the restore point.
 
-The origin has gone on after the point, and the same backup may have been restored before. Nobody knows their
-last ids. So the ids follow the date, faster than a cluster uses them up. The ids also skip past the known
-ones, for a clock that is behind and for imported schema ids.
+The old cluster has gone on after the point, and the same backup may have been restored before. Nobody knows
+the last ids of these clusters. So the ids follow the date, faster than a cluster uses them up. The ids also
+skip past the known ones, for a clock that is behind and for imported schema ids.
 """
 
 from __future__ import annotations
@@ -27,7 +27,8 @@ def id_records(catalog: Catalog, newest: MetadataImage, now_ms: int) -> list[Met
     """The first records of a restore of `catalog`. `newest` are the newest metadata in the backup."""
     before, point = newest.fresh_ids, catalog.name.time_ms // 1000
     elapsed = min(max(0, now_ms // 1000 - point), MAX_SCHEMA_STEP)
-    now, skipped = point + elapsed, elapsed + MARGIN
+    now = point + elapsed
+    skipped = elapsed + MARGIN
     producer_id = max(
         now * PRODUCER_IDS_PER_SECOND, newest.next_producer_id + skipped * PRODUCER_IDS_PER_SECOND
     )

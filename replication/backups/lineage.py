@@ -32,21 +32,26 @@ def _mark(predecessor: str) -> str:
 
 def has_fork(names: Sequence[CatalogName], since_ms: int) -> bool:
     """Whether a catalog after `since_ms` shows a second copy. `names` must be sorted."""
-    return any(
-        first.token[:_DIGITS] != second.token[:_DIGITS]
-        if first.number == second.number
-        else _is_left_behind(first, second, names)
-        for first, second in pairwise(names)
-        if max(first.time_ms, second.time_ms) > since_ms
-    )
+    for first, second in pairwise(names):
+        if max(first.time_ms, second.time_ms) <= since_ms:
+            continue
+        if first.number == second.number:
+            have_different_predecessors = first.token[:_DIGITS] != second.token[:_DIGITS]
+            if have_different_predecessors:
+                return True
+        elif _is_left_behind(first, second, names):
+            return True
+    return False
 
 
 def is_overtaken(names: Sequence[CatalogName], bucket: BucketRecord) -> bool:
     """Whether the catalogs beyond the committed catalog are another copy's. `names` has them, sorted."""
     if (committed := CatalogName.parse(bucket.catalog)) is None:
         return False
-    marks = {each.token[:_DIGITS] for each in names if each.number == bucket.next_number}
-    return successor_mark(bucket) not in marks if marks else _is_left_behind(committed, names[0], [committed])
+    marks = {name.token[:_DIGITS] for name in names if name.number == bucket.next_number}
+    if marks:
+        return successor_mark(bucket) not in marks
+    return _is_left_behind(committed, names[0], [committed])
 
 
 def _is_left_behind(lower: CatalogName, higher: CatalogName, names: Sequence[CatalogName]) -> bool:

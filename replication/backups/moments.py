@@ -22,7 +22,7 @@ from kafkawire.steps import Steps
 from metadata.controller.settings.tiering import is_left_out
 from metadata.delta import MetadataDelta
 from metadata.image import MetadataImage, PartitionImage, TopicImage
-from replication.backups.cuts import PartitionCut
+from replication.backups.partition_snapshots import PartitionSnapshot
 from replication.leader import LeaderRole
 from replication.replicas import Replicas
 
@@ -42,15 +42,16 @@ class Obstacle(Enum):
 class Notes(msgspec.Struct):
     """The partitions that one broker leads or should lead. New partitions without a log are left out."""
 
-    cuts: dict[TopicIdPartition, PartitionCut] = {}
+    partitions: dict[TopicIdPartition, PartitionSnapshot] = msgspec.field(default_factory=dict, name="cuts")
+    """Nodes of all releases know this field by its first name."""
     obstacles: dict[TopicIdPartition, Obstacle] = {}
 
 
-class Cut(NamedTuple):
-    """An image, the offsets for each leader to upload, and the partitions that miss the moment."""
+class SnapshotPoint(NamedTuple):
+    """The metadata of one moment, the offsets for each leader to upload, and the partitions that miss it."""
 
     image: MetadataImage
-    by_leader: dict[int, dict[TopicIdPartition, PartitionCut]]
+    by_leader: dict[int, dict[TopicIdPartition, PartitionSnapshot]]
     behind: dict[TopicIdPartition, Obstacle]
     left_out_ends: Mapping[TopicIdPartition, int] = {}
     """The known end offsets of the partitions with `backup.enable=false`, which are never behind."""
@@ -64,9 +65,9 @@ class Moment:
         self._local_id = replicas.local_id
         self._unopened = replicas.keys_without_log()
         self._led = {
-            each.key: (role.epoch, role.start_offset, each.log.start_offset, each.high_watermark)
-            for each in replicas
-            if isinstance(role := each.role, LeaderRole)
+            replica.key: (role.epoch, role.start_offset, replica.log.start_offset, replica.high_watermark)
+            for replica in replicas
+            if isinstance(role := replica.role, LeaderRole)
         }
 
     def notes(self) -> Steps[Notes]:
@@ -79,7 +80,7 @@ class Moment:
             if (key := (topic.topic_id.bytes, index)) in self._led:
                 epoch, epoch_start, start, high_watermark = self._led[key]
                 if high_watermark >= epoch_start:
-                    notes.cuts[key] = PartitionCut(epoch, start, high_watermark)
+                    notes.partitions[key] = PartitionSnapshot(epoch, start, high_watermark)
                 else:  # an earlier leader may have committed more
                     notes.obstacles[key] = Obstacle.UNCOMMITTED
             elif key not in self._unopened:
@@ -87,53 +88,65 @@ class Moment:
         return notes
 
 
-def judge(image: MetadataImage, notes: Mapping[int, Notes], held: Collection[int]) -> Steps[Cut]:
-    """The cut that these notes give. The notes of the brokers in `held` are from the moment of `image`."""
+def judge(image: MetadataImage, notes: Mapping[int, Notes], held: Collection[int]) -> Steps[SnapshotPoint]:
+    """The snapshot point that these notes give.
+
+    The notes of the brokers in `held` are from the moment of `image`. The other brokers' partitions are
+    uploaded too, but count as behind.
+    """
     left_out_ends: dict[TopicIdPartition, int] = {}
-    cut = Cut(image, {}, {}, left_out_ends)
+    snapshot = SnapshotPoint(image, {}, {}, left_out_ends)
     for topic, index, partition in image.topics.partitions():
         key, leader = (topic.topic_id.bytes, index), partition.leader
         found = _find(topic, key, partition, notes.get(leader))
         if is_left_out(image.configs.topic(topic.name)):
-            if isinstance(found, PartitionCut):
+            if isinstance(found, PartitionSnapshot):
                 left_out_ends[key] = found.end_offset
             yield
             continue
-        if isinstance(found, PartitionCut):
-            cut.by_leader.setdefault(leader, {})[key] = found
+        if isinstance(found, PartitionSnapshot):
+            snapshot.by_leader.setdefault(leader, {})[key] = found
         if isinstance(found, Obstacle):
-            cut.behind[key] = found
+            snapshot.behind[key] = found
         elif leader not in held:
-            cut.behind[key] = Obstacle.NOT_HELD
+            snapshot.behind[key] = Obstacle.NOT_HELD
         yield
-    return cut
+    return snapshot
 
 
 def _find(
     topic: TopicImage, key: TopicIdPartition, partition: PartitionImage, notes: Notes | None
-) -> PartitionCut | Obstacle | None:
+) -> PartitionSnapshot | Obstacle | None:
     """None stands for a partition whose first leader has yet to create the log."""
     if not partition.has_leader:
         return Obstacle.LEADERLESS
     if notes is None:
         return Obstacle.SILENT
-    if (found := notes.cuts.get(key)) is not None:
+    if (found := notes.partitions.get(key)) is not None:
         return found if found.leader_epoch == partition.leader_epoch else Obstacle.NEW_LEADER
     if topic.awaits_log(key[1]):
         return Obstacle.RESTORING
-    return notes.obstacles.get(key, Obstacle.NEW_LEADER if partition.partition_epoch else None)
+    is_new_partition = partition.partition_epoch == 0
+    return notes.obstacles.get(key, None if is_new_partition else Obstacle.NEW_LEADER)
 
 
 def is_confirmed(image: MetadataImage, later: MetadataImage, held: Collection[int]) -> bool:
-    """Whether only brokers with a hold can have become leaders between the two images."""
+    """Whether only brokers with a hold can have become leaders between the two images.
+
+    The coordinator's `image` may be stale. Suppose that it shows broker 2 as a leader, while broker 3 has
+    been elected, and commits records without a hold. Broker 2's offsets are then not those of the moment.
+    The images show only the last of several elections, so any replica may have led in between.
+    """
     delta = MetadataDelta(image, later)
-    replaced = {each for each, (old, new) in delta.brokers.items() if old and new and old.epoch != new.epoch}
-    steady = set(held) - replaced
+    restarted = {
+        broker_id for broker_id, (old, new) in delta.brokers.items() if old and new and old.epoch != new.epoch
+    }
+    held_throughout = set(held) - restarted
     for change in delta.partitions:
         old, new = change.old, change.new
         elections = new.partition_epoch + 1 if old is None else new.leader_epoch - old.leader_epoch
-        if elections and new.has_leader and new.leader not in steady:
+        if elections and new.has_leader and new.leader not in held_throughout:
             return False
-        if elections > 1 and not steady.issuperset(new.replicas + (old or new).replicas):
+        if elections > 1 and not held_throughout.issuperset(new.replicas + (old or new).replicas):
             return False
     return True

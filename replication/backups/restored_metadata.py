@@ -1,4 +1,4 @@
-"""Selects the metadata that a restore takes over: all that does not belong to the origin's machines."""
+"""Selects the metadata that a restore takes over: all that does not belong to the old machines."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def source_of(url: str, catalog: Catalog) -> BackupSource:
 def first_command(url: str, catalog: Catalog, newest: MetadataImage, now_ms: int) -> BeginRestore:
     """The start of a cluster's restore. `newest` are the newest metadata in the backup.
 
-    Clients ignore metadata with a lower leader epoch than they have seen, and the origin has gone on.
+    Clients ignore metadata with a lower leader epoch than they have seen, and the old cluster has gone on.
     """
     elapsed = min(max(0, now_ms - catalog.name.time_ms) // 1000, MAX_EPOCH_STEP)
     known = newest.leader_epochs_end
@@ -67,21 +67,25 @@ def first_command(url: str, catalog: Catalog, newest: MetadataImage, now_ms: int
 
 def import_commands(source: BackupSource, image: MetadataImage) -> Iterator[ImportMetadata]:
     """The commands that carry the settings of `image`, and then its topics."""
-    for records in _in_batches((each, len(each)) for each in map(encode_record, _settings(image))):
+    for records in _in_batches((data, len(data)) for data in map(encode_record, _settings(image))):
         yield ImportMetadata(source, records=records)
-    topics = (backed_up_topic(image, each) for each in image.topics)
-    for batch in _in_batches((each, _weight(each)) for each in topics):
+    topics = (backed_up_topic(image, topic) for topic in image.topics)
+    for batch in _in_batches((topic, _weight(topic)) for topic in topics):
         yield ImportMetadata(source, topics=batch)
 
 
 def backed_up_topic(image: MetadataImage, topic: TopicImage) -> BackedUpTopic:
     """A topic as it would be after its running moves."""
-    configs = {key: it for key, it in image.configs.topic(topic.name).items() if not key.endswith(_THROTTLES)}
+    configs = {
+        key: value for key, value in image.configs.topic(topic.name).items() if not key.endswith(_THROTTLES)
+    }
     for lowered in image.autopilot.lowered:
         if lowered.topic_id == topic.topic_id and configs.get(MIN_ISR) == str(lowered.value):
             del configs[MIN_ISR]
             configs |= {} if lowered.override is None else {MIN_ISR: lowered.override}
-    factor = max(topic.wanted_replicas, *(len(assignment_of(each).target) for each in topic.partitions))
+    factor = max(
+        topic.wanted_replicas, *(len(assignment_of(partition).target) for partition in topic.partitions)
+    )
     return BackedUpTopic(
         topic.name, topic.topic_id, len(topic.partitions), factor, configs, topic.origin, topic.mirrored
     )
@@ -99,7 +103,7 @@ def _settings(image: MetadataImage) -> Iterator[MetadataRecord]:
             )
             yield from (ConfigRecord(kind, resource, key, values[key]) for key in kept)
     for entity, quotas in image.client_quotas.items():
-        yield from (ClientQuotaRecord(entity, *each) for each in quotas.items())
+        yield from (ClientQuotaRecord(entity, *quota) for quota in quotas.items())
     yield from image.scram_credentials.values()
     yield from image.delegation_tokens.values()
     yield from map(AccessControlEntryRecord, image.acls)

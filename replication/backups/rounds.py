@@ -1,4 +1,4 @@
-"""The rules by which the backup coordinator turns a cut into a catalog."""
+"""The rules by which the backup coordinator turns a snapshot point into a catalog."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from metadata.image import EMPTY_IMAGE, MetadataImage, TopicImage
 from metadata.records import RemoveTopicRecord
 from metadata.replay import replay
 from replication.backups.catalog import Catalog, CatalogTopic
-from replication.backups.moments import Cut, Obstacle
+from replication.backups.moments import Obstacle, SnapshotPoint
 
 CLOCK_TOLERANCE_MS: Final = 60_000
 MAX_LAGS: Final = 20
 
-_PASSING_FIELDS: Final = (
+_TRANSIENT_FIELDS: Final = (
     "offset",
     "brokers",
     "topics",
@@ -54,7 +54,7 @@ class Lag(NamedTuple):
 
 def coordinator_of(image: MetadataImage) -> int | None:
     """The backup coordinator is the active broker with the lowest id."""
-    return min((each.broker_id for each in image.brokers.values() if each.active), default=None)
+    return min((broker.broker_id for broker in image.brokers.values() if broker.active), default=None)
 
 
 def is_coordinator(image: MetadataImage, broker_id: int) -> bool:
@@ -65,25 +65,29 @@ def is_coordinator(image: MetadataImage, broker_id: int) -> bool:
 def restorable(image: MetadataImage) -> object:
     """The share of the metadata whose change needs a new restore point, for comparisons."""
     topics = {
-        each.name: (
-            each.topic_id,
-            len(each.partitions),
-            each.replication_factor,
-            each.mirrored,
-            each.restored,
+        topic.name: (
+            topic.topic_id,
+            len(topic.partitions),
+            topic.replication_factor,
+            topic.mirrored,
+            topic.restored,
         )
-        for each in image.topics
+        for topic in image.topics
     }
-    return topics, replace(image, **{name: getattr(EMPTY_IMAGE, name) for name in _PASSING_FIELDS})
+    return topics, replace(image, **{name: getattr(EMPTY_IMAGE, name) for name in _TRANSIENT_FIELDS})
 
 
 def clock_error_ms(leads_ms: Sequence[int]) -> int:
-    """The coordinator's distance from most clocks, if it is far. `leads_ms` has a lead for each machine."""
+    """The time by which the coordinator's clock is ahead of most clocks; 0 within the tolerance.
+
+    `leads_ms` says for each machine how far its clock is ahead of the coordinator's. With the leads 0, 99 s
+    and 99 s, the coordinator is 99 s behind. Of two middle clocks, the earlier one counts.
+    """
     median = sorted(leads_ms)[(len(leads_ms) - 1) // 2] if leads_ms else 0
     return -median if abs(median) > CLOCK_TOLERANCE_MS else 0
 
 
-def pending_topics(cut: Cut, before: Catalog | None) -> frozenset[bytes]:
+def pending_topics(snapshot: SnapshotPoint, before: Catalog | None) -> frozenset[bytes]:
     """The topics that a restore point may leave out, so that one topic's restore does not stop the backup.
 
     The restore point is that of a cluster in which these topics were just deleted.
@@ -92,59 +96,67 @@ def pending_topics(cut: Cut, before: Catalog | None) -> frozenset[bytes]:
     def is_pending(topic_id: bytes) -> bool:
         if before is not None and topic_id in before.topics:
             return before.topics[topic_id].is_pending
-        topic = cut.image.topics.find(topic_id)
+        topic = snapshot.image.topics.find(topic_id)
         return bool(topic and topic.restored and topic.restored.source_topic_id != topic.topic_id)
 
-    return frozenset(filter(is_pending, {topic_id for topic_id, _ in cut.behind}))
+    return frozenset(filter(is_pending, {topic_id for topic_id, _ in snapshot.behind}))
 
 
-def is_whole(cut: Cut, before: Catalog | None) -> bool:
-    """Whether the cut gives a restore point."""
-    return pending_topics(cut, before).issuperset(topic_id for topic_id, _ in cut.behind)
+def is_whole(snapshot: SnapshotPoint, before: Catalog | None) -> bool:
+    """Whether the snapshot point gives a whole catalog: only partitions of pending topics are behind."""
+    return pending_topics(snapshot, before).issuperset(topic_id for topic_id, _ in snapshot.behind)
 
 
-def completes(cut: Cut, before: Catalog) -> bool:
-    """Whether the cut gives a restore point that the catalog before is not, even with the same records."""
+def is_newly_whole(snapshot: SnapshotPoint, before: Catalog) -> bool:
+    """Whether the snapshot point gives a whole catalog that is worth writing even without new records.
+
+    That is so if `before` is partial, as when an offline partition has returned unchanged. It is also so if
+    the pending topics differ, as when a topic's restore has ended.
+    """
     pending = {topic_id for topic_id, topic in before.topics.items() if topic.is_pending}
-    return is_whole(cut, before) and (not before.name.is_whole or pending != pending_topics(cut, before))
+    return is_whole(snapshot, before) and (
+        not before.name.is_whole or pending != pending_topics(snapshot, before)
+    )
 
 
 def without_pending(image: MetadataImage, topics: Mapping[bytes, CatalogTopic]) -> MetadataImage:
     """The metadata of a catalog with these topics."""
     return replay(
         image,
-        [RemoveTopicRecord(UUID(bytes=key)) for key, each in topics.items() if each.is_pending],
+        [RemoveTopicRecord(UUID(bytes=key)) for key, topic in topics.items() if topic.is_pending],
         image.next_offset,
     )
 
 
 def catalog_topics(
-    cut: Cut, before: Catalog | None, remote_log: Callable[[TopicIdPartition], RemoteLog | None]
+    snapshot: SnapshotPoint,
+    before: Catalog | None,
+    remote_log: Callable[[TopicIdPartition], RemoteLog | None],
 ) -> Steps[dict[bytes, CatalogTopic]]:
-    """The topics of the cut's catalog."""
-    topics, pending = {}, pending_topics(cut, before)
-    for topic in cut.image.topics:
+    """The topics of the snapshot point's catalog."""
+    topics, pending = {}, pending_topics(snapshot, before)
+    for topic in snapshot.image.topics:
         topic_id, logs, behind = topic.topic_id.bytes, [], []
-        if is_left_out(cut.image.configs.topic(topic.name)):
-            topics[topic_id] = _left_out_topic(cut, before, topic)
+        if is_left_out(snapshot.image.configs.topic(topic.name)):
+            topics[topic_id] = _left_out_topic(snapshot, before, topic)
             yield
             continue
         for index in range(len(topic.partitions)):
             logs.append(remote_log((topic_id, index)) or RemoteLog())
-            if (topic_id, index) in cut.behind:
+            if (topic_id, index) in snapshot.behind:
                 behind.append(index)
             yield
         topics[topic_id] = CatalogTopic(topic.name, tuple(logs), tuple(behind), topic_id in pending)
     return topics
 
 
-def _left_out_topic(cut: Cut, before: Catalog | None, topic: TopicImage) -> CatalogTopic:
+def _left_out_topic(snapshot: SnapshotPoint, before: Catalog | None, topic: TopicImage) -> CatalogTopic:
     """A topic without records. Its end offsets keep the groups' offsets valid after a restore."""
     ends = []
     for index in range(len(topic.partitions)):
         key = topic.topic_id.bytes, index
         last_known = 0 if before is None else before.restored_log(key).end_offset
-        ends.append(cut.left_out_ends.get(key, last_known))
+        ends.append(snapshot.left_out_ends.get(key, last_known))
     return CatalogTopic(topic.name, (RemoteLog(),) * len(ends), left_out_ends=tuple(ends))
 
 
@@ -157,13 +169,13 @@ def has_progress(before: Catalog | None, topics: Mapping[bytes, CatalogTopic]) -
 
 def origins(image: MetadataImage) -> tuple[str, ...]:
     """The other backups from which restored topics still read."""
-    urls = (url for each in image.topics if each.restored for url in each.restored.urls)
+    urls = (url for topic in image.topics if topic.restored for url in topic.restored.urls)
     return tuple(url for url in dict.fromkeys(urls) if url != image.bucket.url)
 
 
-def revives(image: MetadataImage, before: Catalog | None, catalog: Catalog) -> bool:
-    """Whether the catalog is the first with a remote log of a restored topic."""
-    for topic_id in (each.topic_id.bytes for each in image.topics if each.restored):
+def adds_restored_log(image: MetadataImage, before: Catalog | None, catalog: Catalog) -> bool:
+    """Whether the catalog is the first with a remote log of a restored topic, and so a revival."""
+    for topic_id in (topic.topic_id.bytes for topic in image.topics if topic.restored):
         for index, log in enumerate(catalog.topics[topic_id].partitions):
             earlier = before.remote_log((topic_id, index)) if before else None
             if log.end_offset and not (earlier and earlier.end_offset):
@@ -171,11 +183,11 @@ def revives(image: MetadataImage, before: Catalog | None, catalog: Catalog) -> b
     return False
 
 
-def lags(cut: Cut) -> Steps[tuple[Lag, ...]]:
+def lags(snapshot: SnapshotPoint) -> Steps[tuple[Lag, ...]]:
     """The partitions that are behind, by reason."""
     found: dict[str, Lag] = {}
-    for (topic_id, index), obstacle in cut.behind.items():
-        topic = cut.image.topics.find(topic_id)
+    for (topic_id, index), obstacle in snapshot.behind.items():
+        topic = snapshot.image.topics.find(topic_id)
         assert topic is not None
         reason = obstacle.value.format(topic.partitions[index].leader)
         is_backlog = obstacle in (Obstacle.NOT_UPLOADED, Obstacle.RESTORING)
@@ -185,8 +197,8 @@ def lags(cut: Cut) -> Steps[tuple[Lag, ...]]:
     return tuple(found.values())[:MAX_LAGS]
 
 
-def may_pass(cut: Cut) -> bool:
-    """Whether another attempt in a moment may give a whole cut."""
-    passing = {Obstacle.NOT_HELD, Obstacle.NEW_LEADER, Obstacle.UNCOMMITTED}
-    found = set(cut.behind.values()) - {Obstacle.RESTORING}
-    return bool(found) and found <= passing
+def is_worth_retaking(snapshot: SnapshotPoint) -> bool:
+    """Whether partitions are behind, and only for reasons that may be gone in a moment."""
+    brief = {Obstacle.NOT_HELD, Obstacle.NEW_LEADER, Obstacle.UNCOMMITTED}
+    found = set(snapshot.behind.values()) - {Obstacle.RESTORING}
+    return bool(found) and found <= brief

@@ -89,7 +89,7 @@ class ForeignSigns:
 
     @property
     def show_living_writer(self) -> bool:
-        """Whether a clone writes signs, or a former coordinator that is cut off from this cluster."""
+        """Whether a clone writes signs, or a former coordinator that is isolated from this cluster."""
         return self._sightings >= SIGHTINGS_OF_A_COPY
 
     def own_patience_ms(self, period_ms: int, retention_ms: int) -> int:

@@ -14,9 +14,11 @@ HOUR_MS = 3_600_000
 ORIGIN = MetadataImage(next_producer_id=5000)
 
 
-def restored(origin, now_ms, point_ms=POINT_MS):
+def restored(old_cluster, now_ms, point_ms=POINT_MS):
     catalog = Catalog(CatalogName(1, point_ms, "a", True), "origin", {}, b"")
-    return decode_snapshot(encode_snapshot(rebuild(MetadataImage(), id_records(catalog, origin, now_ms), 1)))
+    return decode_snapshot(
+        encode_snapshot(rebuild(MetadataImage(), id_records(catalog, old_cluster, now_ms), 1))
+    )
 
 
 @pytest.mark.parametrize("now_ms", [0, POINT_MS, POINT_MS + HOUR_MS, 10 * POINT_MS])

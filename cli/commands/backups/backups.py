@@ -57,7 +57,7 @@ async def status(session: Invocation) -> int:
     if summary and not problem_lines(found.problems):  # otherwise the store may not answer
         with suppress(OperationError):
             kept = await kept_points(BrokerReader(session.target))
-    session.show(found, lambda: views.status(found, on_disks, kept), (each.name for each in found.topics))
+    session.show(found, lambda: views.status(found, on_disks, kept), (saved.name for saved in found.topics))
     if summary and found.lacks_secrets:
         session.warn(_NO_KEY)
     return DEGRADED if problem_lines(found.problems) or (summary and summary.is_overdue) else 0
@@ -99,7 +99,7 @@ def _waiting(session: Invocation, label: str, patience: float, total: int | None
     said: set[str] = set()
 
     def on_look(size: int, problems: Sequence[str]) -> None:
-        session.warn(*(each for each in problems if each not in said))
+        session.warn(*(problem for problem in problems if problem not in said))
         if problems and not said and patience:
             session.warn(f"waiting up to {format_duration(round(patience * 1000))} for a remedy (--wait)")
         said.update(problems)
@@ -222,7 +222,7 @@ async def list_all(
     query = PointQuery(last, options.time_ms(before))
     found = await (await _reader(session, url, config, assignments)).list_points(query)
     session.show(
-        found, lambda: views.listing(found, SystemClock().wall_ms()), (it.number for it in found.points)
+        found, lambda: views.listing(found, SystemClock().wall_ms()), (point.number for point in found.points)
     )
 
 
@@ -243,7 +243,7 @@ async def describe(
     choice = _without_name(at)
     reader = await _reader(session, url, config, assignments)
     content = await reader.describe(choice or await _named(reader, at))
-    session.show(content, lambda: views.description(content), (each.name for each in content.topics))
+    session.show(content, lambda: views.description(content), (saved.name for saved in content.topics))
 
 
 @noun.command(
@@ -271,7 +271,9 @@ async def verify(
     reader = await _reader(session, url, config, assignments)
     found = await _verify(session, reader, choice or await _named(reader, at), topics)
     session.warn(*found.warnings)
-    session.show(found, lambda: views.verification(found), sorted({it.object_name for it in found.damages}))
+    session.show(
+        found, lambda: views.verification(found), sorted({damage.object_name for damage in found.damages})
+    )
     return FAILURE if found.damages else 0
 
 
@@ -305,7 +307,7 @@ async def repair(session: Invocation, topics: options.Topics = None, wait: optio
         left = await _verify(session, reader, PointChoice(point.number), topics)
         report = await ask_for_repair(target, point, left.damages, validate_only=True)
         report = replace(report, repaired=max(0, found.damage_count - left.damage_count))
-    names = sorted({each.object_name for each in (*report.repairable, *report.lost)})
+    names = sorted({damage.object_name for damage in (*report.repairable, *report.lost)})
     session.show(report, lambda: views.repair(report, is_preview=session.is_preview), names)
     return FAILURE if names and not session.is_preview else 0
 
@@ -343,7 +345,7 @@ async def restore(
         topic_id=topic_id,
         untiered=untiered,
     )
-    if any(each.name == asked.name for each in await fetch_topics(target)):
+    if any(existing.name == asked.name for existing in await fetch_topics(target)):
         raise OperationError(
             FailureKind.CONFLICT, f"topic {asked.name!r} exists", "Choose a new name with --as."
         )
@@ -357,7 +359,8 @@ async def restore(
             FailureKind.UNSUPPORTED, "--id needs kraft-node 0.11.0", "Upgrade the nodes, or use --at."
         )
     session.warn(*views.omissions(topic, plan), *views.restore_warnings(asked.name, plan))
-    if is_done := session.proceeds(f"restore topic {asked.name}", Impact.ADDS):
+    is_done = session.proceeds(f"restore topic {asked.name}", Impact.ADDS)
+    if is_done:
         plan = await ask(target, RESTORE_TOPIC, replace(asked, at_ms=None, number=plan.restore_point.number))
         session.done(f"created {asked.name}, whose restore goes on")
         with _waiting(session, "restoring", patience, plan.size) as on_look:

@@ -49,15 +49,16 @@ def status(
                 "forgets within": found.forgets_within_ms and format_duration(found.forgets_within_ms),
             }
         )
-    if rows := [
-        (each.name, size(on_disks.get(each.name)), size(each.size), _state(each))
-        for each in sorted(found.topics, key=lambda each: each.name)
-        if summary or each.is_restoring or each.needs_origin
-    ]:
+    rows = [
+        (topic.name, size(on_disks.get(topic.name)), size(topic.size), _state(topic))
+        for topic in sorted(found.topics, key=lambda topic: topic.name)
+        if summary or topic.is_restoring or topic.needs_origin
+    ]
+    if rows:
         yield from ("", Table(("topic", "on all disks", "in bucket", "note"), rows))
     if problems:
         yield Heading("Problems")
-        yield from (Styled(each, "red") for each in problems)
+        yield from (Styled(problem, "red") for problem in problems)
 
 
 def _kept_cell(kept: Sequence[KeptPoint] | None) -> Cell:
@@ -67,13 +68,16 @@ def _kept_cell(kept: Sequence[KeptPoint] | None) -> Cell:
 
 
 def _state(topic: TopicInBucket) -> Cell:
-    notes = (
-        "left out" * topic.is_left_out,
-        "restoring" * topic.is_restoring,
-        f"{counted(topic.behind, 'partition')} behind" * bool(topic.behind),
-        topic.needs_origin and f"needs {topic.needs_origin}",
-    )
-    return Styled(", ".join(filter(None, notes)), "yellow") if any(notes) else None
+    notes = []
+    if topic.is_left_out:
+        notes.append("left out")
+    if topic.is_restoring:
+        notes.append("restoring")
+    if topic.behind:
+        notes.append(f"{counted(topic.behind, 'partition')} behind")
+    if topic.needs_origin:
+        notes.append(f"needs {topic.needs_origin}")
+    return Styled(", ".join(notes), "yellow") if notes else None
 
 
 def listing(found: PointList, now_ms: int) -> Iterator[Block]:
@@ -83,12 +87,12 @@ def listing(found: PointList, now_ms: int) -> Iterator[Block]:
         return
     rows = [
         (
-            it.number,
-            format_time(it.time_ms),
-            age(max(0, now_ms - it.time_ms)),
-            "whole" if it.is_whole else "partial",
+            point.number,
+            format_time(point.time_ms),
+            age(max(0, now_ms - point.time_ms)),
+            "whole" if point.is_whole else "partial",
         )
-        for it in found.points
+        for point in found.points
     ]
     yield Table(("point", "time", "age", "kind"), rows, Remark("No restore point is so old."))
     yield Remark(
@@ -134,8 +138,14 @@ def description(content: PointContent) -> Iterator[Block]:
     if content.origins:
         fields["needs"] = ", ".join(content.origins)
     rows = [
-        (each.name, count(each.partitions), records_cell(each.records), size(each.size), count(each.behind))
-        for each in content.topics
+        (
+            topic.name,
+            count(topic.partitions),
+            records_cell(topic.records),
+            size(topic.size),
+            count(topic.behind),
+        )
+        for topic in content.topics
     ]
     header = ("topic", "partitions", "records", "size", "partitions behind")
     yield from (Fields(fields), "", Table(header, rows, "No topics."))
@@ -162,7 +172,10 @@ def verification(found: Verification) -> Iterator[Block]:
 
 
 def _damages(damages: Sequence[Damage]) -> Iterator[Block]:
-    rows = [(each.topic, each.partition, _offsets(each), each.reason) for each in damages[:_SHOWN_DAMAGES]]
+    rows = [
+        (damage.topic, damage.partition, _offsets(damage), damage.reason)
+        for damage in damages[:_SHOWN_DAMAGES]
+    ]
     yield Table(("topic", "partition", "offsets", "fault"), rows)
     if len(damages) > len(rows):
         yield Remark(f"--output json has {len(damages) - len(rows):,} more.")
@@ -177,7 +190,7 @@ def repair(report: RepairReport, *, is_preview: bool) -> Iterator[Block]:
     """The faults that are left, with the commands that give up lost records."""
     left = len(report.repairable) + len(report.lost)
     verdict = f"has {counted(left, 'fault')}" if left else "is intact"
-    repaired = f"Repaired {counted(report.repaired, 'fault')}. " * bool(report.repaired)
+    repaired = f"Repaired {counted(report.repaired, 'fault')}. " if report.repaired else ""
     yield f"{repaired}Restore point {point_text(report.restore_point)} {verdict}."
     if report.repaired:
         yield Remark("Earlier restore points keep their faults.")
@@ -191,7 +204,7 @@ def repair(report: RepairReport, *, is_preview: bool) -> Iterator[Block]:
         yield from _damages(report.lost)
         yield from ("", "Put a copy of each object back. Or give up these records, and all before them:")
         for (topic, partition), end in {
-            (it.topic, it.partition): it.end_offset for it in report.lost
+            (damage.topic, damage.partition): damage.end_offset for damage in report.lost
         }.items():
             yield f"  kraft topics truncate {topic} --partition {partition} --before-offset {end} --execute"
         yield "  kraft backups repair --execute"
@@ -199,7 +212,8 @@ def repair(report: RepairReport, *, is_preview: bool) -> Iterator[Block]:
 
 def restored(topic: str, name: str, plan: RestoredTopic, *, is_done: bool) -> Iterator[Block]:
     """The topic that a restore creates."""
-    yield f"{'restored' if is_done else 'would restore'} {topic}{f' as {name}' * (name != topic)}"
+    verb = "restored" if is_done else "would restore"
+    yield f"{verb} {topic}" if name == topic else f"{verb} {topic} as {name}"
     yield Fields(
         {
             "restore point": point_text(plan.restore_point),

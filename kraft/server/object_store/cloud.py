@@ -99,8 +99,8 @@ class CloudStore:
         check_name(folder)
         pages = self._store.list(folder, chunk_size=NAMES_PER_CALL)
         while page := await self._call("list", anext(pages, None)):
-            for each in page:
-                yield StoredObject(each["path"], each["size"])
+            for entry in page:
+                yield StoredObject(entry["path"], entry["size"])
 
     async def delete(self, names: Sequence[str]) -> None:
         """See `ObjectStore`."""

@@ -78,7 +78,6 @@ def _choose_s3_digests(store: dict[str, str]) -> bool:
     algorithm = store.pop("aws_checksum_algorithm", store.pop("checksum_algorithm", "sha256"))
     if algorithm:
         store["checksum_algorithm"] = algorithm
-    unsigned = store["unsigned_payload"] = store.pop(
-        "aws_unsigned_payload", store.get("unsigned_payload", "false")
-    )
+    unsigned = store.pop("aws_unsigned_payload", store.get("unsigned_payload", "false"))
+    store["unsigned_payload"] = unsigned
     return bool(algorithm) or unsigned == "false"

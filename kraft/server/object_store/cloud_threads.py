@@ -44,4 +44,4 @@ def _is_any_busy() -> bool:
             name, _, state = path.read_bytes().rpartition(b") ")
             if b"(tokio" in name and not state.startswith(b"S"):
                 return True
-    return bool(sys._current_frames().keys() - {each.ident for each in threading.enumerate()})
+    return bool(sys._current_frames().keys() - {thread.ident for thread in threading.enumerate()})

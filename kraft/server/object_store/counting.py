@@ -34,7 +34,7 @@ class CountedStore:
         try:
             yield
         except BucketError as error:
-            self._counters.errors[verb] += not isinstance(error, MissingObjectError)
+            self._counters.errors[verb] += 0 if isinstance(error, MissingObjectError) else 1
             raise
 
     async def put(self, name: str, data: Buffer) -> None:
@@ -53,8 +53,8 @@ class CountedStore:
     async def list(self, folder: str) -> AsyncIterator[StoredObject]:
         """See `ObjectStore`."""
         with self._request("list"):
-            async for each in self._store.list(folder):
-                yield each
+            async for stored in self._store.list(folder):
+                yield stored
 
     async def delete(self, names: Sequence[str]) -> None:
         """See `ObjectStore`."""

@@ -54,8 +54,8 @@ class DirectoryStore:
         """See `ObjectStore`."""
         found = self._walk(folder)
         while some := await self._call("list", lambda: tuple(islice(found, NAMES_PER_CALL))):
-            for each in some:
-                yield each
+            for stored in some:
+                yield stored
 
     async def delete(self, names: Sequence[str]) -> None:
         """See `ObjectStore`."""
@@ -146,7 +146,7 @@ class DirectoryStore:
         self._check_mounted()
         paths = [self._path(name) for name in names]
         with contextlib.suppress(FileNotFoundError), os.scandir(f"{self._root}/{_UNFINISHED}") as drafts:
-            paths += [each.path for each in drafts if time.time() - each.stat().st_mtime > ABANDONED_AFTER]
+            paths += [draft.path for draft in drafts if time.time() - draft.stat().st_mtime > ABANDONED_AFTER]
         for path in paths:
             with contextlib.suppress(FileNotFoundError):
                 files.remove(path)

@@ -51,9 +51,10 @@ class Inspection:
         """A point for each number: the attempt that a restore would choose."""
         store = await self._open(self.url)
         listing = await list_catalogs(store, with_kept=True)
-        whole_last = sorted(listing, key=lambda each: each.is_whole)
-        names = sorted({each.number: each for each in whole_last}.values(), reverse=True)
-        chosen = [it for it in names if query.before_ms is None or it.time_ms <= query.before_ms]
+        # Of several attempts at one number, the last whole attempt remains in the dictionary.
+        whole_last = sorted(listing, key=lambda name: name.is_whole)
+        names = sorted({name.number: name for name in whole_last}.values(), reverse=True)
+        chosen = [name for name in names if query.before_ms is None or name.time_ms <= query.before_ms]
         oldest = _point(names[-1]) if names else None
         listed = PointList(store.url, len(names), oldest, tuple(map(_point, chosen[: query.last])))
         kept = (KeptPoint(name.kept_as, _point(name)) for name in reversed(listing) if name.kept_as)
@@ -65,8 +66,8 @@ class Inspection:
         names = [*await list_catalogs(store, with_kept=True), *filter(None, [expected])]
         name = choose_catalog(store.url, names, at_ms=choice.at_ms, number=choice.number)
         catalog = await _read(store, str(name))
-        saved = (each for each in catalog.topics.values() if not each.is_pending)
-        topics = await asyncio.to_thread(lambda: sorted(map(_topic, saved), key=lambda it: it.name))
+        saved = (topic for topic in catalog.topics.values() if not topic.is_pending)
+        topics = await asyncio.to_thread(lambda: sorted(map(_topic, saved), key=lambda topic: topic.name))
         return PointContent(
             store.url,
             _point(name),
@@ -89,7 +90,7 @@ class Inspection:
             await asyncio.to_thread(_check_metadata, catalog, self.secrets_key)
             return VerifiedStep(VerifyCursor(), warnings=self._warnings(catalog))
         asked = StoreCounters()
-        stores = [store, *[CountedStore(await self._open(each), asked) for each in catalog.origins]]
+        stores = [store, *[CountedStore(await self._open(url), asked) for url in catalog.origins]]
         done = await verify_step(catalog, partial(read_extent, stores), step.cursor, set(step.topics))
         if asked.requests:
             done = replace(
@@ -133,6 +134,6 @@ def _point(name: CatalogName) -> RestorePoint:
 
 def _topic(topic: CatalogTopic) -> PointTopic:
     logs = topic.partitions
-    records = sum(each.end_offset - each.start_offset for each in logs)
+    records = sum(log.end_offset - log.start_offset for log in logs)
     size, is_left_out = sum(log.size for log in logs), topic.left_out_ends is not None
     return PointTopic(topic.name, len(logs), records, size, len(topic.behind), is_left_out)

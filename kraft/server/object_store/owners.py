@@ -50,7 +50,7 @@ async def check_owner(store: ObjectStore, owner: str) -> None:
 
 
 async def _markers(store: ObjectStore) -> set[str]:
-    return {each.name async for each in store.list(OWNERS) if re.search(r"\.[0-9a-f]{32}$", each.name)}
+    return {stored.name async for stored in store.list(OWNERS) if re.search(r"\.[0-9a-f]{32}$", stored.name)}
 
 
 async def _has_catalogs(store: ObjectStore) -> bool:

@@ -43,7 +43,7 @@ async def read_extent(stores: Sequence[ObjectStore], extent: Extent) -> Buffer:
             data = await store.get(extent.object_name, extent.position, extent.size)
             extent.verify(data)
             return data
-    raise MissingObjectError(f"{extent.object_name} is missing in {', '.join(each.url for each in stores)}")
+    raise MissingObjectError(f"{extent.object_name} is missing in {', '.join(store.url for store in stores)}")
 
 
 async def finish_reading(read: ReadExtent, reading: Reading[T]) -> T:

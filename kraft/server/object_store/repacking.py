@@ -1,4 +1,4 @@
-"""Moves the extents that a catalog needs out of the objects that also hold removed records.
+"""Moves the extents that a catalog needs out of the objects that also contain removed records.
 
 An object cannot be changed, and stays while any catalog needs any of its bytes. So one line of a topic that
 is kept for ever would keep a deleted topic's records in their shared object. Repacking ends that:
@@ -101,7 +101,7 @@ def _has_removed_records(log: RemoteLog, span: Span) -> bool:
 
 
 def _is_mixed(uses: Sequence[_Use], size: int) -> bool:
-    """Index pages hold no records, so an object of pages counts only when half of it is waste."""
+    """Index pages contain no records, so an object of pages counts only when half of it is waste."""
     if any(use.has_removed_records for use in uses):
         return True
     # A restored topic shares extents with its source, and a truncation may have shortened one of the two.

@@ -1,4 +1,4 @@
-"""Reads and checks the catalog from which a whole cluster is restored."""
+"""Reads and checks the catalog from which an entire cluster is restored."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def open_point(
         catalog, image = await _read(store, name)
     except (DamagedObjectError, MissingObjectError) as error:
         earlier = await _last_intact(
-            store, [each for each in names if each.is_whole and each.number < name.number]
+            store, [other for other in names if other.is_whole and other.number < name.number]
         )
         remedy = "Put an intact copy there" if earlier is None else f"Use --at {earlier[0].name.number}"
         raise BucketError(f"{error}. {remedy}") from None
@@ -55,7 +55,7 @@ async def open_point(
             image = await _with_secrets(catalog, key)
         except BucketError as error:
             raise BucketError(f"{error}. To go on without the secrets, set {WITHOUT_SECRETS}=true") from None
-    _, newest = await _last_intact(store, [each for each in names if each > name]) or (catalog, image)
+    _, newest = await _last_intact(store, [other for other in names if other > name]) or (catalog, image)
     return OpenedPoint(catalog, image, newest, await find_newer_data(store, names, catalog))
 
 

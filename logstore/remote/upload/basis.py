@@ -24,7 +24,7 @@ RENEWAL_SLACK: Final = 16 << 10
 
 
 class OvertakenError(Exception):
-    """The log has changed so that it cannot give its state at the cut. A later cut can succeed."""
+    """The log has changed so that it cannot give its state at the snapshot point. A later round can."""
 
 
 def source_of(view: LogView) -> tuple[int, int]:
@@ -178,7 +178,7 @@ def epochs_within(epochs: EpochCache, start: int, end: int) -> tuple[EpochStart,
 
 
 def _reaching_back(view: LogView, offset: int) -> list[EpochStart]:
-    """A leader's epochs, as if the first had begun at `offset`: DeleteRecords may have followed the cut.
+    """A leader's epochs, as if the first had begun at `offset`: DeleteRecords may have come since.
 
     The upload compares each batch with this guess.
     """

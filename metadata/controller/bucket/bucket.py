@@ -1,4 +1,8 @@
-"""Decides the commands for the bucket. Catalog numbers only rise, so a number also stands for its URL."""
+"""Decides the commands for the bucket.
+
+Catalog numbers only rise, also across a change of the URL. So a commit needs to name no URL: its number
+belongs to one bucket.
+"""
 
 from __future__ import annotations
 
@@ -70,8 +74,9 @@ def _set_bucket(image: MetadataImage, url: str) -> list[MetadataRecord]:
     if url != (wanted := wanted_url(image, url)):
         raise KafkaError(ErrorCode.INVALID_CONFIG, f"The cluster's {STORE_URL} is '{wanted}'.")
     check_move(image, url)
-    # The skipped number voids a round that is under way for the earlier URL.
-    next_number = bucket.next_number + bool(bucket.url)
+    # A round for the old URL may be under way, and will try to commit the next number. Skipping that number
+    # makes the commit fail, so that no catalog in the old bucket counts for the new bucket.
+    next_number = bucket.next_number + 1 if bucket.url else bucket.next_number
     moved = moved_topics(image)
     moved_ids = {record.topic_id for record in moved}
     damage = tuple(entry for entry in bucket.damage if entry.topic_id in moved_ids)
@@ -92,8 +97,10 @@ def _raise_epoch(image: MetadataImage, command: RaiseLeaderEpoch) -> list[Metada
 def check_commit(image: MetadataImage, command: CommitCatalog) -> None:
     """Raise KafkaError unless the catalog may follow the image's catalog."""
     bucket = image.bucket
-    if not bucket.url or not bucket.next_number == command.expected < command.next_number:
+    is_next_catalog = command.expected == bucket.next_number and command.next_number > command.expected
+    if not bucket.url or not is_next_catalog:
         raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "another round has ended meanwhile")
+    # A revival needs old objects that an expiry during the round has not known to spare.
     if command.revives and command.expired_below != bucket.expired_below:
         raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "objects have expired during the round")
     if not command.catalog and (topic := dependent_topic(image)) is not None:
@@ -105,16 +112,22 @@ def check_commit(image: MetadataImage, command: CommitCatalog) -> None:
 
 def _commit(image: MetadataImage, command: CommitCatalog) -> list[BucketRecord]:
     bucket = image.bucket
-    if (bucket.catalog, bucket.next_number) == (command.catalog, command.next_number):
+    is_repeated_command = bucket.catalog == command.catalog and bucket.next_number == command.next_number
+    if is_repeated_command:
         return []
     check_commit(image, command)
-    is_point_lost = not command.catalog and bucket.restore_point == bucket.catalog
+    gives_up_catalog = not command.catalog
+    if gives_up_catalog and bucket.restore_point == bucket.catalog:
+        restore_point = ""  # the lost catalog was the newest whole catalog too
+    else:
+        restore_point = command.restore_point or bucket.restore_point  # a partial catalog names none
+    revivals = (*bucket.revivals, command.catalog) if command.revives else bucket.revivals
     return [
         replace(
             bucket,
             catalog=command.catalog,
             next_number=command.next_number,
-            restore_point="" if is_point_lost else command.restore_point or bucket.restore_point,
-            revivals=bucket.revivals + (command.catalog,) * command.revives,
+            restore_point=restore_point,
+            revivals=revivals,
         )
     ]

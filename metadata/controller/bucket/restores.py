@@ -88,7 +88,9 @@ def decide_restore(view: View, command: RestoreCommand, topics: Topics) -> Decis
 
 def first_factor(image: MetadataImage, topic: BackedUpTopic) -> int:
     """The replication factor with which a restored topic begins: its own, as far as there are machines."""
-    machines = count_machines(each for each in image.brokers.values() if takes_new_replicas(image, each))
+    machines = count_machines(
+        broker for broker in image.brokers.values() if takes_new_replicas(image, broker)
+    )
     return min(topic.replication_factor, max(1, machines))
 
 
@@ -107,7 +109,7 @@ def _begin(image: MetadataImage, command: BeginRestore) -> _Records:
 def _import(
     view: View, command: ImportMetadata, topics: Topics
 ) -> Generator[_Records, View, tuple[View, _Records]]:
-    view, placements = yield from topics.place(view, [_size(view, each) for each in command.topics])
+    view, placements = yield from topics.place(view, [_size(view, topic) for topic in command.topics])
     image = view.image
     if not image.restore.is_pending or image.restore.catalog != command.source.catalog:
         return view, ()
@@ -115,7 +117,7 @@ def _import(
     for topic, replicas in zip(command.topics, placements, strict=True):
         if topic.name not in image.topics:
             _add(added, command.source, topic, topic.source_topic_id, replicas)
-    settings = (each for each in map(decode_record, command.records) if not _has_own(image, each))
+    settings = (record for record in map(decode_record, command.records) if not _has_own(image, record))
     return view, [*settings, *added.records()]
 
 
@@ -167,7 +169,7 @@ def _add(
             topic.source_topic_id,
             needs_objects=is_tiered(topic.configs),
         ),
-        *(ConfigRecord(ConfigResourceType.TOPIC, topic.name, *each) for each in topic.configs.items()),
+        *(ConfigRecord(ConfigResourceType.TOPIC, topic.name, *config) for config in topic.configs.items()),
     ]
     if topic.mirrored is not None:
         records.append(topic.mirrored)
@@ -180,7 +182,9 @@ def successors(image: MetadataImage, partition: PartitionImage) -> list[int]:
     """The other running replicas, from the leader on. So each replica gets its turn."""
     at = partition.replicas.index(partition.leader)
     others = (*partition.replicas[at + 1 :], *partition.replicas[:at])
-    return [each for each in others if image.is_active(each) and each not in partition.offline]
+    return [
+        broker_id for broker_id in others if image.is_active(broker_id) and broker_id not in partition.offline
+    ]
 
 
 def _hand_over(view: View, command: HandOverUnbuilt) -> _Records:
@@ -190,7 +194,8 @@ def _hand_over(view: View, command: HandOverUnbuilt) -> _Records:
     if topic is None or partition is None or partition.partition_epoch != command.partition_epoch:
         return ()
     record = None
-    if topic.awaits_log(number) and (isr := tuple(filter(view.is_active, successors(view.image, partition)))):
+    isr = tuple(filter(view.is_active, successors(view.image, partition))) if topic.awaits_log(number) else ()
+    if isr:
         change = Change(isr, recovery=LeaderRecoveryState.RECOVERED, leader=isr[0])
         rules = view.rules(topic.name)
         record = change_partition(topic.topic_id, number, partition, change, rules, brokers_of(view))
@@ -223,17 +228,18 @@ def _note_built(image: MetadataImage, reports: Sequence[BuiltPartition], now_ms:
 
 def _without_unbuilt(partition: PartitionImage, report: BuiltPartition) -> _Records:
     built = report.built
-    if not any(partition.counts_on(each) for each in partition.replicas if each not in built):
+    if not any(partition.counts_on(broker_id) for broker_id in partition.replicas if broker_id not in built):
         return ()
     former = (
-        it if it.broker_id in built else FormerMember(it.broker_id, LOST) for it in partition.former_isr
+        member if member.broker_id in built else FormerMember(member.broker_id, LOST)
+        for member in partition.former_isr
     )
     return [
         PartitionChangeRecord(
             report.partition,
             report.topic_id,
-            eligible_leader_replicas=tuple(each for each in partition.elr if each in built),
-            unclean_elr=tuple(each for each in partition.unclean_elr if each in built),
+            eligible_leader_replicas=tuple(broker_id for broker_id in partition.elr if broker_id in built),
+            unclean_elr=tuple(broker_id for broker_id in partition.unclean_elr if broker_id in built),
             former_isr=tuple(former),
         )
     ]

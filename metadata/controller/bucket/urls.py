@@ -45,11 +45,11 @@ def dependent_topic(image: MetadataImage) -> str | None:
 
 
 def check_move(image: MetadataImage, url: str) -> None:
-    """Raise KafkaError(INVALID_CONFIG) if the change to `url` would cut a topic off from its records."""
+    """Raise KafkaError(INVALID_CONFIG) if the change to `url` would part a topic from its records."""
     bucket, topic = image.bucket, dependent_topic(image)
     if plain_url(url) == bucket.url or topic is None:
         return
-    restoring = next((each.name for each in image.topics if each.restored is not None), None)
+    restoring = next((other.name for other in image.topics if other.restored is not None), None)
     if restoring is not None:
         reason = f"the topic '{restoring}' is being restored or moved"
     elif not url.strip():

@@ -19,8 +19,8 @@ class SetBucket(msgspec.Struct, frozen=True):
 class CommitCatalog(msgspec.Struct, frozen=True):
     """Let `catalog` count, if the bucket's next number is still `expected`. Raises INVALID_UPDATE_VERSION.
 
-    Without `restore_point`, the earlier restore point stays. A catalog that `revives` has objects of a
-    restored topic that its predecessor lacks, so the bucket must still have the cut's `expired_below`.
+    Without `restore_point`, the earlier restore point stays. A catalog that `revives` may need old objects
+    that its predecessor lacks, so the bucket must still have the `expired_below` of the snapshot point.
     The empty `catalog` gives up a lost catalog, unless a topic depends on it.
     """
 

@@ -20,7 +20,7 @@ KEY = "object.storage.secrets.key"
 VERBS = ("create", "create --execute", "list", "describe", "verify", "repair", "restore orders --as new")
 HARMS = {
     "missing": lambda path: path.unlink(),
-    "cut": lambda path: path.write_bytes(path.read_bytes()[:20]),
+    "truncated": lambda path: path.write_bytes(path.read_bytes()[:20]),
     "damaged": lambda path: path.write_bytes(path.read_bytes()[::-1]),
 }
 
@@ -34,7 +34,7 @@ async def test_a_cluster_without_a_bucket_and_an_older_cluster_say_so(bare, cli,
     assert "no bucket" in (await cli.run("backups status")).stdout
     for verb in VERBS:
         assert "object.storage.url" in one_line(await cli.run(f"backups {verb}", status=1))
-    for name in [each for each in PRIVATE_CALLS if each.startswith("backups.")]:
+    for name in [call for call in PRIVATE_CALLS if call.startswith("backups.")]:
         monkeypatch.delitem(PRIVATE_CALLS, name)
     for verb in ("status", *VERBS):
         assert "need kraft-node 0.10.0" in one_line(await cli.run(f"backups {verb}", status=6))
@@ -82,7 +82,7 @@ async def test_the_bucket_alone_gives_the_same_answers(site, cli, folder, tmp_pa
     await cli.run(f"configs set --cluster {KEY}={'a' * 64}")
     assert KEY not in (await cli.run("backups create --execute")).stderr
     answers = {verb: await cli.run_json(f"backups {verb}") for verb in ("list", "describe", "verify")}
-    assert [(each["name"], each["records"]) for each in answers["describe"]["topics"]] == [("orders", 3)]
+    assert [(topic["name"], topic["records"]) for topic in answers["describe"]["topics"]] == [("orders", 3)]
     await site.nodes.stop(site.nodes.plan.nodes[-1])
     assert "name the bucket's URL" in one_line(await cli.run("backups list", status=1))
     assert "not decrypted" in one_line(await cli.run("backups verify", folder.as_uri()))
@@ -140,7 +140,9 @@ async def test_a_restore_names_its_missing_object_and_is_no_problem_itself(site,
     assert "restoring 1 topic" in overview.stdout
     assert overview.rows[-1] != "healthy"
     await cli.run("configs set --cluster backup.interval.ms=100")
-    status = await until(lambda: backup_status(site), lambda it: any(each.is_backlog for each in it.problems))
+    status = await until(
+        lambda: backup_status(site), lambda status: any(problem.is_backlog for problem in status.problems)
+    )
     assert "being restored" not in str(problem_lines(status.problems))
 
 

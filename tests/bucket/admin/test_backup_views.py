@@ -42,7 +42,9 @@ AWAY = (BackupProblem(1, "the store is away"), BackupProblem(2, "the store is aw
     ],
 )
 def test_each_state_has_its_findings(changes, expected):
-    assert [each.rule for each in apply_rules(evidence(backup=replace(SOUND, **changes)))] == expected.split()
+    assert [
+        finding.rule for finding in apply_rules(evidence(backup=replace(SOUND, **changes)))
+    ] == expected.split()
 
 
 async def test_commands_and_metrics_agree_on_the_bytes(site, cli, folder):
@@ -55,20 +57,24 @@ async def test_commands_and_metrics_agree_on_the_bytes(site, cli, folder):
     assert re.search(f"backup: .+ old, {size} B in file:", (await cli.run("cluster", status=None)).stdout)
     samples = await site.scraped.shows("kraft_backup_lag", [3])
     assert samples(BucketMetrics.SIZE.strimzi.name, topic="orders") == [size]
-    assert [name for name, it in metrics_of(BucketMetrics).items() if not samples(it.strimzi.name)] == []
+    assert [
+        name for name, metric in metrics_of(BucketMetrics).items() if not samples(metric.strimzi.name)
+    ] == []
     assert samples("kraft_bucket_requests_total", verb="put") == [len([*folder.glob("*/*")])]
     await cli.run("users set shop", input="s3cret\n")
     await back_up(site)
     await site.scraped.shows("kraft_backup_lag", [0])
     report = await cli.run_json("doctor --observe 0", status=None)
-    assert "backup-lacks-secrets" in [each["rule"] for each in report["findings"]]
+    assert "backup-lacks-secrets" in [finding["rule"] for finding in report["findings"]]
 
 
 async def test_the_api_creates_and_lists_restore_points(site):
     await send(site, "orders", "d")
     async with console_of(site, writable=True) as api:
         ticket = (await api.post("backups/points"))["ticket"]
-        made = await until(lambda: api.post("backups/points", ticket=ticket), lambda it: it["restore_point"])
+        made = await until(
+            lambda: api.post("backups/points", ticket=ticket), lambda status: status["restore_point"]
+        )
         assert (await api.get("backups/points"))["points"][0] == made["restore_point"]
         assert (await api.get("backups"))["status"]["restore_point"] == made["restore_point"]
 

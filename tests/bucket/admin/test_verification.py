@@ -58,7 +58,10 @@ class Backup(MemoryStore):
         return spans.Span(offsets[0], offsets[-1] + 1, len(data), 0, 0, self.add(data))
 
     def log(self, count):
-        leaves = [replace(self.segment(2 * it, 2 * it + 1), aborted=self.add(b"txn")) for it in range(count)]
+        leaves = [
+            replace(self.segment(2 * index, 2 * index + 1), aborted=self.add(b"txn"))
+            for index in range(count)
+        ]
         return RemoteLog(1, 2 * count, spans.folded(leaves, self.add), producers=self.add(b"state"))
 
     def commit(self, origins=(), **topics):
@@ -83,7 +86,7 @@ async def test_the_loss_of_any_one_object_is_one_fault(backup):
     names = list(backup.objects)
     backup.commit(a=logs[:1], b=logs[1:])
     intact = await backup.verify()
-    assert (intact.damages, intact.size) == ((), sum(each.size for each in logs))
+    assert (intact.damages, intact.size) == ((), sum(log.size for log in logs))
     assert backup.most_reading == verification.CONCURRENT_READS
     places = set()
     for name in names:
@@ -107,9 +110,9 @@ async def test_the_loss_of_any_one_object_is_one_fault(backup):
     ],
 )
 async def test_only_compaction_explains_a_gap(backup, segments, flaw):
-    log = RemoteLog(0, 4, tuple(backup.segment(*each) for each in segments))
+    log = RemoteLog(0, 4, tuple(backup.segment(*segment) for segment in segments))
     backup.commit(plain=[log], compacted=[replace(log, compacted_to=4)])
-    assert [each.reason.partition(" ")[2] for each in (await backup.verify("plain")).damages] == [flaw]
+    assert [damage.reason.partition(" ")[2] for damage in (await backup.verify("plain")).damages] == [flaw]
     assert (await backup.verify("compacted")).damage_count == ("twice" in flaw)
 
 

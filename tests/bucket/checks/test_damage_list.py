@@ -15,7 +15,11 @@ def finding(partition, start, length=1):
 
 
 def places(entries):
-    return {(it.partition, offset) for it in entries for offset in range(it.start_offset, it.end_offset)}
+    return {
+        (entry.partition, offset)
+        for entry in entries
+        for offset in range(entry.start_offset, entry.end_offset)
+    }
 
 
 findings = st.lists(st.builds(finding, st.integers(0, 1), st.integers(0, 60), st.integers(0, 5)), max_size=12)

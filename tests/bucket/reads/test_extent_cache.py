@@ -49,10 +49,10 @@ class Cache(ExtentCache):
 def test_a_consumer_of_ten_times_more_partitions_than_fit_loads_each_segment_once() -> None:
     cache, parts_left = Cache(10), Counter(dict.fromkeys(map(extent, range(100)), 4))
     for _ in range(41):
-        for each in filter(cache.has, +parts_left):
-            parts_left[each] -= 1
-            if not parts_left[each]:
-                cache.finish(each)
+        for cached in filter(cache.has, +parts_left):
+            parts_left[cached] -= 1
+            if not parts_left[cached]:
+                cache.finish(cached)
         cache.serve(0.125)
     assert (parts_left.total(), len(cache.loaded)) == (0, 100)
 

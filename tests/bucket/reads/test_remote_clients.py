@@ -50,7 +50,7 @@ async def write_and_offload(login: dict, directory: Path) -> None:
                 producer.produce("old", value(index, time), partition=index, timestamp=time)
         producer.flush(PATIENCE)
         (producer.abort_transaction if 40 in times else producer.commit_transaction)(PATIENCE)
-    await until(lambda: {int(each.stem) for each in directory.glob("*/old-*/*.log")}, equal_to({102}))
+    await until(lambda: {int(path.stem) for path in directory.glob("*/old-*/*.log")}, equal_to({102}))
     (found,) = admin.list_offsets({TopicPartition("old", 0): OffsetSpec.for_timestamp(30)}).values()
     assert found.result(PATIENCE).offset == 29
 
@@ -60,14 +60,14 @@ async def take_all(poll) -> list[tuple[int, int]]:
 
     def has_all() -> bool:
         while len(found) < len(COMMITTED) and (messages := list(poll())):
-            for each in messages:
-                assert each.error() is None
-                found.append((each.partition(), each.timestamp()[1]))
-                assert each.value() == value(*found[-1])
+            for message in messages:
+                assert message.error() is None
+                found.append((message.partition(), message.timestamp()[1]))
+                assert message.value() == value(*found[-1])
         return len(found) >= len(COMMITTED)
 
     await until(has_all)
-    return sorted(found, key=lambda each: each[0])
+    return sorted(found, key=lambda pair: pair[0])
 
 
 async def consume(login: dict) -> None:
@@ -114,9 +114,9 @@ async def test_a_consumer_beside_a_stalled_client_a_queue_and_http(tmp_path: Pat
         )
         queue = await until(
             lambda: CommandRunner().run_json("queues describe tasks -b", bootstrap),
-            lambda found: all(each["oldest_ms"] for each in found["partitions"]),
+            lambda found: all(partition["oldest_ms"] for partition in found["partitions"]),
         )
-        assert [each["depth"] for each in queue["partitions"]] == [102] * len(PARTITIONS)
+        assert [partition["depth"] for partition in queue["partitions"]] == [102] * len(PARTITIONS)
         with ShareConsumer(login | {"group.id": "tasks"}) as worker:
             worker.subscribe(["old"])
             assert await take_all(lambda: worker.poll(0.1)) == COMMITTED

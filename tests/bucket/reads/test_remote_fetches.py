@@ -61,8 +61,8 @@ class Scene:
                 .results[0]
                 .error_code
             )
-        self.logs = [each.log for key in OLD for each in cluster.replicas(key)]
-        self.world.until("nothing is offloaded", lambda: all(each.has_remote_head for each in self.logs))
+        self.logs = [replica.log for key in OLD for replica in cluster.replicas(key)]
+        self.world.until("nothing is offloaded", lambda: all(log.has_remote_head for log in self.logs))
         self.service = cluster.broker(1).context.bucket.service
 
     async def _create(self, name, shape, client):
@@ -71,9 +71,11 @@ class Scene:
     def ask(self, key, request, broker=1, version=None, clients=1):
         async def ask(client):
             await client.refresh()
-            connections = [await client.connection(broker, str(each)) for each in range(clients)]
+            connections = [await client.connection(broker, str(number)) for number in range(clients)]
             began = self.world.simulator.now
-            responses = await asyncio.gather(*(each.send(key, request, version) for each in connections))
+            responses = await asyncio.gather(
+                *(connection.send(key, request, version) for connection in connections)
+            )
             self.took = self.world.simulator.now - began
             return responses[-1]
 
@@ -83,15 +85,19 @@ class Scene:
         parts = [FetchPartition(*key, -1, 0, -1, -1, 10**6) for key in keys]
         request = FetchRequest(-1, 100 * min_bytes, min_bytes, max_bytes, 1, 0, -1, parts, [], "")
         return [
-            (each.error_code, each.records.size)
-            for each in self.ask(ApiKey.FETCH, request, **options).results
+            (topic.error_code, topic.records.size)
+            for topic in self.ask(ApiKey.FETCH, request, **options).results
         ]
 
     def search(self, *keys, timeout_ms=0):
         topic = ListOffsetsRequest.ListOffsetsTopic
         topics = [topic(name, [topic.ListOffsetsPartition(index, timestamp=5)]) for name, index in keys]
         response = self.ask(ApiKey.LIST_OFFSETS, ListOffsetsRequest(topics=topics, timeout_ms=timeout_ms))
-        return [(each.error_code, each.offset) for topic in response.topics for each in topic.partitions]
+        return [
+            (partition.error_code, partition.offset)
+            for topic in response.topics
+            for partition in topic.partitions
+        ]
 
     def slow_down(self, seconds):
         stores.SLOW_LATENCY = (seconds / 2, seconds / 2)
@@ -109,7 +115,9 @@ def a_slow_read_finishes_into_the_cache_and_delays_nobody_else():
     assert scene.took < 0.1
     scene.world.run_for(1)
     gc.collect()  # simulated timers keep their callbacks
-    assert not any(type(each) is FetchResults and each.awaited_remote for each in gc.get_objects())
+    assert not any(
+        type(candidate) is FetchResults and candidate.awaited_remote for candidate in gc.get_objects()
+    )
     scene.world.run_for(20)
     assert scene.fetch(*OLD) == [SERVED] * 3
     assert (scene.service.reads.requests, scene.service.access.problems) == (3, {})
@@ -174,7 +182,7 @@ def a_session_gets_the_records_that_its_first_fetch_has_missed():
     second = scene.ask(
         ApiKey.FETCH, request._replace(session_id=first.session_id, session_epoch=1, partitions=[])
     )
-    assert [each.results[0].records.size for each in (first, second)] == [0, len(BATCH)]
+    assert [result.results[0].records.size for result in (first, second)] == [0, len(BATCH)]
 
 
 def the_depth_of_a_queue_does_not_wait_for_its_age():

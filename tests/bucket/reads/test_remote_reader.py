@@ -43,20 +43,22 @@ def test_a_tiered_log_answers_as_it_did_from_the_disk(seed: int) -> None:
     tiered, chance = TieredLog(), random.Random(seed)
     write_at_random(tiered, chance)
     start, end = chance.randrange(100), tiered.log.end_offset
-    searches = [(each, chance.randint(start, end)) for each in range(WALL_MS + 270, WALL_MS + 302)]
-    searches += [(None, tiered.read(each, 1).records.next_offset) for each in range(start, end, 9)]
+    searches = [(time_ms, chance.randint(start, end)) for time_ms in range(WALL_MS + 270, WALL_MS + 302)]
+    searches += [(None, tiered.read(offset, 1).records.next_offset) for offset in range(start, end, 9)]
     local = TieredLog()
     write_at_random(local, random.Random(seed))
     tiered.offload(1 + seed % 4, kept=1 + seed)
 
-    def answers(each: TieredLog) -> list[object]:
-        each.log.request_start(start)
-        reads = (each.read(offset, 1, read_committed=True) for offset in range(start, end))
-        found = [each.finish(CommittedReader(each.replica).search_by_time(*search)) for search in searches]
+    def answers(subject: TieredLog) -> list[object]:
+        subject.log.request_start(start)
+        reads = (subject.read(offset, 1, read_committed=True) for offset in range(start, end))
+        found = [
+            subject.finish(CommittedReader(subject.replica).search_by_time(*search)) for search in searches
+        ]
         return [
             *((read.records.bytes(), read.aborted) for read in reads),
             *found,
-            *each.offsets_from(start, 700),
+            *subject.offsets_from(start, 700),
         ]
 
     assert answers(tiered) == answers(local)
@@ -86,7 +88,7 @@ def test_read_committed_asks_only_for_the_indexes_that_matter() -> None:
     assert tiered.requested("aborted") == 1
 
 
-def test_the_cut_part_of_a_span_has_no_records_aborts_or_timestamps() -> None:
+def test_the_truncated_part_of_a_span_has_no_records_aborts_or_timestamps() -> None:
     tiered = TieredLog()
     tiered.write(50, producer=1)
     tiered.write(99)
@@ -128,7 +130,7 @@ def test_records_that_the_catalog_lacks_are_neither_skipped_nor_out_of_range(cha
 
 
 @pytest.mark.parametrize("kind", ["data", "aborted", "page"])
-@pytest.mark.parametrize("harm", ["missing", "cut", "damaged"])
+@pytest.mark.parametrize("harm", ["missing", "truncated", "damaged"])
 def test_a_bad_object_is_retriable_and_never_cached(kind: str, harm: str) -> None:
     """KAFKA-15511 and 18787."""
     tiered = TieredLog()
@@ -136,7 +138,7 @@ def test_a_bad_object_is_retriable_and_never_cached(kind: str, harm: str) -> Non
     name = next(name for name in tiered.fill(40).offload(1).objects if name.startswith(kind))
     intact = tiered.objects.pop(name)
     if harm != "missing":
-        tiered.objects[name] = intact[:-1] if harm == "cut" else intact[::-1]
+        tiered.objects[name] = intact[:-1] if harm == "truncated" else intact[::-1]
     for _ in range(3):
         with pytest.raises(RemoteReadError, match=f"KAFKA_STORAGE_ERROR: {name} is {harm}"):
             tiered.read(0, read_committed=True)
@@ -218,7 +220,7 @@ def test_a_queue_loses_no_task_and_no_dead_letter_while_the_objects_are_missing(
                 tiered.complete(tiered.batches.awaited)
         dead = [DeadRecord(0, 1, is_rejected=True)]
         reader = DeadLetterReader(tiered.replica, "g", dead, copies=True, read_committed=True)
-        return acquired, [each.value for each in tiered.finish(reader.read())]
+        return acquired, [result.value for result in tiered.finish(reader.read())]
 
     assert take_all() == ([], [])
     tiered.objects = objects

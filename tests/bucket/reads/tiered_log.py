@@ -38,7 +38,7 @@ class TieredLog(Queue):
             sequence = self.sequences.get(producer, 0)
             self.sequences[producer] = sequence + len(times)
             options = {"producer_id": producer, "producer_epoch": 0, "base_sequence": sequence}
-        records = [(WALL_MS + each, None, bytes(100)) for each in times]
+        records = [(WALL_MS + time_ms, None, bytes(100)) for time_ms in times]
         self.append(build_batch(records, transactional=bool(options), **options))
 
     def fill(self, count):
@@ -63,12 +63,12 @@ class TieredLog(Queue):
                 if (found := log.read(offset, 1, up_to=log.end_offset)).size:
                     batches += [] if offset in without else [found.bytes()]
                     offset = found.next_offset
-            for each in content.segments.aborted_from(base):
-                if each.last_offset < offset:
-                    aborted.append(each)
+            for transaction in content.segments.aborted_from(base):
+                if transaction.last_offset < offset:
+                    aborted.append(transaction)
             if data := b"".join(batches):
-                largest = max(read_header(each).largest_timestamp for each in batches)
-                first = min((each.first_offset for each in aborted), default=None)
+                largest = max(read_header(batch).largest_timestamp for batch in batches)
+                first = min((transaction.first_offset for transaction in aborted), default=None)
                 index = self.add("aborted", aborted.encode()) if aborted else None
                 spans.append(
                     Span(base, offset, len(data), largest, 0, self.add("data", data), 0, first, index)

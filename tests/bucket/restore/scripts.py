@@ -48,17 +48,17 @@ def set_default(cluster, key, value):
     assert cluster.image.configs.cluster_defaults[key] == value
 
 
-def restored(origin, brokers=1, settings=()):
+def restored(old_cluster, brokers=1, settings=()):
     """A new cluster from the backup of `origin`, whose machines die. The logs may not be built yet."""
-    for machine in origin.machines.values():
+    for machine in old_cluster.machines.values():
         if machine.process is not None:
             machine.crash(power_lost=True)
-    keys = {"restore.url": origin.url, "restore.min.brokers": str(brokers), **dict(settings)}
-    return scripted_cluster(keys, brokers=brokers, world=origin.world)
+    keys = {"restore.url": old_cluster.url, "restore.min.brokers": str(brokers), **dict(settings)}
+    return scripted_cluster(keys, brokers=brokers, world=old_cluster.world)
 
 
 def restoring(cluster):
-    return {each.name for each in cluster.image.topics if each.restored and each.restored.needs_logs}
+    return {topic.name for topic in cluster.image.topics if topic.restored and topic.restored.needs_logs}
 
 
 def await_logs(cluster, but=()):
@@ -85,5 +85,5 @@ def committed_values(log):
         elif (header.producer_id, header.base_offset) in aborted:
             aborting.add(header.producer_id)
         elif header.producer_id not in aborting:
-            values += [each.value for each in records(data, at)]
+            values += [record.value for record in records(data, at)]
     return values

@@ -31,7 +31,7 @@ def at(offset, epoch, data):
 
 
 def batch(offset, epoch, *values, **producer):
-    return at(offset, epoch, build_batch([(NOW, b"key", each) for each in values], **producer))
+    return at(offset, epoch, build_batch([(NOW, b"key", value) for value in values], **producer))
 
 
 def span(start, end):
@@ -64,7 +64,7 @@ def test_a_compacted_log_keeps_its_start_gaps_epochs_purges_and_old_producers(ha
         storage, "log", CONFIG, now_ms=NOW, clean=has_checkpoints, recovery_point=21 * has_checkpoints
     )
     assert (log.start_offset, log.end_offset, log.recovered, stored(log)) == (11, 21, None, data)
-    assert [log.epoch_at(each) for each in (11, 14, 15)] == [2, 2, 4]
+    assert [log.epoch_at(offset) for offset in (11, 14, 15)] == [2, 2, 4]
     assert log.compaction.purged_to == 14
     assert log.producers.get(9).last_sequence == 41
 

@@ -27,7 +27,7 @@ from tests.bucket.restore.scripts import (
 )
 from tests.bucket.restore.test_simulated_restores import (
     leader,
-    origin_with_a_point_between_two_markers,
+    old_cluster_with_a_point_between_two_markers,
     refusal,
 )
 from tests.bucket.rounds.scripts import ends, forked, new_topic, order
@@ -122,19 +122,19 @@ def test_a_topic_above_the_upload_rate_holds_back_neither_a_quiet_topic_nor_itse
 
 @forked
 def test_each_choice_of_a_clusters_point_names_the_newer_records():
-    origin, whole = cluster_with_an_offline_partition()
-    order(origin, new_topic("short-lived", (1,)))
-    upload(origin, "short-lived", b"a", b"b", b"c")
-    delete(origin, "short-lived")
-    origin.world.until("the deletion is not saved", lambda: len(origin.catalog.topics) == 2)
+    old_cluster, whole = cluster_with_an_offline_partition()
+    order(old_cluster, new_topic("short-lived", (1,)))
+    upload(old_cluster, "short-lived", b"a", b"b", b"c")
+    delete(old_cluster, "short-lived")
+    old_cluster.world.until("the deletion is not saved", lambda: len(old_cluster.catalog.topics) == 2)
 
-    listed = call(origin, LIST_POINTS, PointQuery())
+    listed = call(old_cluster, LIST_POINTS, PointQuery())
     assert (listed.last_whole, listed.newer.newest, listed.newer.records) == (whole, listed.points[0], 5)
-    assert call(origin, DESCRIBE_POINT, PointChoice()).newer == listed.newer
-    assert call(origin, DESCRIBE_POINT, PointChoice(listed.points[0].number)).newer is None
+    assert call(old_cluster, DESCRIBE_POINT, PointChoice()).newer == listed.newer
+    assert call(old_cluster, DESCRIBE_POINT, PointChoice(listed.points[0].number)).newer is None
 
     logging.getLogger("kraft.restore").addHandler(log := BufferingHandler(1000))
-    restored(origin)
+    restored(old_cluster)
     (warning,) = [line.kraft_fields for line in log.buffer if line.getMessage() == "restore.leaves_out"]
     assert "leaves out 5 records and " in warning["reason"]
     assert f"--at {listed.points[0].number} takes the partial point" in warning["reason"]
@@ -169,7 +169,7 @@ def test_a_name_that_is_in_use_again_hides_no_deleted_topic():
     reply, values = restore(cluster, "orders")
     assert values == [b"third"]
     second, first = reply.other_topics
-    assert [(it.last_point, it.records) for it in (first, second)] == [
+    assert [(restored.last_point, restored.records) for restored in (first, second)] == [
         (last_points[0], 2),
         (last_points[1], 1),
     ]
@@ -194,7 +194,7 @@ def test_a_name_that_is_in_use_again_hides_no_deleted_topic():
 @pytest.mark.parametrize("late_topic", ["orders", "__transaction_state"])
 @forked
 def test_a_decision_of_another_moment_commits_no_open_transaction(late_topic):
-    cluster, number = origin_with_a_point_between_two_markers()
+    cluster, number = old_cluster_with_a_point_between_two_markers()
     name = next(name for name in cluster.store.objects if name.startswith(f"catalogs/{number:012}"))
     catalog = cluster.catalog
     assert str(catalog.name) == name

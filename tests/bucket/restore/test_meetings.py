@@ -32,7 +32,7 @@ from tests.bucket.restore.scripts import (
 from tests.bucket.restore.test_simulated_restores import (
     ORDERS,
     leader,
-    origin_with_orders,
+    old_cluster_with_orders,
     segments,
     without_last_batch,
 )
@@ -63,16 +63,16 @@ def move(cluster, name, *replicas):
 
 def a_cleaned_log_survives_a_power_loss_and_a_second_restore():
     cleans = {"log.cleaner.enable": "true", "log.cleaner.backoff.ms": "300"}
-    origin = scripted_cluster(cleans | {"object.storage.url": ""}, brokers=1)
+    old_cluster = scripted_cluster(cleans | {"object.storage.url": ""}, brokers=1)
     configs = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "1"}
-    create(origin, "orders", configs=configs | {"segment.ms": "100", "max.compaction.lag.ms": "100"})
+    create(old_cluster, "orders", configs=configs | {"segment.ms": "100", "max.compaction.lag.ms": "100"})
     for value in (b"a", None, b"b", b"c"):
-        append(origin, "orders", value)
-        origin.world.run_for(1)
-    assert 0 not in ask(origin, Side.values, "orders")
-    set_default(origin, "object.storage.url", origin.url)
-    back_up(origin)
-    cluster = restored(origin, settings=cleans)
+        append(old_cluster, "orders", value)
+        old_cluster.world.run_for(1)
+    assert 0 not in ask(old_cluster, Side.values, "orders")
+    set_default(old_cluster, "object.storage.url", old_cluster.url)
+    back_up(old_cluster)
+    cluster = restored(old_cluster, settings=cleans)
     await_logs(cluster)
     cluster.machines[11].crash(power_lost=True)
     cluster.machines[11].start()
@@ -88,14 +88,14 @@ def a_cleaned_log_survives_a_power_loss_and_a_second_restore():
 
 
 def a_partition_moves_to_a_new_broker_during_its_restore():
-    origin = origin_with_orders(rounds=2)
-    before, hidden = stored(leader(origin).log), segments(origin, "orders")[-1].content.object_name
-    copy = origin.store.objects.pop(hidden)
-    cluster = restored(origin)
+    old_cluster = old_cluster_with_orders(rounds=2)
+    before, hidden = stored(leader(old_cluster).log), segments(old_cluster, "orders")[-1].content.object_name
+    copy = old_cluster.store.objects.pop(hidden)
+    cluster = restored(old_cluster)
     join(cluster, 12)
     move(cluster, "orders", 12)
     cluster.world.run_for(2)
-    origin.store.objects[hidden] = copy
+    old_cluster.store.objects[hidden] = copy
     await_logs(cluster)
     cluster.world.until("no move", lambda: cluster.image.topics.partition(*ORDERS).replicas == (12,))
     assert stored(leader(cluster).log) == before
@@ -106,7 +106,7 @@ def without_room_at_the_leader(factor):
     create(cluster, "orders", factor=factor)
     append(cluster, "orders", bytes(500_000))
     back_up(cluster)
-    disks = {each: cluster.machines[each].storage for each in cluster.brokers}
+    disks = {broker_id: cluster.machines[broker_id].storage for broker_id in cluster.brokers}
     for disk in disks.values():
         disk.capacity = disk.used + 200_000
     ask(cluster, Side.call, RESTORE_TOPIC, RestoreTopic("orders", "copy"))
@@ -133,7 +133,7 @@ def a_partition_without_room_can_move_to_another_broker():
 def mirror(cluster, source):
     async def address(client):
         await client.metadata([])
-        return next(f"{each.host}:{each.port}" for each in client.brokers.values())
+        return next(f"{broker.host}:{broker.port}" for broker in client.brokers.values())
 
     asked = PutMirror(
         MIRROR, MirrorSettings(refresh_ms=500, replication_factor=1), MirrorSource(source.do(address))
@@ -143,12 +143,12 @@ def mirror(cluster, source):
 
 
 def a_mirror_resumes_and_is_promoted():
-    source = origin_with_orders(rounds=1)
-    origin = scripted_cluster(brokers=1, world=source.world)
-    mirror(origin, source)
-    ask(origin, Side.has, "orders", {0: b"0"})
-    back_up(origin)
-    cluster = restored(origin)
+    source = old_cluster_with_orders(rounds=1)
+    old_cluster = scripted_cluster(brokers=1, world=source.world)
+    mirror(old_cluster, source)
+    ask(old_cluster, Side.has, "orders", {0: b"0"})
+    back_up(old_cluster)
+    cluster = restored(old_cluster)
     append(source, "orders", b"1")
     ask(
         cluster,
@@ -179,7 +179,7 @@ def transact(cluster, name, then):
 
 
 def an_own_commit_does_not_decide_a_mirrored_transaction():
-    source = origin_with_orders(rounds=0)
+    source = old_cluster_with_orders(rounds=0)
     cluster = scripted_cluster(brokers=1, world=source.world)
     create(cluster, "own")
     with replaced([(first_ids, "first_producer_id", lambda _: 0)]):  # as upgraded clusters count
@@ -190,9 +190,9 @@ def an_own_commit_does_not_decide_a_mirrored_transaction():
     back_up(cluster)
     catalog = cluster.catalog
     topics = {
-        topic_id: replace(each, partitions=tuple(map(without_last_batch, each.partitions)))
-        for topic_id, each in catalog.topics.items()
-        if each.name in ("orders", TRANSACTION_STATE)
+        topic_id: replace(topic, partitions=tuple(map(without_last_batch, topic.partitions)))
+        for topic_id, topic in catalog.topics.items()
+        if topic.name in ("orders", TRANSACTION_STATE)
     }
     cluster.store.objects[str(catalog.name)] = encode_catalog(replace(catalog, topics=topics))
     asked = RestoreTopic("orders", "copy", number=catalog.name.number)
@@ -202,7 +202,7 @@ def an_own_commit_does_not_decide_a_mirrored_transaction():
 
 
 def a_lost_catalog_is_not_offered_for_skipping():
-    cluster = origin_with_orders(rounds=1)
+    cluster = old_cluster_with_orders(rounds=1)
     name = cluster.image.bucket.catalog
     cluster.store.objects.pop(segments(cluster, "orders")[0].content.object_name)
     ask(cluster, Side.call, RESTORE_TOPIC, RestoreTopic("orders", "copy"))
@@ -214,13 +214,13 @@ def a_lost_catalog_is_not_offered_for_skipping():
 
 
 def only_data_objects_are_copied_from_an_origin():
-    origin = origin_with_orders(rounds=1, configs={"remote.storage.enable": "true"})
-    catalog, ((topic_id, topic),) = origin.catalog, origin.catalog.topics.items()
+    old_cluster = old_cluster_with_orders(rounds=1, configs={"remote.storage.enable": "true"})
+    catalog, ((topic_id, topic),) = old_cluster.catalog, old_cluster.catalog.topics.items()
     (log,) = topic.partitions
     log = replace(log, spans=(replace(log.spans[0], aborted=Extent("keys/private.pem", 0, 0, 0)),))
     forged = replace(catalog, topics={topic_id: replace(topic, partitions=(log,))})
-    origin.store.objects |= {str(catalog.name): encode_catalog(forged), "keys/private.pem": b"a secret"}
-    cluster = restored(origin)
+    old_cluster.store.objects |= {str(catalog.name): encode_catalog(forged), "keys/private.pem": b"a secret"}
+    cluster = restored(old_cluster)
     cluster.world.run_for(10)
     assert "keys/private.pem" not in cluster.store.objects
     assert "is not the name of a data object" in problems_of(cluster, 11)

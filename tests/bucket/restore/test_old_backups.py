@@ -20,7 +20,7 @@ CONFIGS = {"retention.ms": f"{RETENTION}000"}
 
 
 def start_of(cluster, name):
-    return max(each.log.start_offset for each in cluster.replicas((name, 0)))
+    return max(replica.log.start_offset for replica in cluster.replicas((name, 0)))
 
 
 def append_dated(cluster, name):
@@ -41,7 +41,7 @@ def committed(cluster):
     request = OffsetFetchRequest(groups=[OffsetFetchRequest.OffsetFetchRequestGroup("audit", topics=None)])
     (group,) = cluster.do(lambda client: client.call_any(ApiKey.OFFSET_FETCH, request)).groups
     assert not group.error_code
-    return [each.partitions[0].committed_offset for each in group.topics]
+    return [topic.partitions[0].committed_offset for topic in group.topics]
 
 
 def an_emptied_topic_comes_back_for_its_retention_time():
@@ -52,13 +52,15 @@ def an_emptied_topic_comes_back_for_its_retention_time():
     for name in names:
         append_dated(cluster, name)
     number = back_up(cluster).number
-    cluster.world.until("no expiry", lambda: all(start_of(cluster, each) for each in names))
+    cluster.world.until("no expiry", lambda: all(start_of(cluster, topic_name) for topic_name in names))
     for name in names:
         ask(cluster, Side.call, RESTORE_TOPIC, RestoreTopic(name, f"{name}-2", number=number))
     await_logs(cluster)
     cluster.world.run_for(RETENTION - 3)
-    assert [start_of(cluster, f"{each}-2") for each in names] == [0, 0]
-    cluster.world.until("no expiry", lambda: all(start_of(cluster, f"{each}-2") for each in names), 6)
+    assert [start_of(cluster, f"{topic_name}-2") for topic_name in names] == [0, 0]
+    cluster.world.until(
+        "no expiry", lambda: all(start_of(cluster, f"{topic_name}-2") for topic_name in names), 6
+    )
 
 
 def a_tight_disk_ends_the_grace():
@@ -79,15 +81,15 @@ def a_tight_disk_ends_the_grace():
 
 def a_cluster_keeps_its_old_records_and_offsets_until_told_otherwise():
     settings = {"offsets.retention.minutes": "1", "offsets.retention.check.interval.ms": "1000"}
-    origin = scripted_cluster(settings, brokers=1)
-    create(origin, "orders", configs={"retention.ms": "50000"})
-    append_dated(origin, "orders")
-    commit(origin, 1)
-    back_up(origin)
-    for machine in origin.machines.values():
+    old_cluster = scripted_cluster(settings, brokers=1)
+    create(old_cluster, "orders", configs={"retention.ms": "50000"})
+    append_dated(old_cluster, "orders")
+    commit(old_cluster, 1)
+    back_up(old_cluster)
+    for machine in old_cluster.machines.values():
         machine.crash(power_lost=True)
-    origin.world.run_for(100)
-    cluster = restored(origin, settings=settings)
+    old_cluster.world.run_for(100)
+    cluster = restored(old_cluster, settings=settings)
     await_logs(cluster)
     cluster.world.run_for(5)
     assert (start_of(cluster, "orders"), committed(cluster)) == (0, [1])

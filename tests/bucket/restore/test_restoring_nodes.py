@@ -111,7 +111,7 @@ async def test_a_secure_cluster_comes_back_with_all_that_it_had(tmp_path):
             "backups create --execute",
         ):
             await kraft(*line.split(), TIMEOUT, *as_admin(a))
-        before = [await kraft(*each.split(), TIMEOUT, *as_admin(a)) for each in views]
+        before = [await kraft(*view.split(), TIMEOUT, *as_admin(a)) for view in views]
         old_id = (await ask("schemas", "register", "names-value", schema, *as_admin(a)))["id"]
         await a.kill()
 
@@ -121,7 +121,7 @@ async def test_a_secure_cluster_comes_back_with_all_that_it_had(tmp_path):
         await until(z.log, lambda log: "restore.finished" in log)
         assert (await kraft(*group, "--template=<%s>", *as_admin(z))).count("<") == 1
         assert await take_tasks(z) == ["second"]
-        assert [await kraft(*each.split(), TIMEOUT, *as_admin(z)) for each in views] == before
+        assert [await kraft(*view.split(), TIMEOUT, *as_admin(z)) for view in views] == before
         await check_schema_ids(z, schema, old_id)
 
         own = (z.data / "clients/admin.properties").read_text()
@@ -192,7 +192,7 @@ async def test_a_restore_waits_for_brokers_and_the_same_line_starts_the_node_aga
 async def test_bad_input_gets_one_line_and_leaves_no_directory(tmp_path):
     bucket = tmp_path / "bucket"
     put_catalog(bucket, 1)
-    put_catalog(bucket, 2).write_bytes(b"cut")
+    put_catalog(bucket, 2).write_bytes(b"short")
     put_catalog(bucket, 3).write_bytes(b"KRFTCTLG\0\0\0\x09" + bytes(9))
     put_catalog(bucket, 4, FeatureLevelRecord(CLUSTER_VERSION, NEWEST_LEVEL + 1))
     put_catalog(bucket, 5, USER, key=None)

@@ -47,17 +47,17 @@ ORDERS = ("orders", 0)
 PRODUCER = {"producer_id": 7, "producer_epoch": 0}
 
 
-def origin_with_orders(brokers=1, rounds=3, configs=None):
+def old_cluster_with_orders(brokers=1, rounds=3, configs=None):
     """Each record comes in a round of its own. Some records lie behind index pages."""
     source.LARGE_BYTES = source.LARGE_TOGETHER = 1
     spans.SPANS_PER_PAGE, growth.SEGMENT_BYTES = 3, 1
     packing.LARGE_BYTES = merging.LARGE_BYTES = 1
-    origin = scripted_cluster(brokers=brokers)
-    create(origin, "orders", factor=brokers, configs=configs)
+    old_cluster = scripted_cluster(brokers=brokers)
+    create(old_cluster, "orders", factor=brokers, configs=configs)
     for number in range(rounds):
-        append(origin, "orders", b"%d" % number, base_sequence=number, **PRODUCER)
-        back_up(origin)
-    return origin
+        append(old_cluster, "orders", b"%d" % number, base_sequence=number, **PRODUCER)
+        back_up(old_cluster)
+    return old_cluster
 
 
 def leader(cluster, name=ORDERS):
@@ -81,82 +81,84 @@ def refusal(cluster, method, *arguments):
 
 
 def a_dead_broker_does_not_hold_up_the_end_and_returns_with_all_records():
-    origin = origin_with_orders(brokers=3, rounds=5)
-    before, epoch = stored(leader(origin).log), leader(origin).leader_epoch
-    objects = dict(origin.store.objects)
-    origin.world.stores.faults.append(StoreFault(Trouble.AWAY, node_id=13))
-    cluster = restored(origin, 3)
+    old_cluster = old_cluster_with_orders(brokers=3, rounds=5)
+    before, epoch = stored(leader(old_cluster).log), leader(old_cluster).leader_epoch
+    objects = dict(old_cluster.store.objects)
+    old_cluster.world.stores.faults.append(StoreFault(Trouble.AWAY, node_id=13))
+    cluster = restored(old_cluster, 3)
     cluster.world.run_for(1)
     assert restoring(cluster) == {"orders"}
     cluster.machines[13].crash(power_lost=True)
     await_logs(cluster)
     assert (leader(cluster).high_watermark, leader(cluster).log.epoch_at(4)) == (5, epoch)
-    assert leader(cluster).leader_epoch > origin.image.leader_epochs_end + 1000
-    assert leader(cluster).key[0] == origin.image.topics.get("orders").topic_id.bytes
+    assert leader(cluster).leader_epoch > old_cluster.image.leader_epochs_end + 1000
+    assert leader(cluster).key[0] == old_cluster.image.topics.get("orders").topic_id.bytes
     cluster.machines[13].start()
     cluster.world.until("no return", lambda: len(cluster.image.topics.partition(*ORDERS).isr) == 3)
-    assert [stored(each.log) for each in cluster.replicas(ORDERS)] == [before] * 3
+    assert [stored(replica.log) for replica in cluster.replicas(ORDERS)] == [before] * 3
     assert append(cluster, "orders", b"4", base_sequence=4, **PRODUCER) == 4
-    assert origin.store.objects == objects
+    assert old_cluster.store.objects == objects
 
 
 def power_losses_at_any_moment_leave_no_short_log():
-    origin = origin_with_orders(rounds=5)
-    assert segments(origin, "orders")[0].height
-    before = stored(leader(origin).log)
-    cluster = restored(origin)
-    machine, cuts = cluster.machines[11], 0
+    old_cluster = old_cluster_with_orders(rounds=5)
+    assert segments(old_cluster, "orders")[0].height
+    before = stored(leader(old_cluster).log)
+    cluster = restored(old_cluster)
+    machine, losses = cluster.machines[11], 0
     while restoring(cluster):
-        cluster.world.run_for(0.03 * cuts)
+        cluster.world.run_for(0.03 * losses)
         machine.crash(power_lost=True)
         machine.start()
         cluster.world.until("no start", cluster.serves)
-        assert [stored(each.log) for each in cluster.replicas(ORDERS)] in ([], [before])
-        cuts += 1
-    assert cuts
+        assert [stored(replica.log) for replica in cluster.replicas(ORDERS)] in ([], [before])
+        losses += 1
+    assert losses
     service = cluster.machines[cluster.site.controllers[0]].process.member.service
     assert not service.elections.unclean[UncleanReason.LOG_LOST]
     assert append(cluster, "orders", b"5") == 5
 
 
 def one_node_takes_writes_and_its_topics_regain_their_replicas():
-    origin = origin_with_orders(brokers=3, rounds=1, configs={"min.insync.replicas": "2"})
-    create(origin, "pair", factor=2)
-    create(origin, "lone")
-    back_up(origin)
-    cluster = restored(origin, settings={"autopilot.enable": "true", "autopilot.stabilization.ms": "100"})
+    old_cluster = old_cluster_with_orders(brokers=3, rounds=1, configs={"min.insync.replicas": "2"})
+    create(old_cluster, "pair", factor=2)
+    create(old_cluster, "lone")
+    back_up(old_cluster)
+    cluster = restored(
+        old_cluster, settings={"autopilot.enable": "true", "autopilot.stabilization.ms": "100"}
+    )
     assert append(cluster, "orders", b"1") == 1
     for broker_id in (12, 13):
         cluster.machines[broker_id] = Machine(cluster.site, broker_id, DiskConditions())
         cluster.machines[broker_id].start()
 
     def shapes():
-        in_sync = {each.name: len(each.partitions[0].isr) for each in cluster.image.topics}
+        in_sync = {topic.name: len(topic.partitions[0].isr) for topic in cluster.image.topics}
         return in_sync, cluster.image.configs.topic("orders")
 
     wanted = {"orders": 3, "pair": 2, "lone": 1}, {"min.insync.replicas": "2"}
     cluster.world.until("the topics do not grow", lambda: shapes() == wanted)
-    assert back_up(cluster).number > origin.catalog.name.number
+    assert back_up(cluster).number > old_cluster.catalog.name.number
 
 
 def a_bad_object_stops_only_its_topic_until_either_remedy():
-    origin = origin_with_orders()
+    old_cluster = old_cluster_with_orders()
     for name in ("lost", "intact"):
-        create(origin, name)
-        append(origin, name, b"a")
-        back_up(origin)
+        create(old_cluster, name)
+        append(old_cluster, name, b"a")
+        back_up(old_cluster)
     damaged, lost = (
-        segments(origin, name)[at].content.object_name for name, at in (("orders", -1), ("lost", 0))
+        segments(old_cluster, name)[at].content.object_name for name, at in (("orders", -1), ("lost", 0))
     )
-    origin.store.objects[damaged] = origin.store.objects[damaged][:10]
-    copy = origin.store.objects.pop(lost)
-    cluster = restored(origin)
+    old_cluster.store.objects[damaged] = old_cluster.store.objects[damaged][:10]
+    copy = old_cluster.store.objects.pop(lost)
+    cluster = restored(old_cluster)
     await_logs(cluster, but=("orders", "lost"))
     problems = cluster.broker(11).context.bucket.service.access.problems
     assert f"orders waits: {damaged} is cut" in problems["restore of orders"]
     assert f"lost waits: {lost} is missing" in problems["restore of lost"]
     assert refusal(cluster, Side.fetch, "lost").code is ErrorCode.NOT_LEADER_OR_FOLLOWER
-    origin.store.objects[lost] = copy
+    old_cluster.store.objects[lost] = copy
     set_default(cluster, *problems["restore of orders"].strip("`").split()[-1].split("="))
     await_logs(cluster)
     assert ask(cluster, Side.values, "orders") == {0: b"0", 1: b"1"}
@@ -166,14 +168,14 @@ def a_bad_object_stops_only_its_topic_until_either_remedy():
 
 
 def the_commands_for_several_damaged_topics_work_in_a_row():
-    origin, names = origin_with_orders(), ("a", "b", "c")
+    old_cluster, names = old_cluster_with_orders(), ("a", "b", "c")
     for name in names:
-        create(origin, name)
-        append(origin, name, b"x")
-        back_up(origin)
+        create(old_cluster, name)
+        append(old_cluster, name, b"x")
+        back_up(old_cluster)
     for name in names:
-        del origin.store.objects[segments(origin, name)[0].content.object_name]
-    cluster = restored(origin)
+        del old_cluster.store.objects[segments(old_cluster, name)[0].content.object_name]
+    cluster = restored(old_cluster)
     await_logs(cluster, but=names)
     cluster.world.run_for(30)
     problems = cluster.broker(11).context.bucket.service.access.problems
@@ -185,17 +187,17 @@ def the_commands_for_several_damaged_topics_work_in_a_row():
 
 
 def the_origins_static_defaults_count_unless_the_new_node_has_its_own():
-    origin = scripted_cluster({"log.retention.hours": "1000", "log.retention.bytes": "5000"}, brokers=1)
-    create(origin, "orders")
-    back_up(origin)
-    cluster = restored(origin, settings={"log.retention.bytes": "9000"})
+    old_cluster = scripted_cluster({"log.retention.hours": "1000", "log.retention.bytes": "5000"}, brokers=1)
+    create(old_cluster, "orders")
+    back_up(old_cluster)
+    cluster = restored(old_cluster, settings={"log.retention.bytes": "9000"})
     await_logs(cluster)
     config = leader(cluster).log.config
     assert (config.retention_ms, config.retention_bytes) == (1000 * 3_600_000, 9000)
 
 
 def a_log_without_room_waits_and_leaves_the_disk_to_other_topics():
-    cluster = origin_with_orders(rounds=0)
+    cluster = old_cluster_with_orders(rounds=0)
     append(cluster, "orders", bytes(500_000))
     back_up(cluster)
     set_default(cluster, "log.dir.reserve.bytes", "0")
@@ -210,11 +212,11 @@ def a_log_without_room_waits_and_leaves_the_disk_to_other_topics():
 
 
 def a_tiered_topic_is_served_from_the_bucket():
-    origin = origin_with_orders(configs={"remote.storage.enable": "true"})
-    ask(origin, Side.call, RESTORE_TOPIC, RestoreTopic("orders", "again"))
-    await_logs(origin)
-    back_up(origin)
-    cluster = restored(origin)
+    old_cluster = old_cluster_with_orders(configs={"remote.storage.enable": "true"})
+    ask(old_cluster, Side.call, RESTORE_TOPIC, RestoreTopic("orders", "again"))
+    await_logs(old_cluster)
+    back_up(old_cluster)
+    cluster = restored(old_cluster)
     await_logs(cluster)
     assert (leader(cluster).log.start_offset, leader(cluster).log.size) == (0, 0)
     for name in ("orders", "again"):
@@ -223,7 +225,7 @@ def a_tiered_topic_is_served_from_the_bucket():
 
 
 def a_deleted_topic_comes_back_from_one_read_of_a_catalog():
-    cluster = origin_with_orders(rounds=2, configs={"retention.ms": "-1"})
+    cluster = old_cluster_with_orders(rounds=2, configs={"retention.ms": "-1"})
     old_id, asked = leader(cluster).key[0], RestoreTopic("orders", "orders")
     assert refusal(cluster, Side.call, RESTORE_TOPIC, asked).code is ErrorCode.TOPIC_ALREADY_EXISTS
     cluster.do(lambda client: Admin(client).delete_topic("orders"))
@@ -252,17 +254,17 @@ def without_last_batch(remote):
     return replace(remote, end_offset=last.next_offset, spans=(*remote.spans[:-1], last), producers=None)
 
 
-def origin_with_a_point_between_two_markers():
+def old_cluster_with_a_point_between_two_markers():
     """A cluster, and a point in which a commit has its marker in partition 0, and not yet in partition 1.
 
     A second transaction is still open. No round can be timed so exactly, so the catalog is edited: the last
     partition of each topic loses its last batch. In the transaction log, that batch completes the commit.
     """
-    origin = scripted_cluster(brokers=1)
-    create(origin, "orders", partitions=2)
+    old_cluster = scripted_cluster(brokers=1)
+    create(old_cluster, "orders", partitions=2)
 
     async def write(client):
-        make = partial(TransactionalProducer, client, clock_ms=origin.machines[1].clock.wall_ms)
+        make = partial(TransactionalProducer, client, clock_ms=old_cluster.machines[1].clock.wall_ms)
         async with make("a") as open_, make("b") as decided:
             for producer, value in ((open_, b"open"), (decided, b"decided")):
                 await producer.init()
@@ -270,40 +272,42 @@ def origin_with_a_point_between_two_markers():
                 for index in (0, 1):
                     await producer.send("orders", value, partition=index)
             await until(
-                lambda: [leader(origin, ("orders", each)).log.end_offset for each in (0, 1)] == [2, 2]
+                lambda: [leader(old_cluster, ("orders", index)).log.end_offset for index in (0, 1)] == [2, 2]
             )
             await decided.commit()
-            await until(lambda: leader(origin, ("orders", 1)).log.end_offset == 3)
+            await until(lambda: leader(old_cluster, ("orders", 1)).log.end_offset == 3)
             await BucketCluster.back_up(side_of(client))
-            return origin.catalog
+            return old_cluster.catalog
 
-    catalog = origin.do(write)
+    catalog = old_cluster.do(write)
     topics = {
-        topic_id: replace(each, partitions=(*each.partitions[:-1], without_last_batch(each.partitions[-1])))
-        for topic_id, each in catalog.topics.items()
+        topic_id: replace(
+            topic, partitions=(*topic.partitions[:-1], without_last_batch(topic.partitions[-1]))
+        )
+        for topic_id, topic in catalog.topics.items()
     }
-    origin.store.objects[str(catalog.name)] = encode_catalog(replace(catalog, topics=topics))
-    return origin, catalog.name.number
+    old_cluster.store.objects[str(catalog.name)] = encode_catalog(replace(catalog, topics=topics))
+    return old_cluster, catalog.name.number
 
 
 def a_topic_has_each_transaction_whole_or_not_at_all():
-    cluster, number = origin_with_a_point_between_two_markers()
+    cluster, number = old_cluster_with_a_point_between_two_markers()
     ask(cluster, Side.call, RESTORE_TOPIC, RestoreTopic("orders", "copy", number=number))
     await_logs(cluster)
     assert [committed_values(leader(cluster, ("copy", index)).log) for index in (0, 1)] == [[b"decided"]] * 2
 
 
 def a_coordinator_waits_for_its_whole_log_and_then_ends_the_transactions():
-    origin, number = origin_with_a_point_between_two_markers()
-    hidden = segments(origin, TRANSACTION_STATE)[0].content.object_name
-    copy = origin.store.objects.pop(hidden)
-    cluster = restored(origin, settings={"restore.point": str(number)})
+    old_cluster, number = old_cluster_with_a_point_between_two_markers()
+    hidden = segments(old_cluster, TRANSACTION_STATE)[0].content.object_name
+    copy = old_cluster.store.objects.pop(hidden)
+    cluster = restored(old_cluster, settings={"restore.point": str(number)})
     listed = cluster.do(lambda client: client.call_any(ApiKey.LIST_TRANSACTIONS, ListTransactionsRequest()))
     assert listed.error_code == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
-    origin.store.objects[hidden] = copy
+    old_cluster.store.objects[hidden] = copy
     await_logs(cluster)
     logs = [leader(cluster, ("orders", index)).log for index in (0, 1)]
-    cluster.world.until("a transaction hangs", lambda: all(each.first_undecided() is None for each in logs))
+    cluster.world.until("a transaction hangs", lambda: all(log.first_undecided() is None for log in logs))
     assert list(map(committed_values, logs)) == [[b"decided"]] * 2
 
 

@@ -33,19 +33,19 @@ async def join_queue(client):
 
 @forked
 def test_only_the_cause_is_logged():
-    origin = scripted_cluster({"share.coordinator.state.topic.num.partitions": "1"}, brokers=1)
-    create(origin, "orders")
+    old_cluster = scripted_cluster({"share.coordinator.state.topic.num.partitions": "1"}, brokers=1)
+    create(old_cluster, "orders")
     for _ in range(3):
-        origin.do(join_queue)
-        origin.world.run_for(1)
-    back_up(origin)
-    del origin.store.objects[segments(origin, SHARE_GROUP_STATE)[0].content.object_name]
+        old_cluster.do(join_queue)
+        old_cluster.world.run_for(1)
+    back_up(old_cluster)
+    del old_cluster.store.objects[segments(old_cluster, SHARE_GROUP_STATE)[0].content.object_name]
     logger = logging.getLogger("kraft")
     logger.setLevel(logging.WARNING)
     logger.addHandler(handler := BufferingHandler(100_000))
-    cluster = restored(origin)
+    cluster = restored(old_cluster)
     cluster.world.run_for(25)
     assert SHARE_GROUP_STATE in restoring(cluster)
-    events = {each.getMessage().split()[0] for each in handler.buffer}
+    events = {entry.getMessage().split()[0] for entry in handler.buffer}
     assert "bucket.problem" in events
     assert not events & {"share.tasks.unknown", "share.dead_letters.unknown"}

@@ -36,22 +36,24 @@ def spawn(cluster, broker_id, work):
 
 def order(cluster, command):
     """The controller's reply."""
-    sender = next(each for each in cluster.brokers if cluster.broker(each))
+    sender = next(broker_id for broker_id in cluster.brokers if cluster.broker(broker_id))
     task = spawn(cluster, sender, cluster.broker(sender)._base.controller.call(command, 10))
     cluster.world.until("the controller does not reply", task.done)
     return task.result()
 
 
 def new_topic(name, *replicas, configs=()):
-    assignments = tuple(commands.ReplicaAssignment(*each) for each in enumerate(replicas))
-    entries = tuple(commands.ConfigEntry(*each) for each in dict(configs).items())
+    assignments = tuple(commands.ReplicaAssignment(*assignment) for assignment in enumerate(replicas))
+    entries = tuple(commands.ConfigEntry(*config) for config in dict(configs).items())
     return commands.CreateTopics((commands.NewTopic(name, assignments=assignments, configs=entries),))
 
 
 def create(cluster, *replicas, configs=()):
     order(cluster, new_topic("t", *replicas, configs=configs))
-    for index, each in enumerate(replicas):
-        cluster.world.until("no log", lambda i=index, n=each: len([*cluster.replicas(("t", i))]) == len(n))
+    for index, broker_ids in enumerate(replicas):
+        cluster.world.until(
+            "no log", lambda i=index, n=broker_ids: len([*cluster.replicas(("t", i))]) == len(n)
+        )
 
 
 def setting(name, value, broker=""):
@@ -65,9 +67,9 @@ def setting(name, value, broker=""):
 async def produce(client, *indexes, acks=-1):
     """One record for each of these partitions, which have one leader."""
     batch = memoryview(build_batch([(-1, b"key", b"value")]))
-    request = ProduceRequest(None, acks, 10_000, [ProducePartition("t", each, batch) for each in indexes])
+    request = ProduceRequest(None, acks, 10_000, [ProducePartition("t", index, batch) for index in indexes])
     response = await client.call((await client.leader("t", indexes[0])).node_id, ApiKey.PRODUCE, request)
-    assert not any(each.error_code for each in response.results)
+    assert not any(result.error_code for result in response.results)
 
 
 def append(cluster, *indexes, acks=-1):
@@ -109,14 +111,14 @@ def status(cluster, broker=-1):
 
 
 def problems(cluster):
-    return "\n".join(each.message for each in status(cluster).problems)
+    return "\n".join(problem.message for problem in status(cluster).problems)
 
 
 def restart(cluster, *node_ids):
-    for each in node_ids:
-        cluster.machines[each].crash(power_lost=False)
-    for each in node_ids:
-        cluster.machines[each].start()
+    for node_id in node_ids:
+        cluster.machines[node_id].crash(power_lost=False)
+    for node_id in node_ids:
+        cluster.machines[node_id].start()
     cluster.world.until("the cluster does not come up", cluster.serves)
 
 
@@ -127,5 +129,5 @@ def points(cluster):
 
 def ends(catalog, name="t"):
     return [
-        log.end_offset for each in catalog.topics.values() if each.name == name for log in each.partitions
+        log.end_offset for topic in catalog.topics.values() if topic.name == name for log in topic.partitions
     ]

@@ -10,8 +10,8 @@ from chaos.bucket.stores import StoreFault, Trouble
 from chaos.mirrors.operators import call
 from kafkawire.errors import KafkaError
 from kafkawire.private.backups import RESTORE_TOPIC, RestoreTopic
-from kraft.server.broker.bucket.rounds.cutter import HOLD_LIMIT
 from kraft.server.broker.bucket.rounds.hold import WatermarkHold
+from kraft.server.broker.bucket.rounds.snapshot_taker import HOLD_LIMIT
 from kraft.server.object_store.secrets import metadata_of
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, SECRETS_KEY, STORE_URL
 from metadata.controller.commands.acl_commands import AclCreation, CreateAcls
@@ -57,7 +57,7 @@ def test_only_the_hold_keeps_a_record_from_a_point_that_lacks_its_cause(holds):
 
     WatermarkHold.begin = begin_slowly
     append_in_turn(cluster, (0, 1), 2)
-    seen = [found for each in points(cluster) if (found := ends(each))]
+    seen = [found for point in points(cluster) if (found := ends(point))]
     assert len(seen) > 5
     assert all(first - second in (0, 1) for first, second, _ in seen) == holds
 
@@ -87,7 +87,7 @@ def test_a_hold_outlasts_a_paused_coordinator_only_by_its_limit():
     begin = WatermarkHold.begin
 
     def pause_coordinator(hold, token, limit):
-        if any(each.high_watermark for each in hold._replicas):
+        if any(replica.high_watermark for replica in hold._replicas):
             cluster.machines[1].process.loop.pause()
         return begin(hold, token, limit)
 
@@ -98,7 +98,7 @@ def test_a_hold_outlasts_a_paused_coordinator_only_by_its_limit():
     WatermarkHold.begin = begin
     cluster.machines[1].process.loop.resume()
     back_up(cluster)
-    assert [ends(each) for each in points(cluster)] == sorted(map(ends, points(cluster)))
+    assert [ends(point) for point in points(cluster)] == sorted(map(ends, points(cluster)))
 
 
 @forked
@@ -130,7 +130,7 @@ def test_an_idle_cluster_writes_nothing_and_does_not_age_also_after_restarts():
     offset = cluster.image.offset
     cluster.world.run_for(8)
     assert (cluster.store.requests, cluster.image.offset) == ([], offset)
-    for found in (status(cluster, each) for each in cluster.brokers):
+    for found in (status(cluster, broker_id) for broker_id in cluster.brokers):
         assert (found.restore_point, found.problems) == (point, ())
         assert found.age_ms < 1100
     assert back_up(cluster) == point
@@ -167,7 +167,9 @@ def test_a_request_waits_for_records_with_acks_1_and_survives_its_coordinator():
     append(cluster, 0, acks=1)
     waiting = ask(cluster)
     assert waiting.restore_point is None
-    assert "t-0 is behind: broker 2 waits for in-sync replicas" in [each.message for each in waiting.problems]
+    assert "t-0 is behind: broker 2 waits for in-sync replicas" in [
+        problem.message for problem in waiting.problems
+    ]
     cluster.machines[1].crash(power_lost=False)
     cluster.machines[3].start()
     back_up(cluster, waiting.ticket)

@@ -170,9 +170,9 @@ def change_url(cluster, url):
 
 @forked
 def test_a_cluster_that_had_a_backup_and_has_none_is_a_finding():
-    origin = cluster_with_unsaved_records(brokers=1)
+    old_cluster = cluster_with_unsaved_records(brokers=1)
     warnings = watch_warnings("backup.absent")
-    cluster = restored(origin, settings={STORE_URL: ""})
+    cluster = restored(old_cluster, settings={STORE_URL: ""})
     assert findings(cluster) == [("backup-ended", "warning")]
     assert warnings() == ["this cluster had a backup, and has none now"]
     for url, wanted in (("s3://logs/next", []), ("", [("backup-ended", "note")])):

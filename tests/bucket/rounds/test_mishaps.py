@@ -134,7 +134,7 @@ def test_a_clone_on_the_same_prefix_is_named_and_deletes_nothing():
             append(clone, 0)
             cluster.world.run_for(0.4)
     assert scene.remote.spans[0].content.object_name in cluster.store.objects
-    assert all("two copies of this cluster" in problems(each) for each in (cluster, clone))
+    assert all("two copies of this cluster" in problems(twin) for twin in (cluster, clone))
 
     for machine in clone.machines.values():
         machine.crash(power_lost=True)
@@ -170,9 +170,9 @@ def test_an_original_that_wakes_behind_a_clones_expiry_keeps_its_new_records():
     scene.until_all_logs_have(start=0, local_start=6, end=6)
     assert cluster.image.bucket.next_number < clone.image.bucket.expired_below
     assert all(
-        each.content.object_name in cluster.store.objects for each in scene.replicas[0].log.remote.spans
+        span.content.object_name in cluster.store.objects for span in scene.replicas[0].log.remote.spans
     )
-    assert all("two copies of this cluster" in problems(each) for each in (cluster, clone))
+    assert all("two copies of this cluster" in problems(twin) for twin in (cluster, clone))
 
     for machine in clone.machines.values():
         machine.crash(power_lost=True)
@@ -187,10 +187,10 @@ def test_a_clone_is_named_long_before_any_expiry():
     BucketAccess._owner, expiry.LOOK_EVERY = owner_name("cloned", UUID(int=1)), 2.0
     cluster = scripted_cluster(brokers=1)
     clone = scripted_cluster({STORE_URL: cluster.url}, brokers=1, world=cluster.world)
-    for each in (cluster, clone):
-        create(each, each.brokers)
-    for each in (cluster, clone) * 4:
-        append(each, 0)
+    for twin in (cluster, clone):
+        create(twin, twin.brokers)
+    for twin in (cluster, clone) * 4:
+        append(twin, 0)
         cluster.world.run_for(1)
     assert "two copies of this cluster" in problems(cluster)
 
@@ -228,7 +228,7 @@ def test_a_long_upload_under_load_ends_with_a_restore_point():
         ticket = created.ticket
     assert len(replies) > 3
     assert ends(points(scene.cluster)[-1], "tiered")[0] >= 33
-    assert all(problem.is_backlog for each in replies for problem in each.problems)
+    assert all(problem.is_backlog for reply in replies for problem in reply.problems)
 
 
 @forked
@@ -238,8 +238,8 @@ def test_starts_and_restarts_warn_of_nothing():
     cluster = scripted_cluster({BACKUP_INTERVAL: "100"})
     create(cluster, (1, 2, 3), (2, 3, 1))
     append(cluster, 0)
-    for each in cluster.machines.values():
-        each.crash(power_lost=False)
+    for machine in cluster.machines.values():
+        machine.crash(power_lost=False)
     for node_id in (*cluster.site.controllers, *cluster.brokers):
         cluster.machines[node_id].start()
         cluster.world.run_for(1)
@@ -247,4 +247,4 @@ def test_starts_and_restarts_warn_of_nothing():
     cluster.machines[3].crash(power_lost=True)
     cluster.world.run_for(2)
     back_up(cluster)
-    assert [each for each in warnings if each[0].startswith(("bucket", "backup"))] == []
+    assert [warning for warning in warnings if warning[0].startswith(("bucket", "backup"))] == []

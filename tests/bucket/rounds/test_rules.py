@@ -1,4 +1,4 @@
-"""The rules of the cut and of the controller, on a cluster by hand."""
+"""The rules of the snapshot point and of the controller, on a cluster by hand."""
 
 from __future__ import annotations
 
@@ -32,12 +32,13 @@ def decide(bench, command):
 
 
 def refusal(bench, *change):
-    ((result,),) = astuple(decide(bench, setting(*change)))[:1]
+    results = astuple(decide(bench, setting(*change)))[0]
+    (result,) = results
     return result.error_message
 
 
 def obstacles(bench, held=EVERY):
-    notes = {each: run_to_end(Moment(bench.brokers[each].replicas).notes()) for each in EVERY}
+    notes = {broker_id: run_to_end(Moment(bench.brokers[broker_id].replicas).notes()) for broker_id in EVERY}
     return list(run_to_end(judge(bench.image, notes, held)).behind.values())
 
 
@@ -59,7 +60,7 @@ def test_a_new_leader_counts_when_it_has_committed_what_it_inherited(bench):
     assert obstacles(bench) == []
 
 
-def test_a_leader_without_a_hold_voids_the_cut(bench):
+def test_a_leader_without_a_hold_voids_the_snapshot_point(bench):
     bench.create((1, 2))
     image = bench.image
     bench.fence(1)

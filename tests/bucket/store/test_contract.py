@@ -64,7 +64,7 @@ async def store(request, tmp_path):
 
 
 async def listed(store, folder="data"):
-    return {each.name: each.size async for each in store.list(folder)}
+    return {stored.name: stored.size async for stored in store.list(folder)}
 
 
 async def test_each_kind_of_buffer_comes_back(store):
@@ -137,7 +137,7 @@ async def test_a_prefix_has_one_owner(store):
 
 async def test_at_most_one_of_two_racing_claims_succeeds(store):
     owners = (OURS, THEIRS)
-    errors = await asyncio.gather(*(claim_prefix(store, each) for each in owners), return_exceptions=True)
+    errors = await asyncio.gather(*(claim_prefix(store, owner) for owner in owners), return_exceptions=True)
     winners = [owner for owner, error in zip(owners, errors, strict=True) if error is None]
     assert len(winners) <= 1
     assert [*await listed(store, "owners")] == winners
@@ -184,19 +184,21 @@ async def test_a_reader_sees_a_put_whose_response_was_lost_and_changes_nothing(s
 
 @pytest.mark.tools
 async def test_a_restored_cluster_serves_a_tiered_topic_to_its_end(seaweed, tmp_path):
-    url, values = seaweed.url("tiered"), [b"%03d," % each * 100_000 for each in range(12)]
+    url, values = seaweed.url("tiered"), [b"%03d," % number * 100_000 for number in range(12)]
     keys = seaweed.settings() | {STORE_URL: url}
-    async with running_side(tmp_path / "origin", 1, keys) as origin:
-        await until(lambda: origin.call(DESCRIBE_BACKUPS, Nothing()), lambda status: status.url)
-        await Admin(origin.client).create_topic("old", partitions=1, replication_factor=1, configs=TIERED)
-        for each in values:
-            await origin.append("old", each)
-        await origin.kraft(f"backups create --execute --timeout {PATIENCE}")
+    async with running_side(tmp_path / "origin", 1, keys) as old_cluster:
+        await until(lambda: old_cluster.call(DESCRIBE_BACKUPS, Nothing()), lambda status: status.url)
+        await Admin(old_cluster.client).create_topic(
+            "old", partitions=1, replication_factor=1, configs=TIERED
+        )
+        for value in values:
+            await old_cluster.append("old", value)
+        await old_cluster.kraft(f"backups create --execute --timeout {PATIENCE}")
     keys = seaweed.settings("reader") | {RESTORE_URL: url}
     async with running_side(tmp_path / "restored", 1, keys) as restored:
         await restored.append("old", b"new")
         await restored.has("old", dict(enumerate([*values, b"new"])))
-    assert sum(each.stat().st_size for each in tmp_path.glob("restored/*/old-0/*.log")) in range(1, 1000)
+    assert sum(path.stat().st_size for path in tmp_path.glob("restored/*/old-0/*.log")) in range(1, 1000)
 
 
 @pytest.mark.tools
@@ -208,15 +210,17 @@ async def test_a_deleted_topic_and_then_the_cluster_come_back_from_a_real_server
     url = server.url("disaster")
     values = dict(enumerate([os.urandom(900_000), b"small", b"sent just before the deletion"]))
     patient = {LAST_ROUND_TIMEOUT: str(round(PATIENCE * 1000))}
-    async with running_side(tmp_path / "origin", 1, server.settings() | patient | {STORE_URL: url}) as origin:
-        await origin.kraft(f"backups create --execute --timeout {PATIENCE}")
-        await Admin(origin.client).create_topic("orders", partitions=1, replication_factor=1)
+    async with running_side(
+        tmp_path / "origin", 1, server.settings() | patient | {STORE_URL: url}
+    ) as old_cluster:
+        await old_cluster.kraft(f"backups create --execute --timeout {PATIENCE}")
+        await Admin(old_cluster.client).create_topic("orders", partitions=1, replication_factor=1)
         for value in values.values():
-            await origin.append("orders", value)
-        await origin.kraft(f"topics delete orders --timeout {PATIENCE}")
-        await origin.kraft(f"backups restore orders --execute --timeout {PATIENCE}")
-        await origin.has("orders", values)
-        await origin.kraft(f"backups create --execute --timeout {PATIENCE}")
-        await origin.kraft(f"backups verify --timeout {PATIENCE}")
+            await old_cluster.append("orders", value)
+        await old_cluster.kraft(f"topics delete orders --timeout {PATIENCE}")
+        await old_cluster.kraft(f"backups restore orders --execute --timeout {PATIENCE}")
+        await old_cluster.has("orders", values)
+        await old_cluster.kraft(f"backups create --execute --timeout {PATIENCE}")
+        await old_cluster.kraft(f"backups verify --timeout {PATIENCE}")
     async with running_side(tmp_path / "restored", 1, server.settings() | {RESTORE_URL: url}) as restored:
         await restored.has("orders", values)

@@ -24,9 +24,9 @@ async def test_a_file_is_private_and_synced_before_it_has_its_name(store, tmp_pa
     path, synced = tmp_path / "shop/data/a", []
     monkeypatch.setattr(os, "fsync", lambda file: synced.append((os.fstat(file).st_ino, path.exists())))
     await store.put("data/a", b"x")
-    file, folder, root, volume = (each.stat().st_ino for each in (path, *path.parents[:3]))
+    file, folder, root, volume = (entry.stat().st_ino for entry in (path, *path.parents[:3]))
     assert set(synced) == {(volume, False), (root, False), (file, False), (folder, True)}
-    assert not any(each.stat().st_mode & 0o077 for each in tmp_path.rglob("*"))
+    assert not any(entry.stat().st_mode & 0o077 for entry in tmp_path.rglob("*"))
 
 
 @pytest.mark.parametrize(
@@ -41,18 +41,18 @@ async def test_a_failed_put_names_its_cause_and_leaves_no_file(store, tmp_path, 
     monkeypatch.setattr(os, "fsync", fail)
     with pytest.raises(BucketError, match=f"^cannot write to file://.*{words}$"):
         await store.put("data/b", b"x")
-    assert [each.name for each in tmp_path.rglob("*") if each.is_file()] == ["a"]
+    assert [entry.name for entry in tmp_path.rglob("*") if entry.is_file()] == ["a"]
 
 
 async def test_an_unmounted_volume_is_neither_filled_nor_taken_for_empty(store, tmp_path):
     await store.put("data/a", b"x")
     (tmp_path / "shop").rename(tmp_path / "away")
-    for each in (store, await open_store(f"{store.url}/below", {})):
+    for opened in (store, await open_store(f"{store.url}/below", {})):
         for call in (
-            each.put("data/b", b""),
-            each.get("data/a"),
-            anext(each.list("data")),
-            each.delete(["a"]),
+            opened.put("data/b", b""),
+            opened.get("data/a"),
+            anext(opened.list("data")),
+            opened.delete(["a"]),
         ):
             with pytest.raises(BucketError, match="Mount the volume"):
                 await call
@@ -98,5 +98,5 @@ async def test_a_hanging_volume_takes_few_threads_and_no_caller(store, tmp_path,
             await store.put(f"data/{number}", b"x")
     await until(lambda: len(hanging) >= directory.MAX_THREADS)
     back.set()
-    await until(lambda: not any(each.is_alive() for each in tuple(hanging)))
+    await until(lambda: not any(waiting.is_alive() for waiting in tuple(hanging)))
     assert len(os.listdir(tmp_path / "shop/data")) == directory.MAX_THREADS

@@ -74,4 +74,4 @@ def test_each_record_of_a_snapshot_is_public_or_a_known_secret():
     """A new record counts as a secret, so a backup without a key would lack the record."""
     unlisted = {*records.RECORD_TYPES.values()} - PUBLIC_RECORDS - {*map(type, SECRET)}
     only_in_the_log = ("Remove", "Change", "Unregister", "NoOp", "BrokerLogDirs", "PartitionRecord")
-    assert not [each for each in unlisted if not any(word in each.__name__ for word in only_in_the_log)]
+    assert not [kind for kind in unlisted if not any(word in kind.__name__ for word in only_in_the_log)]

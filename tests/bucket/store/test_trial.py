@@ -31,13 +31,15 @@ async def test_an_application_goes_on_after_a_restore_with_each_output_once(tmp_
 
     ((requested, lost),) = run.scene.schedule.stage.bucket.losses
     requested, lost = requested - run.scene.began, lost - run.scene.began
-    acknowledged = [each for each in events if getattr(each, "outcome", None) is Outcome.ACKNOWLEDGED]
-    assert any(isinstance(each, Ended) and each.commit and each.at > lost for each in acknowledged)
+    acknowledged = [event for event in events if getattr(event, "outcome", None) is Outcome.ACKNOWLEDGED]
+    assert any(isinstance(event, Ended) and event.commit and event.at > lost for event in acknowledged)
 
-    original = {each.record: each.copy_of for each in events if isinstance(each, Sent)}
-    last_polls = [each for each in events if isinstance(each, Polled) and each.client == events[-1].client]
+    original = {event.record: event.copy_of for event in events if isinstance(event, Sent)}
+    last_polls = [
+        event for event in events if isinstance(event, Polled) and event.client == events[-1].client
+    ]
     found = [read.record for poll in last_polls for read in poll.records]
-    inputs = sorted(each for each in found if original[each] is None)
-    assert sorted(original[each] for each in found if original[each] is not None) == inputs
-    promised = {each.record for each in acknowledged if isinstance(each, Settled) and each.at < requested}
-    assert set() < {each for each in promised if original[each] is None} < set(inputs)
+    inputs = sorted(event for event in found if original[event] is None)
+    assert sorted(original[event] for event in found if original[event] is not None) == inputs
+    promised = {event.record for event in acknowledged if isinstance(event, Settled) and event.at < requested}
+    assert set() < {event for event in promised if original[event] is None} < set(inputs)

@@ -49,7 +49,7 @@ class Scene:
 
     def ranges(self):
         """The start, the local start and the end of each running replica, the leader first."""
-        logs = (each.log for each in self.replicas)
+        logs = (replica.log for replica in self.replicas)
         return [(log.start_offset, log.local_start_offset, log.end_offset) for log in logs]
 
     def until_all_logs_have(self, *, start, local_start, end):
@@ -57,22 +57,24 @@ class Scene:
         self.world.overcome(lambda: [] if set(self.ranges()) == {offsets} else [f"{self.ranges()}"])
 
     def until_in_sync(self, count=None):
-        def holds():
-            is_settled = all(each.partition_epoch == self.state.partition_epoch for each in self.replicas)
-            serve = all(self.machines[each.local_id].process.serving for each in self.replicas)
-            serve = serve and not any(isinstance(each.role, OfflineRole) for each in self.replicas)
-            members = {each.local_id for each in self.replicas}
+        def are_in_sync():
+            is_settled = all(
+                replica.partition_epoch == self.state.partition_epoch for replica in self.replicas
+            )
+            serve = all(self.machines[replica.local_id].process.serving for replica in self.replicas)
+            serve = serve and not any(isinstance(replica.role, OfflineRole) for replica in self.replicas)
+            members = {replica.local_id for replica in self.replicas}
             return is_settled and serve and set(self.state.isr) == members and len(members) == wanted
 
         wanted = count or len(self.cluster.brokers)
-        self.world.until("the replicas are not in sync", holds)
+        self.world.until("the replicas are not in sync", are_in_sync)
 
     def set_store(self, trouble: Trouble | None):
         self.world.stores.faults[:] = [] if trouble is None else [StoreFault(trouble)]
 
     def stop(self, *brokers):
-        for each in brokers:
-            self.machines[each].crash(power_lost=False)
+        for broker_id in brokers:
+            self.machines[broker_id].crash(power_lost=False)
 
     def replace(self, broker):
         self.stop(broker)
@@ -83,7 +85,7 @@ class Scene:
     def ask(self, key, *requests):
         async def ask(client):
             await client.metadata([TOPIC])
-            return [await client.call(self.state.leader, key, each) for each in requests]
+            return [await client.call(self.state.leader, key, request) for request in requests]
 
         return self.cluster.do(ask)
 
@@ -91,16 +93,16 @@ class Scene:
         """Returns the offsets."""
         now_ms = self.machines[1].clock.wall_ms()
         batches = (
-            build_batch([(now_ms, None, value)], producer_id=7, producer_epoch=0, base_sequence=each)
-            for each in sequences
+            build_batch([(now_ms, None, value)], producer_id=7, producer_epoch=0, base_sequence=sequence)
+            for sequence in sequences
         )
         requests = (
-            ProduceRequest(None, acks, 9000, [ProducePartition(TOPIC, 0, memoryview(each))])
-            for each in batches
+            ProduceRequest(None, acks, 9000, [ProducePartition(TOPIC, 0, memoryview(batch))])
+            for batch in batches
         )
-        results = [each.results[0] for each in self.ask(ApiKey.PRODUCE, *requests)]
-        assert not [each for each in results if each.error_code]
-        return [each.base_offset for each in results]
+        results = [response.results[0] for response in self.ask(ApiKey.PRODUCE, *requests)]
+        assert not [result for result in results if result.error_code]
+        return [result.base_offset for result in results]
 
     def read(self, start):
         """The offsets that a consumer gets."""
@@ -109,7 +111,7 @@ class Scene:
             wanted = [FetchPartition(TOPIC, 0, -1, start, -1, -1, 1 << 20)]
             (response,) = self.ask(ApiKey.FETCH, FetchRequest(-1, 9000, 1, 1 << 20, 1, 0, -1, wanted, [], ""))
             batches = [header for _, header in headers(response.results[0].records.view)]
-            offsets += [each.base_offset for each in batches if each.record_count]
+            offsets += [batch.base_offset for batch in batches if batch.record_count]
             start = batches[-1].next_offset
         return offsets
 
@@ -127,11 +129,15 @@ class Scene:
     def positions(self):
         """The offsets at -2, -4, -5 and -6."""
         kind = ListOffsetsRequest.ListOffsetsTopic
-        asked = (kind(TOPIC, [kind.ListOffsetsPartition(timestamp=each)]) for each in (-2, -4, -5, -6))
-        responses = self.ask(ApiKey.LIST_OFFSETS, *(ListOffsetsRequest(topics=[each]) for each in asked))
-        found = [each.topics[0].partitions[0] for each in responses]
-        assert not [each for each in found if each.error_code]
-        return [each.offset for each in found]
+        asked = (
+            kind(TOPIC, [kind.ListOffsetsPartition(timestamp=timestamp)]) for timestamp in (-2, -4, -5, -6)
+        )
+        responses = self.ask(
+            ApiKey.LIST_OFFSETS, *(ListOffsetsRequest(topics=[request]) for request in asked)
+        )
+        found = [response.topics[0].partitions[0] for response in responses]
+        assert not [partition for partition in found if partition.error_code]
+        return [partition.offset for partition in found]
 
     def epoch_end(self, epoch):
         kind = OffsetForLeaderEpochRequest.OffsetForLeaderTopic

@@ -87,7 +87,7 @@ def a_longer_log_of_an_earlier_epoch_gives_way():
 
 def all_machines_go_back_to_old_images():
     scene = offloaded(1, 2)
-    images = {each: each.storage.contents() for each in scene.machines.values()}
+    images = {machine: machine.storage.contents() for machine in scene.machines.values()}
     for end in (2, 3):
         scene.replace(1)
         goes_on(scene, end)

@@ -120,15 +120,17 @@ def flushed_logs_offload_and_skip_their_heads_without_a_sync_on_the_loop():
     scene.until_in_sync(2)
     scene.produce(range(7, 14))
     scene.until_all_logs_have(start=0, local_start=14, end=14)
-    assert [sync for each in scene.cluster.brokers for sync in scene.machines[each].storage.on_loop] == []
+    assert [
+        sync for broker_id in scene.cluster.brokers for sync in scene.machines[broker_id].storage.on_loop
+    ] == []
     machine = scene.machines[away]
     machine.start()
     scene.until_in_sync()
     assert set(scene.ranges()) == {(0, 14, 14)}
     assert [sync for sync in machine.storage.on_loop if f"/{TOPIC}-0" in sync] == []
-    for each in scene.cluster.brokers:
-        scene.machines[each].crash(power_lost=True)
-        scene.machines[each].start()
+    for broker_id in scene.cluster.brokers:
+        scene.machines[broker_id].crash(power_lost=True)
+        scene.machines[broker_id].start()
     scene.until_in_sync()
     assert (set(scene.ranges()), scene.read(0)) == ({(0, 14, 14)}, list(range(14)))
 
@@ -171,7 +173,7 @@ def a_clean_election_that_waits_for_a_sync_does_not_wait_for_the_store():
     scene.produce(range(4))
     scene.until_all_logs_have(start=0, local_start=4, end=4)
     first, second, third = scene.state.replicas
-    replica = next(each for each in scene.replicas if each.local_id == second)
+    replica = next(replica for replica in scene.replicas if replica.local_id == second)
     scene.set_store(Trouble.AWAY)
     held = hold_syncs(scene, replica)
     scene.stop(first)
@@ -222,7 +224,7 @@ def diverged():
     return scene, first, second
 
 
-def an_unclean_leader_cuts_the_bucket_and_its_follower():
+def an_unclean_leader_truncates_the_bucket_and_its_follower():
     """KAFKA-15241."""
     scene, first, _ = diverged()
     scene.set_store(Trouble.AWAY)
@@ -298,7 +300,9 @@ def a_failed_read_of_a_lost_object_is_damage_on_each_broker():
 
     async def create(client):
         await client.metadata([])
-        return [await call(CREATE_BACKUP, CreateBackup(), client, each) for each in scene.state.replicas]
+        return [
+            await call(CREATE_BACKUP, CreateBackup(), client, broker_id) for broker_id in scene.state.replicas
+        ]
 
     for created in scene.cluster.do(create):
         assert created.restore_point is None
@@ -328,7 +332,7 @@ def an_empty_policy_offloads_and_expires_nothing():
         a_candidate_with_a_queued_sync_leads_with_the_catalogs_start,
         a_clean_election_that_waits_for_a_sync_does_not_wait_for_the_store,
         lost_files_and_an_absent_store_do_not_move_the_start,
-        an_unclean_leader_cuts_the_bucket_and_its_follower,
+        an_unclean_leader_truncates_the_bucket_and_its_follower,
         a_second_unclean_leader_goes_on_behind_its_lost_records,
         tiering_is_switched_on_stopped_and_switched_off,
         a_topic_outgrows_its_disk_without_a_refused_write,

@@ -64,7 +64,7 @@ def mirror_story():
     assert copy.produce([8]) == [8]  # the source's producer goes on with its sequence
 
 
-def test_a_tiered_mirror_of_a_tiered_source_loses_its_disk_is_cut_and_promoted():
+def test_a_tiered_mirror_of_a_tiered_source_loses_its_disk_is_truncated_and_promoted():
     in_a_child(mirror_story)
 
 
@@ -79,7 +79,7 @@ def test_a_waiting_dead_letter_keeps_records_in_the_bucket_and_not_on_the_disk()
     in_a_child(held_story)
 
 
-def cut_story():
+def truncation_story():
     source = Scene(1)
     source.produce(range(6))
     copy = Copy(source)
@@ -94,8 +94,8 @@ def cut_story():
     assert not is_ahead(copy.remote, replica)
 
 
-def test_the_bucket_does_not_undo_the_cut_of_a_mirror():
-    in_a_child(cut_story)
+def test_the_bucket_does_not_undo_the_truncation_of_a_mirror():
+    in_a_child(truncation_story)
 
 
 def moved_story():
@@ -106,7 +106,7 @@ def moved_story():
     scene.until_all_logs_have(start=0, local_start=6, end=6)
     scene.delete_records(1)
     log, kind = scene.replicas[0].log, AlterReplicaLogDirsRequest.AlterReplicaLogDir
-    (target,) = (each for each in DISKS if not log.directory.startswith(each))
+    (target,) = (disk for disk in DISKS if not log.directory.startswith(disk))
     move = kind(str(Path(target).absolute()), [kind.AlterReplicaLogDirTopic(TOPIC, [0])])
     scene.ask(ApiKey.ALTER_REPLICA_LOG_DIRS, AlterReplicaLogDirsRequest([move]))
     scene.world.until("the log does not move", lambda: log.directory.startswith(target))

@@ -21,7 +21,7 @@ def bench():
 
 
 def refusal(bench, configs, name="t"):
-    entries = tuple(ConfigEntry(*each.split("=")) for each in configs.split())
+    entries = tuple(ConfigEntry(*setting.split("=")) for setting in configs.split())
     (result,) = bench.controller.ask(CreateTopics((NewTopic(name, 1, 1, configs=entries),)), bench.now).topics
     assert result.error_code in (ErrorCode.NONE, ErrorCode.INVALID_CONFIG)
     return result.error_message

@@ -102,7 +102,7 @@ def test_a_power_loss_while_offloading_keeps_epochs_and_producers():
     expected = epochs_of(with_open_transaction().log)
     for log, _ in after_each_power_loss(with_open_transaction, lambda log: offload_to(log, 28)):
         assert (log.end_offset, log.last_stable_offset(28)) == (28, 26)
-        assert [log.epoch_at(each.start_offset) for each in expected] == [0, 1, 2, 3]
+        assert [log.epoch_at(value.start_offset) for value in expected] == [0, 1, 2, 3]
     assert log.local_start_offset == 28
 
 

@@ -21,7 +21,7 @@ NOW_MS = 1_800_000_000_000
 
 async def main() -> None:
     """Build the index of one TiB without its records, and walk the index as expiry does."""
-    names = (data_name(1, f"{each:020x}") for each in count())
+    names = (data_name(1, f"{number:020x}") for number in count())
     pages: dict[Extent, bytes] = {}
 
     def new_object(size: int) -> Extent:
@@ -40,7 +40,7 @@ async def main() -> None:
     ]
     log = RemoteLog(0, SEGMENTS * RECORDS, folded(spans, add_page))
     tracemalloc.start()
-    reached = {each.object_name async for each in reached_extents(read, [log], set())}
+    reached = {extent.object_name async for extent in reached_extents(read, [log], set())}
     peak, stored = tracemalloc.get_traced_memory()[1], sum(map(len, pages.values()))
     print(f"{len(reached):,} objects; index pages: {stored / 1e6:.1f} MB; peak memory: {peak / 1e6:.1f} MB")
 

@@ -46,7 +46,7 @@ def test_all_attempts_at_the_oldest_number_and_later_revivals_keep_their_objects
 def test_only_unreached_objects_up_to_the_oldest_number_are_garbage():
     names = [data_name(1, "needed"), data_name(2, "orphan"), data_name(3, "later"), "data/notes.txt"]
     plan = plan_expiry(NAMES, BUCKET, 250)
-    assert [each for each in names if plan.is_garbage(each, names[:1])] == [names[1]]
+    assert [name for name in names if plan.is_garbage(name, names[:1])] == [names[1]]
 
 
 @pytest.mark.parametrize(

@@ -37,7 +37,7 @@ pytestmark = pytest.mark.cluster
 BOUND = forgetting_bound_ms(1000, 100) / 1000 + 1
 
 
-def holds(cluster, text):
+def bucket_contains(cluster, text):
     return any(text in data for data in cluster.store.objects.values())
 
 
@@ -51,15 +51,15 @@ def test_a_kept_point_has_its_own_records_until_its_release_and_no_others():
     for name in ("people", "orders", "audit", "cache"):
         append(cluster, name, f"a record of {name}".encode())
     back_up(cluster)
-    assert holds(cluster, b"of people")
-    assert not holds(cluster, b"of cache")
+    assert bucket_contains(cluster, b"of people")
+    assert not bucket_contains(cluster, b"of cache")
     cluster.do(lambda client: Admin(client).delete_topic("people"))
     point = back_up(cluster)
     assert ask(cluster, Side.call, KEEP_POINT, KeepPoint("audited", point.number)).is_done
     cluster.do(lambda client: Admin(client).delete_topic("orders"))
     set_default(cluster, "backup.interval.ms", "100")
     cluster.world.run_for(30 + BOUND)  # the upkeep sleeps out the earlier interval first
-    assert not holds(cluster, b"of people")
+    assert not bucket_contains(cluster, b"of people")
     assert cluster.image.bucket.expired_below > point.number
     ask(cluster, Side.call, RESTORE_TOPIC, RestoreTopic("orders", "back", number=point.number))
     await_logs(cluster)
@@ -67,8 +67,8 @@ def test_a_kept_point_has_its_own_records_until_its_release_and_no_others():
     cluster.do(lambda client: Admin(client).delete_topic("back"))
     assert ask(cluster, Side.call, RELEASE_POINT, ReleasePoint("audited")).is_done
     cluster.world.run_for(BOUND)
-    assert not holds(cluster, b"of orders")
-    assert holds(cluster, b"of audit")
+    assert not bucket_contains(cluster, b"of orders")
+    assert bucket_contains(cluster, b"of audit")
 
 
 SHORT = {
@@ -134,10 +134,10 @@ def test_a_removed_record_leaves_an_idle_bucket_within_the_bound(way):
     cluster.world.stores.faults.clear()
     back_up(cluster)
     cluster.world.run_for(2.0)
-    assert holds(cluster, b"the secret")
+    assert bucket_contains(cluster, b"the secret")
     remove(cluster)
     cluster.world.run_for(BOUND + 1)  # retention looks once a second
-    assert not holds(cluster, b"the secret")
+    assert not bucket_contains(cluster, b"the secret")
     await_logs(second := restored(cluster))
     ask(second, Side.has, "audit", {0: b"kept for ever"})
     if way.startswith("inside"):

@@ -27,13 +27,13 @@ def with_topics(*names):
     return cluster
 
 
-def holds(cluster, text):
-    return any(text in each for each in cluster.store.objects.values())
+def bucket_contains(cluster, text):
+    return any(text in data for data in cluster.store.objects.values())
 
 
 def await_expiry(cluster):
     def catalogs():
-        return [each for each in cluster.store.objects if CatalogName.parse(each)]
+        return [name for name in cluster.store.objects if CatalogName.parse(name)]
 
     cluster.world.until("restore points stay", lambda: catalogs() == [cluster.image.bucket.catalog])
 
@@ -45,13 +45,15 @@ def deleted_topics_and_orphans_go_after_the_retention_and_then_only_signs_of_lif
         cluster.do(lambda client, name=name: Admin(client).delete_topic(name))
     back_up(cluster)
     cluster.world.run_for(4.5)
-    assert holds(cluster, b"of deleted")
+    assert bucket_contains(cluster, b"of deleted")
     ask(cluster, Side.call, RESTORE_TOPIC, RestoreTopic("revived", "revived"))
     await_logs(cluster)
     back_up(cluster)
     await_expiry(cluster)
-    cluster.world.until("garbage stays", lambda: not holds(cluster, b"of deleted"))
-    assert [holds(cluster, each) for each in (b"of kept", b"a note", b"an orphan")] == [True, True, False]
+    cluster.world.until("garbage stays", lambda: not bucket_contains(cluster, b"of deleted"))
+    assert bucket_contains(cluster, b"of kept")
+    assert bucket_contains(cluster, b"a note")
+    assert not bucket_contains(cluster, b"an orphan")
     ask(cluster, Side.has, "revived", {0: b"a record of revived"})
     assert cluster.image.bucket.revivals == ()
     cluster.world.run_for(1.0)
@@ -62,16 +64,17 @@ def deleted_topics_and_orphans_go_after_the_retention_and_then_only_signs_of_lif
 
 
 def a_restored_cluster_outlives_the_backup_of_its_origin():
-    origin = with_topics("orders")
-    before = dict(origin.store.objects)
-    cluster = restored(origin, settings=SHORT)
+    old_cluster = with_topics("orders")
+    before = dict(old_cluster.store.objects)
+    cluster = restored(old_cluster, settings=SHORT)
     cluster.world.until("the origin is still needed", lambda: not cluster.image.topics.get("orders").restored)
-    assert origin.store.objects == before
-    origin.store.objects.clear()
+    assert old_cluster.store.objects == before
+    old_cluster.store.objects.clear()
     append(cluster, "orders", b"later")
     back_up(cluster)
     await_expiry(cluster)
-    ask(cluster, Side.has, "orders", expected := {0: b"a record of orders", 1: b"later"})
+    expected = {0: b"a record of orders", 1: b"later"}
+    ask(cluster, Side.has, "orders", expected)
     await_logs(third := restored(cluster))
     ask(third, Side.has, "orders", expected)
 

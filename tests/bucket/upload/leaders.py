@@ -26,8 +26,8 @@ from metadata.levels import CLUSTER_VERSION, NEWEST_LEVEL
 from metadata.records import BucketRecord
 from replication.backups.catalog import Catalog, CatalogTopic, decode_catalog, encode_catalog
 from replication.backups.cleaning import cleanable_end, purgeable_end
-from replication.backups.cuts import PartitionCut
 from replication.backups.names import CatalogName
+from replication.backups.partition_snapshots import PartitionSnapshot
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
@@ -71,7 +71,7 @@ class SlowStore(MemoryStore):
         return read_with(self.read, segments_from(remote.spans, 0, 10**9))
 
     def batches(self, remote):
-        return b"".join(self.read(each.content) for each in self.segments(remote))
+        return b"".join(self.read(span.content) for span in self.segments(remote))
 
 
 class Leader:
@@ -119,21 +119,23 @@ class Leader:
         elect(replica)
         return replica
 
-    def cut(self):
+    def snapshot(self):
         return {
-            each.key: PartitionCut(each.leader_epoch, each.log.start_offset, each.high_watermark)
-            for each in self.hosted
+            replica.key: PartitionSnapshot(
+                replica.leader_epoch, replica.log.start_offset, replica.high_watermark
+            )
+            for replica in self.hosted
         }
 
-    def upload(self, cuts=None, budget=100.0):
-        return self.run(self.uploader.upload(self.number, cuts or self.cut(), budget))
+    def upload(self, snapshots=None, budget=100.0):
+        return self.run(self.uploader.upload(self.number, snapshots or self.snapshot(), budget))
 
-    def round(self, cuts=None, budget=100.0):
+    def round(self, snapshots=None, budget=100.0):
         """Upload and commit; returns whether the catalog is whole."""
-        results = self.upload(cuts, budget)
-        is_whole = all(each.is_complete for each in results.values())
+        results = self.upload(snapshots, budget)
+        is_whole = all(uploaded.is_complete for uploaded in results.values())
         name = CatalogName(self.number, NOW_MS, "a", is_whole)
-        topics = {key[0]: CatalogTopic("t", (each.remote_log,)) for key, each in results.items()}
+        topics = {key[0]: CatalogTopic("t", (uploaded.remote_log,)) for key, uploaded in results.items()}
         self.access.offer(decode_catalog(str(name), encode_catalog(Catalog(name, "c", topics, b""))))
         self.number += 1
         bucket = BucketRecord(self.store.url, str(name), self.number)

@@ -27,7 +27,7 @@ def test_records_stay_until_the_store_returns_or_the_bucket_is_off(policy, turns
     cluster.world.stores.faults.append(StoreFault(Trouble.AWAY))
 
     def sizes():
-        return [each.log.size for each in cluster.replicas(("t", 0))]
+        return [replica.log.size for replica in cluster.replicas(("t", 0))]
 
     append(cluster, 0)
     whole = 10 * sizes()[0]

@@ -20,7 +20,7 @@ from tests.example_counts import scaled
 
 @settings(max_examples=scaled(50))
 @given(st.binary(min_size=1), st.integers(0))
-def test_an_extent_refuses_cut_and_changed_bytes(data, bit):
+def test_an_extent_refuses_truncated_and_changed_bytes(data, bit):
     extent, changed = NewObject("data/1").add(data), bytearray(data)
     extent.verify(data)
     changed[bit // 8 % len(data)] ^= 1 << bit % 8
@@ -52,12 +52,12 @@ def test_the_tree_has_the_segments_of_a_list(changes):
         assert offsets(store.batches(remote)) in (list(range(start, end)), list(range(start - 1, end)))
         assert remote.size == len(store.batches(remote))
         late = [
-            each
-            for each in store.segments(remote)
-            if 16 in (each.base_offset % 17, (each.next_offset - 1) % 17)
+            span
+            for span in store.segments(remote)
+            if 16 in (span.base_offset % 17, (span.next_offset - 1) % 17)
         ]
         assert (
-            read_with(store.read, find_segments(spans, lambda each: each.max_timestamp == 16, 3)) == late[:3]
+            read_with(store.read, find_segments(spans, lambda span: span.max_timestamp == 16, 3)) == late[:3]
         )
 
 

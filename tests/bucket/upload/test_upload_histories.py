@@ -1,4 +1,4 @@
-"""Random histories of two replicas that compact on their own. Each restore point must equal its cut."""
+"""Random histories of two replicas that compact on their own. Each upload must equal its snapshot point."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ def outcomes(data, start):
             else:
                 aborted |= {(header.producer_id, offset) for offset, _, _ in ended}
         elif not header.is_control:
-            found = [(each.offset, each.key, each.value) for each in records(data, position)]
+            found = [(record.offset, record.key, record.value) for record in records(data, position)]
             target = pending.setdefault(header.producer_id, []) if header.is_transactional else committed
-            target += [each for each in found if each[0] >= start]
+            target += [record for record in found if record[0] >= start]
     return sorted(committed), aborted, set(pending)
 
 
@@ -92,11 +92,13 @@ class History:
 
     def lose_tail(self):
         log = self.pair[0].log
-        if not any(each.log.compaction.compacted_to for each in self.pair):
+        if not any(replica.log.compaction.compacted_to for replica in self.pair):
             offset = self.rng.randint(log.first_segment_offset, log.end_offset)
             for replica in self.pair:
                 leaders.truncate(replica, max(offset, self.pair[1].log.first_segment_offset))
-            kept = sum(each.size for _, each in headers(self.written) if each.next_offset <= log.end_offset)
+            kept = sum(
+                header.size for _, header in headers(self.written) if header.next_offset <= log.end_offset
+            )
             self.written = self.written[:kept]
 
     def change(self):
@@ -105,55 +107,55 @@ class History:
 
     def round(self, *, is_calm=False):
         broker, rng = self.broker, self.rng
-        cuts, written = broker.cut(), self.written
+        snapshots, written = broker.snapshot(), self.written
         for _ in range(0 if is_calm else rng.choice((0, 0, 15))):
             self.change()
         broker.store.on_put = lambda _: not is_calm and (self.change() or rng.random() < 0.1)
         broker.on_thread = lambda: is_calm or self.change()
         budget = 100 if is_calm else rng.choice((0, 100, 100))
         if not is_calm and rng.random() < 0.1:
-            broker.upload(cuts, budget)
+            broker.upload(snapshots, budget)
             return
-        is_whole, remote = broker.round(cuts, budget), self.pair[0].log.remote
+        is_whole, remote = broker.round(snapshots, budget), self.pair[0].log.remote
         assert is_whole or not is_calm
         assert broker.access.problems.get("upload") in (None, "the store is away")
         self.check_objects(remote)
         if is_whole:
-            self.check(remote, written, *cuts.values())
+            self.check(remote, written, *snapshots.values())
 
     def check_objects(self, remote):
         store, logs = self.broker.store, filter(None, (remote, remote.renewal))
-        names = {each.content.object_name for log in logs for each in store.segments(log)}
+        names = {span.content.object_name for log in logs for span in store.segments(log)}
         assert names <= store.objects.keys()
         assert all(name.startswith(f"data/{self.broker.number - 1:012}") for name in names - self.objects)
         self.objects = names
 
-    def check(self, remote, written, cut):
-        store, start = self.broker.store, cut.start_offset
-        assert (remote.start_offset, remote.end_offset) == (start, cut.end_offset)
+    def check(self, remote, written, snapshot):
+        store, start = self.broker.store, snapshot.start_offset
+        assert (remote.start_offset, remote.end_offset) == (start, snapshot.end_offset)
         data = store.batches(remote)
         (committed, aborted, _), (expected, _, undecided) = outcomes(data, start), outcomes(written, start)
         assert table(committed) == table(expected)
         assert self.config.compacts or (committed == expected and written.endswith(data))
         snapshot = merge_layers([store.read(layer) for layer in remote.producer_layers])
         states = decode_snapshot(snapshot) if snapshot else []
-        assert {each.producer_id for each in states if each.transaction_start is not None} == undecided
-        index = b"".join(store.read(each.aborted) for each in store.segments(remote) if each.aborted)
+        assert {state.producer_id for state in states if state.transaction_start is not None} == undecided
+        index = b"".join(store.read(span.aborted) for span in store.segments(remote) if span.aborted)
         hidden = {
-            (each.producer_id, offset)
-            for each in AbortedTransactions.decode(0, index)
-            for offset in range(each.first_offset, each.last_offset)
+            (transaction.producer_id, offset)
+            for transaction in AbortedTransactions.decode(0, index)
+            for offset in range(transaction.first_offset, transaction.last_offset)
         }
         for position, header in headers(data):
             if header.last_offset >= start:
                 assert EpochCache(remote.epochs).epoch_at(header.last_offset) == header.partition_leader_epoch
-            for each in () if header.is_control else records(data, position):
-                record = header.producer_id, each.offset
-                assert each.offset < start or (record in hidden) == (record in aborted)
+            for kept in () if header.is_control else records(data, position):
+                record = header.producer_id, kept.offset
+                assert kept.offset < start or (record in hidden) == (record in aborted)
 
 
 @pytest.mark.parametrize("config", [LogConfig(segment_bytes=900), COMPACTED], ids=["delete", "compact"])
-def test_each_restore_point_has_the_records_of_its_cut(config):
+def test_each_restore_point_has_the_records_of_its_snapshot_point(config):
     for seed in range(scaled(10)):
         print("seed", seed)
         history = History(seed, config)

@@ -87,7 +87,7 @@ def test_short_budgets_go_to_all_logs_in_turn(broker):
     for replica in replicas:
         fill(replica, 40)
     assert not any(broker.round(budget=0) for _ in range(10))
-    assert [uploaded_end(each) for each in replicas] == [8] * 5
+    assert [uploaded_end(replica) for replica in replicas] == [8] * 5
 
 
 def test_the_rate_holds_across_rounds():
@@ -123,14 +123,14 @@ def test_another_attempt_at_a_catalog_uploads_nothing_twice(broker):
 
 
 @small
-def test_records_that_are_deleted_after_the_cut_reach_the_bucket(broker):
+def test_records_that_are_deleted_after_the_snapshot_point_reach_the_bucket(broker):
     replica = broker.host(SHORT_SEGMENTS)
     for _ in range(3):
         fill(replica, 40)
-        cuts, data = broker.cut(), local_batches(replica.log)
+        snapshots, data = broker.snapshot(), local_batches(replica.log)
         replica.log.request_start(replica.high_watermark)
         broker.store.on_put = lambda _: retain(replica)
-        assert broker.round(cuts)
+        assert broker.round(snapshots)
         assert broker.store.batches(replica.log.remote) == data
     assert broker.round()
     assert (replica.log.remote.spans, broker.uploader.has_work(replica)) == ((), False)
@@ -271,8 +271,8 @@ def test_no_renewal_replaces_records_that_are_offloaded_meanwhile(broker):
 def test_tiered_records_stay_and_lost_tiered_records_leave_a_gap(broker):
     stale = broker.host(SHORT_SEGMENTS)
     replica = broker.host(SHORT_SEGMENTS, stale.key)
-    for each in (stale, replica):
-        fill(each, 16)
+    for leader in (stale, replica):
+        fill(leader, 16)
     assert broker.round()
     remove_segments(stale.log._content, 3, 16, offloads=True)
     remove_segments(replica.log._content, 1, 16, offloads=True)

@@ -53,11 +53,13 @@ async def create_restore_point(
                 return created.restore_point
             ticket, problems = created.ticket, problem_lines(created.problems)
             standstill = created.problems[0].message if created.problems else "the upload has not ended yet"
-            size = sum(each.size for each in (await backup_status(target)).topics)
+            size = sum(saved.size for saved in (await backup_status(target)).topics)
         except OperationError as error:
-            problems = _passing(error)
+            problems = _as_problem(error)
         on_look(size, problems)
-        await waiting.pause(problems or [standstill] * (size == before))
+        if not problems and size == before:
+            problems = [standstill]
+        await waiting.pause(problems)
 
 
 async def wait_until_restored(target: Target, name: str, patience: float, on_look: OnLook) -> None:
@@ -68,22 +70,23 @@ async def wait_until_restored(target: Target, name: str, patience: float, on_loo
     while True:
         try:
             status = await backup_status(target)
-            if any(each.name == name and not each.is_restoring for each in status.topics):
+            if any(saved.name == name and not saved.is_restoring for saved in status.topics):
                 return
             topic = await require_topic(target, name)
-            size = sum(max(each.values()) for each in (await replica_sizes(target, [topic])).sizes.values())
+            size = sum(max(sizes.values()) for sizes in (await replica_sizes(target, [topic])).sizes.values())
             down = {
-                broker for each in topic.partitions for broker in each.replicas
+                broker for partition in topic.partitions for broker in partition.replicas
             } - target.cluster.brokers.keys()
-            problems = [each for each in problem_lines(status.problems) if f" of {name} " in each]
-            problems += (f"broker {each} is down" for each in sorted(down))
+            problems = [line for line in problem_lines(status.problems) if f" of {name} " in line]
+            problems += (f"broker {broker_id} is down" for broker_id in sorted(down))
         except OperationError as error:
-            problems = _passing(error)
+            problems = _as_problem(error)
         on_look(size, problems)
         await waiting.pause(problems)
 
 
-def _passing(error: OperationError) -> list[str]:
+def _as_problem(error: OperationError) -> list[str]:
+    """An unavailable cluster is a problem that may end. Any other error is raised again."""
     if error.kind is not FailureKind.UNAVAILABLE:
         raise error
     return [error.reason]

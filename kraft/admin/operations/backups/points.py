@@ -100,14 +100,14 @@ async def verify_point(
 ) -> Verification:
     """Check the topics that match `topics`, or else all. `on_progress` takes the checked and all bytes."""
     content = await reader.describe(choice)
-    sizes = {each.name: each.size for each in content.topics}
+    sizes = {topic.name: topic.size for topic in content.topics}
     chosen = set(() if topics else sizes)
     for pattern in topics:
         if not (matching := [name for name in sizes if fnmatchcase(name, pattern)]):
             raise not_found("topic", pattern, sizes, "See `kraft backups describe`.")
         chosen.update(matching)
     total, step = (
-        sum(sizes[each] for each in chosen),
+        sum(sizes[topic] for topic in chosen),
         VerifyStep(content.catalog, tuple(sorted(chosen)) if topics else ()),
     )
     size, count, damages, warnings = 0, 0, list[Damage](), list[str]()
@@ -115,12 +115,12 @@ async def verify_point(
         done = await reader.verify(step)
         size, count = size + done.size, count + len(done.damages)
         damages += done.damages[: MAX_DAMAGES - len(damages)]
-        warnings += [each for each in done.warnings if each not in warnings]
+        warnings += [warning for warning in done.warnings if warning not in warnings]
         on_progress(size, total)
         if done.cursor is None:
             break
         step = replace(step, cursor=done.cursor)
-    damages.sort(key=lambda each: (each.topic, each.partition, each.start_offset))
+    damages.sort(key=lambda damage: (damage.topic, damage.partition, damage.start_offset))
     return Verification(
         content.url,
         content.restore_point,

@@ -32,12 +32,16 @@ async def ask_for_repair(
     target: Target, point: RestorePoint, damages: Sequence[Damage], *, validate_only: bool
 ) -> RepairReport:
     """Name the faults to their leaders. The faults of a deleted topic end with the next restore point."""
-    topics = await fetch_topics(target, sorted({each.topic for each in damages})) if damages else ()
-    leaders = {(it.topic_id.hex(), each.index): each.leader for it in topics for each in it.partitions}
+    topics = await fetch_topics(target, sorted({damage.topic for damage in damages})) if damages else ()
+    leaders = {
+        (topic.topic_id.hex(), partition.index): partition.leader
+        for topic in topics
+        for partition in topic.partitions
+    }
     led: dict[int, list[Damage]] = {}
-    for each in damages:
-        if (leader := leaders.get((each.topic_id, each.partition))) is not None:
-            led.setdefault(leader, []).append(each)
+    for damage in damages:
+        if (leader := leaders.get((damage.topic_id, damage.partition))) is not None:
+            led.setdefault(leader, []).append(damage)
     if -1 in led:
         reason = f"{led[-1][0].topic}-{led[-1][0].partition} has no leader"
         raise OperationError(FailureKind.UNAVAILABLE, reason, "See `kraft cluster`.")
@@ -47,5 +51,5 @@ async def ask_for_repair(
             asked = Repair(tuple(own[first : first + _DAMAGES_PER_CALL]), validate_only)
             lost.extend((await ask(target, REPAIR_BACKUP, asked, leader)).damages)
     places = set(map(_PLACE, lost))
-    repairable = tuple(each for each in damages if _PLACE(each) not in places)
+    repairable = tuple(damage for damage in damages if _PLACE(damage) not in places)
     return RepairReport(point, repairable, tuple(sorted(lost, key=_PLACE)))

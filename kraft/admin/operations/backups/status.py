@@ -48,16 +48,16 @@ def summary_of(status: BackupStatus) -> BackupSummary | None:
         return None
     age_ms = status.age_ms if status.restore_point else None
     is_overdue = age_ms is None or age_ms > status.interval_ms + GRACE_MS
-    size = sum(each.size for each in status.topics)
+    size = sum(topic.size for topic in status.topics)
     return BackupSummary(status.url, age_ms, is_overdue, size, len(problem_lines(status.problems)))
 
 
 def problem_lines(problems: tuple[BackupProblem, ...]) -> list[str]:
     """A line for each cause, with the brokers that report the cause. A backlog is no problem."""
     brokers: dict[str, list[str]] = {}
-    for each in problems:
-        if not each.is_backlog:
-            brokers.setdefault(each.message, []).append(str(each.broker_id))
+    for problem in problems:
+        if not problem.is_backlog:
+            brokers.setdefault(problem.message, []).append(str(problem.broker_id))
     return [f"broker{'s' * (len(ids) > 1)} {', '.join(ids)}: {cause}" for cause, ids in brokers.items()]
 
 

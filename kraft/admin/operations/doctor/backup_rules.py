@@ -35,7 +35,9 @@ def backup(evidence: Evidence) -> Iterator[Finding]:
     else:
         rule, summary = "backup-old", f"The newest restore point is {format_age(glance.age_ms)} old."
     yield Finding(rule, "warning", summary, (glance.url,), advice, _STATUS)
-    behind = tuple(f"{it.name} ({counted(it.behind, 'partition')})" for it in status.topics if it.behind)
+    behind = tuple(
+        f"{topic.name} ({counted(topic.behind, 'partition')})" for topic in status.topics if topic.behind
+    )
     if behind or lines:
         summary = "Retention and compaction wait for the backup, so the disks may fill."
         advice = (
@@ -68,12 +70,12 @@ def secrets(evidence: Evidence) -> Iterator[Finding]:
 def origins(evidence: Evidence) -> Iterator[Finding]:
     """Finds restored topics that still read the backup from which they came."""
     status = evidence.backup
-    if restoring := tuple(each.name for each in status.topics if each.is_restoring):
+    if restoring := tuple(topic.name for topic in status.topics if topic.is_restoring):
         summary = f"The brokers are restoring {counted(len(restoring), 'topic')}."
         advice = "Wait: each partition serves clients after its download."
         yield Finding("topic-restoring", "note", summary, restoring, advice, _STATUS)
-    for origin in sorted({each.needs_origin for each in status.topics if each.needs_origin}):
-        names = tuple(each.name for each in status.topics if each.needs_origin == origin)
+    for origin in sorted({topic.needs_origin for topic in status.topics if topic.needs_origin}):
+        names = tuple(topic.name for topic in status.topics if topic.needs_origin == origin)
         summary = f"{counted(len(names), 'restored topic')} with records that are only in {origin}."
         advice = "Keep that backup until the brokers have copied the records into this cluster's bucket."
         advice += f" {TURN_ON}" * (status.url is None)

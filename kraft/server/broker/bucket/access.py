@@ -22,7 +22,7 @@ from kraft.server.object_store.reading import finish_reading, read_extent
 from kraft.server.object_store.store import ObjectStore, OpenStore
 from logstore.remote.extents import BucketError, DamagedObjectError, Extent, MissingObjectError, Reading
 from logstore.remote.remote_log import RemoteLog
-from metadata.bucket_damage import whole_bucket_damage
+from metadata.bucket_damage import bucket_wide_damage
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION, SECRETS_KEY, STORE_URL
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.backups.catalog import Catalog
@@ -103,7 +103,7 @@ class BucketAccess(Part):
     def coordinated_url(self) -> str:
         """The bucket's URL while this broker is the backup coordinator, or empty."""
         if self.base.configuration.awaits_restore(self.image):
-            return ""  # a catalog would show a part of the topics as the whole cluster
+            return ""  # a catalog would show a part of the topics as the entire cluster
         return self.image.bucket.url if is_coordinator(self.image, self.base.identity.node_id) else ""
 
     @property
@@ -133,7 +133,7 @@ class BucketAccess(Part):
             return await self._stores.owned(url, self._owner)
         except MissingMarkerError as error:
             if url == self.coordinated_url:  # another broker may only lack the volume
-                self.damage.report([whole_bucket_damage("", str(error))])
+                self.damage.report([bucket_wide_damage("", str(error))])
             raise
 
     async def check_marker(self, *, again: bool = True) -> None:
@@ -171,7 +171,8 @@ class BucketAccess(Part):
 
         async def read(extent: Extent) -> Buffer:
             if (data := self._pages.get(extent)) is None:
-                self._pages.keep(extent, data := await self.read(extent, topic_id))
+                data = await self.read(extent, topic_id)
+                self._pages.keep(extent, data)
             return data
 
         return await finish_reading(read, reading)

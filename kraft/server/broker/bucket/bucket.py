@@ -127,6 +127,6 @@ class Bucket(LazyPart["BucketService"]):
         return await self.describe(is_visible)
 
     async def retain(self, spared: SparedRecords) -> None:
-        """Do the tiered topics' share of a round of retention. Raises StorageError."""
+        """Do the tiered topics' share of a run of retention. Raises StorageError."""
         if self.loaded is not None:
             await self.loaded.retain(spared)

@@ -35,9 +35,9 @@ async def gather_problems(
         except (PeerError, KafkaError):
             return [f"broker {broker_id} does not reply to broker {own_id}"] if image.bucket.url else ()
 
-    brokers = sorted({own_id, *(each.broker_id for each in image.active_brokers())})
+    brokers = sorted({own_id, *(broker.broker_id for broker in image.active_brokers())})
     replies = zip(brokers, await asyncio.gather(*map(ask, brokers)), strict=True)
-    return [BackupProblem(each, line) for each, lines in replies for line in dict.fromkeys(lines)]
+    return [BackupProblem(broker_id, line) for broker_id, lines in replies for line in dict.fromkeys(lines)]
 
 
 def backup_end(image: MetadataImage) -> BackupEnd | None:

@@ -59,5 +59,5 @@ async def collect_remote_logs(broker: BrokerServer, out: Exposition) -> None:
                     uploaded_end(replica), replica.log.start_offset
                 )
     async for topics in out.chunks(sizes):
-        rows = [(f'topic="{each}"', (sizes[each], lags[each])) for each in topics]
+        rows = [(f'topic="{topic}"', (sizes[topic], lags[topic])) for topic in topics]
         await out.add_rows((BucketMetrics.SIZE, BucketMetrics.LAG), rows)

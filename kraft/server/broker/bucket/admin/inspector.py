@@ -32,7 +32,7 @@ from metadata.records import BucketDamage
 from replication.backups.names import CatalogName
 
 CONCURRENT_CALLS = 2
-"""Each call may hold a listing, a catalog and some segments in memory. Further calls wait."""
+"""Each call may have a listing, a catalog and some segments in memory. Further calls wait."""
 
 
 class Inspector:
@@ -76,7 +76,7 @@ class Inspector:
             content = await inspection.describe(
                 choice, CatalogName.parse(self._access.image.bucket.restore_point)
             )
-        return replace(content, topics=tuple(each for each in content.topics if is_visible(each.name)))
+        return replace(content, topics=tuple(topic for topic in content.topics if is_visible(topic.name)))
 
     async def verify(self, step: VerifyStep, timeout: float) -> VerifiedStep:
         """Answer VERIFY_POINT."""

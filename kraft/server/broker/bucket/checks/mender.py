@@ -6,7 +6,7 @@
 3. After that round the leader reads the range once more, and removes the entry.
 
 The same reads notice each other remedy: an object that was put back, deleted records, or a deleted topic. The
-backup coordinator checks the entries of partitions without a leader, and those for the whole bucket.
+backup coordinator checks the entries of partitions without a leader, and those for the entire bucket.
 """
 
 from __future__ import annotations
@@ -102,8 +102,8 @@ class Mender(Part):
         left: list[BucketDamage] = []
         for key, entries in by_partition.items():
             with contextlib.suppress(BucketError, KafkaError):  # without an answer, the entries stay
-                is_whole_bucket = key[0] == ALL_TOPICS.bytes
-                found = await (self._check_bucket(entries) if is_whole_bucket else self._check(key, entries))
+                is_bucket_wide = key[0] == ALL_TOPICS.bytes
+                found = await (self._check_bucket(entries) if is_bucket_wide else self._check(key, entries))
                 if with_findings((), found) != with_findings((), entries):
                     checked += entries
                     left += found
@@ -115,13 +115,13 @@ class Mender(Part):
         """Ask to lead each partition whose lost records are on this disk, and not on the leader's."""
         for entry in self._damage.recorded:
             key, own_id = (entry.topic_id.bytes, entry.partition), self._access.base.identity.node_id
-            replica, partition = (
-                self._access.base.replicas.by_key(key),
-                self._access.image.topics.partition(*key),
-            )
+            replica = self._access.base.replicas.by_key(key)
+            partition = self._access.image.topics.partition(*key)
             if replica is None or partition is None or partition.leader == own_id:
                 continue
-            if own_id in partition.isr and _offloaded_end(replica) <= entry.start_offset < entry.leader_start:
+            is_on_this_disk = _offloaded_end(replica) <= entry.start_offset
+            has_left_the_leader = entry.start_offset < entry.leader_start
+            if own_id in partition.isr and is_on_this_disk and has_left_the_leader:
                 await self._calls.command(
                     LeadForRepair(entry.topic_id, entry.partition, partition.partition_epoch, own_id)
                 )
@@ -141,7 +141,7 @@ class Mender(Part):
             Events("broker").info("bucket.mended", url=url)
 
     async def _check_bucket(self, entries: Sequence[BucketDamage]) -> Sequence[BucketDamage]:
-        """The entries that replace an entry for the whole bucket. Other objects may be lost as well."""
+        """The entries that replace an entry for the entire bucket. Other objects may be lost as well."""
         findings = await check_catalogs(self._access, self._calls)
         if findings:
             return findings

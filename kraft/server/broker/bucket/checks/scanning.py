@@ -1,7 +1,7 @@
 """Compares the bucket with the newest catalog. Each coroutine raises BucketError if the store fails.
 
-A scan costs a listing and the index pages. The listing shows each object that is missing or cut. Only a
-download shows a changed bit, so a scan can also download a range of the backup's bytes.
+A scan costs a listing and the index pages. The listing shows each object that is missing or truncated. Only
+a download shows a changed bit, so a scan can also download a range of the backup's bytes.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from kraft.server.object_store.verification import BAD_OBJECT, Fault, Piece, che
 from kraft.server.stepping.pace import in_turns
 from logstore.remote.extents import Extent
 from logstore.remote.remote_log import RemoteLog
-from metadata.bucket_damage import whole_bucket_damage
+from metadata.bucket_damage import bucket_wide_damage
 from metadata.records import BucketDamage
 from replication.backups.names import DATA, data_number
 from replication.backups.rounds import origins
@@ -33,12 +33,12 @@ async def check_catalogs(access: BucketAccess, calls: Calls) -> list[BucketDamag
     try:
         await access.check_marker()
     except MissingMarkerError as error:
-        return [whole_bucket_damage("", str(error))]
+        return [bucket_wide_damage("", str(error))]
     for name in dict.fromkeys(filter(None, (bucket.catalog, bucket.restore_point))):
         try:
             await read_catalog(await access.open(bucket.url), name)
         except BAD_OBJECT as error:
-            finding = whole_bucket_damage(name, str(error))
+            finding = bucket_wide_damage(name, str(error))
             current = (await calls.confirmed_image()).bucket  # an older catalog may have expired
             if name == current.catalog:
                 return [finding]

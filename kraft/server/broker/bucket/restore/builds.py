@@ -67,9 +67,8 @@ class LogBuilds(Part):
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Look for work. The broker publishes an image after each attempt to open logs, so none is missed."""
         if delta.old.configs.cluster_defaults != delta.new.configs.cluster_defaults:
-            for job in (
-                self._jobs.values()
-            ):  # retry now: the operator may soon overwrite restore.skip.damaged.topics
+            # Retry now: the operator may soon overwrite restore.skip.damaged.topics.
+            for job in self._jobs.values():
                 job.backoff.reset()
                 job.retry_at = 0.0
         if self._base.replicas.unbuilt:
@@ -89,16 +88,16 @@ class LogBuilds(Part):
 
     async def _build_all(self) -> None:
         unbuilt, now = self._base.replicas.unbuilt, self._base.clock.monotonic
-        told_at, told = now(), 0
+        logged_at, logged = now(), 0
         while unbuilt or self._jobs:
             # A coordinator would take a topic that is not imported yet for deleted.
             if not self._base.metadata.image.restore.is_pending and not self._base.replicas.has_unopened_logs:
                 self._review(now())
-            if now() >= told_at + PROGRESS_INTERVAL:
+            if now() >= logged_at + PROGRESS_INTERVAL:
                 done = self._downloaded + sum(job.build.done for job in self._jobs.values())
-                if done + len(unbuilt) != told:
+                if done + len(unbuilt) != logged:
                     Events("restore").info("restore.progress", downloaded_bytes=done, logs_left=len(unbuilt))
-                told_at, told = now(), done + len(unbuilt)
+                logged_at, logged = now(), done + len(unbuilt)
             await asyncio.sleep(REVIEW_INTERVAL * (1 + len(unbuilt) // MANY_LOGS))
         self._sources.clear()
         self._downloaded = 0

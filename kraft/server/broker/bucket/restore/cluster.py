@@ -114,10 +114,8 @@ class ClusterRestore:
     async def _open(self) -> tuple[str, OpenedPoint]:
         begun, value = self._base.metadata.image.restore, self._base.configuration.value
         store = await self._access.open(begun.url or self._url)
-        names, point = (
-            await list_catalogs(store, with_kept=True),
-            begun.catalog or str(value(RESTORE_POINT) or ""),
-        )
+        names = await list_catalogs(store, with_kept=True)
+        point = begun.catalog or str(value(RESTORE_POINT) or "")
         name = CatalogName.parse(point)
         if name is None and point and number_in(point) is None:  # the command line resolves times
             raise BucketError(f"{RESTORE_POINT} is not the number of a restore point")

@@ -1,6 +1,6 @@
 """Gives away the leadership of a restored partition whose log does not fit on this broker.
 
-The followers would otherwise wait with their whole logs, and no reassignment could end.
+The followers would otherwise wait with their finished logs, and no reassignment could end.
 """
 
 from __future__ import annotations

@@ -50,7 +50,7 @@ class BuildReports(Part):
         were_restoring = self._restoring
         self._topics = image.topics
         self._restoring = {
-            each.topic_id for each in image.topics if each.restored and each.restored.needs_logs
+            topic.topic_id for topic in image.topics if topic.restored and topic.restored.needs_logs
         }
         self._ended += sum(topic_id in image.topics.by_id for topic_id in were_restoring - self._restoring)
         if self._restoring:
@@ -66,14 +66,14 @@ class BuildReports(Part):
             await self._due.wait()
             while self._restoring:
                 found = [
-                    report async for it in in_turns(base.replicas, base.clock) if (report := self._report(it))
+                    report
+                    async for replica in in_turns(base.replicas, base.clock)
+                    if (report := self._report(replica))
                 ]
                 with contextlib.suppress(KafkaError):  # the next report repeats this one
                     for at in range(0, len(found), ITEMS_PER_STEP):
-                        some, now_ms = (
-                            tuple(found[at : at + ITEMS_PER_STEP]),
-                            base.directories.expiry.now_ms(),
-                        )
+                        some = tuple(found[at : at + ITEMS_PER_STEP])
+                        now_ms = base.directories.expiry.now_ms()
                         await base.controller.call(ReportBuiltLogs(some, now_ms), TIMEOUT)
                 await asyncio.sleep(INTERVAL * (1 + len(base.replicas) // MANY_LOGS))
             self._due.clear()
@@ -92,5 +92,5 @@ class BuildReports(Part):
         is_running_follower_lacking = any(image.is_active(broker) for broker in lacking)
         if is_in_sync_follower_lacking or (waits_for_all_followers and is_running_follower_lacking):
             return None
-        built = tuple(each for each in role.replicas if each not in lacking)
+        built = tuple(broker for broker in role.replicas if broker not in lacking)
         return BuiltPartition(topic.topic_id, replica.index, replica.partition_epoch, built)

@@ -63,7 +63,7 @@ class RestoreSource:
         async with self._scanning:
             if self._mirrored is None:
                 image = await asyncio.to_thread(metadata_of, await self.catalog(), None)
-                self._mirrored = frozenset(each.topic_id for each in image.topics if each.is_read_only)
+                self._mirrored = frozenset(topic.topic_id for topic in image.topics if topic.is_read_only)
             return topic_id in self._mirrored
 
     async def read(self, extent: Extent, *, skips: bool) -> Buffer | None:
@@ -81,12 +81,14 @@ class RestoreSource:
         """The remote segments that end after `offset`, with their bytes. A skipped span may be a page."""
         waiting = deque(spans)
         reads: deque[tuple[Span, asyncio.Task[Buffer | None]]] = deque()
-        if is_large := sum(each.size for each in spans if each.next_offset > offset) > LARGE_BYTES:
+        is_large = sum(span.size for span in spans if span.next_offset > offset) > LARGE_BYTES
+        if is_large:
             await self._large.acquire()
         try:
             while waiting or reads:
                 if waiting and _has_room([span for span, _ in reads]):
-                    if (span := waiting.popleft()).next_offset > offset:
+                    span = waiting.popleft()
+                    if span.next_offset > offset:
                         reads.append((span, asyncio.create_task(self.read(span.content, skips=skips))))
                     continue
                 span, data = reads[0][0], await reads[0][1]
@@ -138,7 +140,7 @@ class RestoreSource:
 
 def _has_room(reading: Sequence[Span]) -> bool:
     """Whether another read may begin. An index page ends the reading ahead: its spans must come next."""
-    is_full = len(reading) >= READS_AHEAD or sum(each.content.size for each in reading) >= BYTES_AHEAD
+    is_full = len(reading) >= READS_AHEAD or sum(span.content.size for span in reading) >= BYTES_AHEAD
     awaits_index_page = bool(reading) and reading[-1].height > 0
     return not is_full and not awaits_index_page
 

@@ -31,7 +31,7 @@ TIMEOUT: Final = 15.0
 
 
 class TopicRestores:
-    """Answers one call at a time, since each call holds a catalog."""
+    """Answers one call at a time, since each call keeps a catalog in memory."""
 
     def __init__(self, access: BucketAccess) -> None:
         self._access = access

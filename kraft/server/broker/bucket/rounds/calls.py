@@ -21,8 +21,8 @@ from kraft.server.transport.server.handlers import Handlers
 from logstore.remote.extents import BucketError
 from metadata.controller.commands.bucket_commands import BucketCommand, BucketReply, ConfirmMetadata
 from metadata.image import MetadataImage
-from replication.backups.cuts import PartitionCut
 from replication.backups.moments import Notes
+from replication.backups.partition_snapshots import PartitionSnapshot
 from replication.backups.rounds import Lag
 
 A = TypeVar("A")
@@ -60,7 +60,8 @@ class Upload(msgspec.Struct, frozen=True):
     """Uploads for the catalog `number`."""
 
     number: int
-    cuts: dict[TopicIdPartition, PartitionCut]
+    partitions: dict[TopicIdPartition, PartitionSnapshot] = msgspec.field(name="cuts")
+    """Nodes of all releases know this field by its first name."""
 
 
 class Uploads(msgspec.Struct, frozen=True):
@@ -159,8 +160,8 @@ class Calls(Part):
                 failures[broker_id] = error.message or error.code.name
 
         async with asyncio.TaskGroup() as group:
-            for each in sorted(arguments):
-                group.create_task(ask(each))
+            for asked_id in sorted(arguments):
+                group.create_task(ask(asked_id))
         return replies, failures
 
     async def command(self, command: BucketCommand) -> MetadataImage:
@@ -183,4 +184,4 @@ class Calls(Part):
 
 def serving_brokers(image: MetadataImage) -> list[int]:
     """The brokers that may lead."""
-    return sorted(each.broker_id for each in image.brokers.values() if not each.fenced)
+    return sorted(broker.broker_id for broker in image.brokers.values() if not broker.fenced)

@@ -35,8 +35,8 @@ class CatalogRoom:
         """Whether the last round needed a placeholder."""
 
     @contextlib.asynccontextmanager
-    async def held(self, number: int, before: Catalog | None) -> AsyncIterator[bool]:
-        """Hold the room during the uploads. Gives False if not even the placeholder fits."""
+    async def set_aside(self, number: int, before: Catalog | None) -> AsyncIterator[bool]:
+        """Occupy the room during the uploads. Gives False if not even the placeholder fits."""
         base, size = self._access.base, self._needed_bytes
         kept_from_ms = base.directories.expiry.now_ms() - base.configuration.current(
             self._access.image, BACKUP_RETENTION

@@ -43,10 +43,8 @@ class Claiming(Part):
                 problem = await self._settle()
                 backoff.reset()
             except (BucketError, KafkaError) as error:
-                problem, pause = (
-                    error.message if isinstance(error, KafkaError) else str(error),
-                    backoff.next(),
-                )
+                problem = error.message if isinstance(error, KafkaError) else str(error)
+                pause = backoff.next()
             # A new cluster gets its level when the last controller has started.
             is_early = FOUNDING in self._access.image.features and now() < began + FOUNDING_WAIT
             self._access.note_problem(STORE_URL, None if is_early else problem)

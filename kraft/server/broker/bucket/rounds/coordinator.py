@@ -14,7 +14,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.backups import CreatedBackup
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import CREATE, REPORT, Calls, Outcome, serving_brokers
-from kraft.server.broker.bucket.rounds.round import Result, Rounds
+from kraft.server.broker.bucket.rounds.round import Result, RoundRunner
 from kraft.server.broker.bucket.rounds.status import STATUS_TIMEOUT, restore_point
 from kraft.server.broker.bucket.upkeep.repacking import Repacking
 from kraft.server.broker.part import Part, Stage
@@ -70,7 +70,11 @@ class BackupCoordinator(Part):
 
 
 class Tenure:
-    """The time of one coordinator with one bucket. Tickets count the requests for a restore point."""
+    """The time in which this broker coordinates one bucket. Schedules the rounds.
+
+    Each request for a restore point gets the next number, and its caller repeats that number in a ticket
+    until the request is served. One successful round serves all requests that came before its first attempt.
+    """
 
     def __init__(self, access: BucketAccess, calls: Calls, repacking: Repacking) -> None:
         self._woken = asyncio.Event()
@@ -78,9 +82,14 @@ class Tenure:
         self._access = access
         self._calls = calls
         self._now = access.base.clock.monotonic
-        self._rounds = Rounds(access, calls, repacking)
+        self._rounds = RoundRunner(access, calls, repacking)
         self._token = access.token()
-        self._asked = self._serving = self._served = 0
+        self._asked = 0
+        """The number of the last request."""
+        self._serving = 0
+        """The last request that the current attempts will serve."""
+        self._served = 0
+        """The last request that has its restore point."""
         self._asked_at = -inf
         self._asked_before_round = 0
         self._round_ended = asyncio.Condition()
@@ -98,9 +107,11 @@ class Tenure:
     async def create(self, ticket: str) -> CreatedBackup:
         """Wait a little for the ticket's restore point. Another tenure's ticket counts as a new request."""
         token, _, text = ticket.partition("-")
-        number = int(text) if token == self._token and text.isdecimal() and len(text) < 20 else 0
+        is_own_ticket = token == self._token and text.isdecimal() and len(text) < 20
+        number = int(text) if is_own_ticket else 0
         if not 0 < number <= self._asked:
-            number = self._asked = self._asked + 1
+            self._asked += 1
+            number = self._asked
         self._asked_at = self._now()
         self._woken.set()
         with contextlib.suppress(TimeoutError):
@@ -120,7 +131,8 @@ class Tenure:
             while True:
                 began = self._now()
                 result = await self._serve(began)
-                if result.has_backlog or (result.is_current and not result.lags):
+                has_succeeded = result.is_current and not result.lags
+                if has_succeeded or result.has_backlog:
                     backoff.reset()
                     await self._rest(began, 0.0 if result.has_backlog else None)
                 else:
@@ -129,7 +141,8 @@ class Tenure:
             self._note({}, {})
 
     async def _serve(self, began: float) -> Result:
-        is_asked, self._has_new_broker = self._is_asked, False
+        is_asked = self._is_asked
+        self._has_new_broker = False
         self._asked_before_round = self._asked
         if self._serving == self._served:  # until then, later requests must not move the awaited log ends
             self._serving = self._asked
@@ -183,5 +196,6 @@ class Tenure:
         )
         if retry_after is not None:
             return min(retry_after, max(interval, CREATE_WAIT))
-        # A restore point is as old as its round was long, and ages until the next round has ended.
+        # A point is one round old when it is stored, and serves until the next round has ended. With an
+        # interval of 30 s and rounds of 5 s, a pause of 20 s keeps the backup's age within the interval.
         return max(interval - 2 * duration, interval / 10)

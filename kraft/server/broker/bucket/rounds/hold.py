@@ -1,4 +1,4 @@
-"""Holds a broker's high watermarks for a cut. Appends and replication go on meanwhile."""
+"""Holds a broker's high watermarks for a snapshot point. Appends and replication go on meanwhile."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class WatermarkHold:
     def begin(self, token: str, limit: float) -> Moment:
         """Hold, and let no record wait longer than `limit` seconds. Raises KafkaError during another hold."""
         if self._held is not None:
-            raise KafkaError(ErrorCode.OPERATION_NOT_ATTEMPTED, "another cut is under way")
+            raise KafkaError(ErrorCode.OPERATION_NOT_ATTEMPTED, "another snapshot point is under way")
         self._replicas.outbox.holds.place(self._commits)
         self._held = _Held(token, Moment(self._replicas), limit, self._clock.monotonic())
         asyncio.get_running_loop().call_later(limit, self._check, self._held)

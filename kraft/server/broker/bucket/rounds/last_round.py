@@ -6,7 +6,7 @@
    topic delays nothing. At the latest, the wait ends after `backup.last.round.timeout.ms`.
 4. The log event `backup.incomplete` names the records that are still missing. The end itself never fails.
 
-A broker that stops cannot know whether the whole cluster stops. It waits for the partitions of all brokers,
+A broker that stops cannot know whether the entire cluster stops. It waits for the partitions of all brokers,
 since the other brokers may need it for their round: as the backup coordinator, or as a voter.
 """
 
@@ -30,8 +30,8 @@ from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import LAST_ROUND_TIMEOUT
 from metadata.image import TopicImage
 from replication.backups.catalog import Catalog
-from replication.backups.cuts import PartitionCut
 from replication.backups.moments import Obstacle, judge
+from replication.backups.partition_snapshots import PartitionSnapshot
 from replication.backups.rounds import coordinator_of
 
 POLL_TIMEOUT: Final = 1.5
@@ -45,7 +45,7 @@ NO_WAIT_FOR: Final = 30.0
 class _Committed(NamedTuple):
     """The partitions' committed offsets, and a reason for each partition whose offsets are unknown."""
 
-    known: dict[TopicIdPartition, PartitionCut]
+    known: dict[TopicIdPartition, PartitionSnapshot]
     unknown: dict[TopicIdPartition, str]
 
 
@@ -67,7 +67,7 @@ class LastRounds(Part):
         committed = await self._ask_leaders(topics)
 
         async def has_all(_: Catalog | None) -> bool:
-            return not any(self._missing(key, cut) for key, cut in committed.known.items())
+            return not any(self._missing(key, snapshot) for key, snapshot in committed.known.items())
 
         now = self._base.clock.monotonic()
         has_no_new_catalog = self._access.image.bucket.next_number == self._stalled_number
@@ -82,12 +82,14 @@ class LastRounds(Part):
         return lines
 
     async def before_stop(self) -> None:
-        """Wait for the records and the metadata of the whole cluster."""
+        """Wait for the records and the metadata of the entire cluster."""
         deadline = self._deadline(inf)
         committed = await self._ask_leaders(list(self._access.image.topics))
 
         async def has_all(catalog: Catalog | None) -> bool:
-            if catalog is None or any(self._missing(key, cut) for key, cut in committed.known.items()):
+            if catalog is None or any(
+                self._missing(key, snapshot) for key, snapshot in committed.known.items()
+            ):
                 return False
             access = self._access
             if catalog.authority != await authority_to_save(access, catalog):
@@ -109,8 +111,10 @@ class LastRounds(Part):
             partition = image.topics.partition(*replica.key)
             if partition is None or (partition.has_leader and partition.leader != local_id):
                 continue
-            cut = PartitionCut(replica.leader_epoch, replica.log.start_offset, replica.high_watermark)
-            if records := self._missing(replica.key, cut):
+            snapshot = PartitionSnapshot(
+                replica.leader_epoch, replica.log.start_offset, replica.high_watermark
+            )
+            if records := self._missing(replica.key, snapshot):
                 missing[replica.topic] = missing.get(replica.topic, 0) + records
         if missing:
             self._events.warning(
@@ -133,13 +137,13 @@ class LastRounds(Part):
         polls = dict.fromkeys(asked, Poll(image.offset, self._access.token()))
         replies, _ = await self._calls.ask_each(POLL, polls, POLL_TIMEOUT)
         notes = {broker_id: reply.notes for broker_id, reply in replies.items()}
-        cut = await self._base.turns.finish(judge(image, notes, notes))
-        obstacles = cut.behind | {
+        snapshot = await self._base.turns.finish(judge(image, notes, held=notes.keys()))
+        obstacles = snapshot.behind | {
             key: Obstacle.UNCOMMITTED for reply in replies.values() for key in reply.uncommitted
         }
         committed = _Committed({}, {})
-        for cuts in cut.by_leader.values():
-            committed.known.update((key, found) for key, found in cuts.items() if key[0] in topic_ids)
+        for snapshots in snapshot.by_leader.values():
+            committed.known.update((key, found) for key, found in snapshots.items() if key[0] in topic_ids)
         for key, obstacle in obstacles.items():
             partition = image.topics.partition(*key)
             # A partition that is being restored has no records beyond those in the bucket.
@@ -147,7 +151,7 @@ class LastRounds(Part):
                 committed.unknown[key] = obstacle.value.format(partition.leader)
         return committed
 
-    def _missing(self, key: TopicIdPartition, cut: PartitionCut) -> int:
+    def _missing(self, key: TopicIdPartition, snapshot: PartitionSnapshot) -> int:
         """The committed offsets of a partition that the loaded catalog lacks."""
         catalog = self._access.catalog
         saved_topic = None if catalog is None else catalog.topics.get(key[0])
@@ -155,7 +159,7 @@ class LastRounds(Part):
             return 0  # the operator has left the topic out of the backup
         remote = self._access.remote_log(key)
         uploaded_end = 0 if remote is None else remote.end_offset
-        return max(0, cut.end_offset - max(uploaded_end, cut.start_offset))
+        return max(0, snapshot.end_offset - max(uploaded_end, snapshot.start_offset))
 
     def _describe_missing(self, topic: TopicImage, committed: _Committed) -> str:
         keys = [(topic.topic_id.bytes, index) for index in range(len(topic.partitions))]

@@ -38,7 +38,9 @@ async def remains_of(access: BucketAccess, name: str) -> Remains:
     if (catalog := access.catalog) is not None and str(catalog.name) == name:
         return Remains(await asyncio.to_thread(encode_catalog, catalog))
     heads: dict[TopicIdPartition, int] = {
-        each.key: each.log.local_start_offset for each in access.base.replicas if each.log.has_remote_head
+        replica.key: replica.log.local_start_offset
+        for replica in access.base.replicas
+        if replica.log.has_remote_head
     }
     return Remains(local_starts=heads)
 
@@ -56,7 +58,7 @@ async def earlier_catalog(access: BucketAccess, image: MetadataImage) -> Catalog
 def check_covers(earlier: Catalog | None, image: MetadataImage, remains: Mapping[int, Remains]) -> None:
     """Raise BucketError if going on from `earlier` could leave a gap in a tiered topic."""
     lost = f"{image.bucket.catalog} is damaged or missing. Put the object back, or"
-    for topic in (each for each in image.topics if is_tiered(image.configs.topic(each.name))):
+    for topic in (topic for topic in image.topics if is_tiered(image.configs.topic(topic.name))):
         for index, partition in enumerate(topic.partitions):
             key = topic.topic_id.bytes, index
             remote = earlier.remote_log(key) if earlier else None

@@ -31,8 +31,8 @@ from kraft.server.broker.bucket.rounds.lost_catalog import remains_of
 from kraft.server.broker.bucket.upload.uploader import PROBLEM, Uploader
 from kraft.server.broker.part import Part
 from metadata.delta import MetadataDelta
-from replication.backups.cuts import Uploaded
 from replication.backups.moments import Moment, Notes
+from replication.backups.partition_snapshots import Uploaded
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
@@ -86,36 +86,39 @@ class RoundMember(Part):
         return Polled(has_work, notes, uncommitted, now_ms, bool(self._access.secrets_key))
 
     async def _await_commits(self, ticket: str) -> list[TopicIdPartition]:
+        """Wait a little until the log ends of the ticket's first poll are committed. Returns the laggards.
+
+        With acks=1 a record is acknowledged before its commit, and a requested point must have it too.
+        """
         if ticket != self._ticket:
             self._ticket = ticket
             self._log_ends = [
-                (each, each.leader_epoch, each.log.end_offset)
-                for each in self._base.replicas
-                if isinstance(each.role, LeaderRole)
-                and each.high_watermark < each.log.end_offset
-                and each.settings.has_bucket
+                (replica, replica.leader_epoch, replica.log.end_offset)
+                for replica in self._base.replicas
+                if isinstance(replica.role, LeaderRole)
+                and replica.high_watermark < replica.log.end_offset
+                and replica.settings.has_bucket
             ]
         for pause in COMMIT_PAUSES:
             if self._log_ends:
                 await asyncio.sleep(pause)
-            # The cut of a later epoch begins above all records that have survived the election.
+            # A later leader reports no offsets until it has committed all that has survived the election.
             self._log_ends = [
-                (each, epoch, end)
-                for each, epoch, end in self._log_ends
-                if isinstance(each.role, LeaderRole)
-                and each.leader_epoch == epoch
-                and each.high_watermark < end
+                (replica, epoch, end)
+                for replica, epoch, end in self._log_ends
+                if isinstance(replica.role, LeaderRole)
+                and replica.leader_epoch == epoch
+                and replica.high_watermark < end
             ]
-        return [each.key for each, _, _ in self._log_ends]
+        return [replica.key for replica, _, _ in self._log_ends]
 
     def _has_work(self, notes: Notes) -> Steps[bool]:
-        for key, cut in notes.cuts.items():
+        for key, snapshot in notes.partitions.items():
             replica = self._base.replicas.by_key(key)
-            if (
-                replica is None
-                or replica.leader_epoch != cut.leader_epoch
-                or self._uploader.has_work(replica)
-            ):
+            if replica is None:
+                return True
+            has_new_epoch = replica.leader_epoch != snapshot.leader_epoch
+            if has_new_epoch or self._uploader.has_work(replica):
                 return True
             yield
         return False
@@ -134,13 +137,13 @@ class RoundMember(Part):
             if self._access.image.bucket.next_number != upload.number:
                 raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "another round has ended meanwhile")
             url = self._access.image.bucket.url
-            uploaded = await self._uploader.upload(upload.number, upload.cuts, UPLOAD_BUDGET)
+            uploaded = await self._uploader.upload(upload.number, upload.partitions, UPLOAD_BUDGET)
             self._forget_failure(url)
         return await self._base.turns.finish(self._changes(upload, uploaded))
 
     def _changes(self, upload: Upload, uploaded: Mapping[TopicIdPartition, Uploaded]) -> Steps[Uploads]:
         changes, catalog = Uploads(), self._access.catalog
-        for key in upload.cuts:
+        for key in upload.partitions:
             found = uploaded.get(key)
             if found is None or not found.is_complete:
                 changes.unfinished.append(key)

@@ -1,4 +1,13 @@
-"""One round: poll, cut, upload, put the catalog, commit. An idle cluster's round ends after the poll."""
+"""One round: the backup coordinator's attempt to write the next catalog. See docs/design/bucket.md.
+
+1. Poll the brokers. If nothing has changed since the last catalog, the round ends.
+2. Take a snapshot point: the high watermarks of all partitions at one moment.
+3. Let each leader upload its records up to that point.
+4. Put the catalog, which lists the uploaded objects.
+5. Let the controller commit the catalog's name.
+
+Throughout this module, `before` is the committed catalog that the new catalog follows.
+"""
 
 from __future__ import annotations
 
@@ -24,9 +33,9 @@ from kraft.server.broker.bucket.rounds.calls import (
     serving_brokers,
 )
 from kraft.server.broker.bucket.rounds.catalog_room import CatalogRoom
-from kraft.server.broker.bucket.rounds.cutter import Cutter
 from kraft.server.broker.bucket.rounds.lost_catalog import check_covers, earlier_catalog, is_lost
 from kraft.server.broker.bucket.rounds.member import UPLOAD_BUDGET
+from kraft.server.broker.bucket.rounds.snapshot_taker import SnapshotTaker
 from kraft.server.broker.bucket.rounds.takeover import adopt_newer_catalog
 from kraft.server.broker.bucket.upkeep.repacking import Repacked, Repacking
 from kraft.server.object_store.catalog_writing import encode_with_base
@@ -45,30 +54,30 @@ from replication.backups import rounds
 from replication.backups.catalog import Catalog, CatalogTopic, decode_catalog, encode_catalog
 from replication.backups.deleted_topics import deleted_topics
 from replication.backups.lineage import successor_mark
-from replication.backups.moments import Cut, Obstacle, judge
+from replication.backups.moments import Notes, Obstacle, SnapshotPoint, judge
 from replication.backups.names import CatalogName, data_name
 from replication.backups.topic_defaults import static_defaults
 
 UPLOAD_TIMEOUT: Final = UPLOAD_BUDGET + 155
-CUT_PAUSES: Final = (0.1, 0.4)
-"""Seconds before the further attempts at a cut that an election or a slow broker has spoilt."""
+SNAPSHOT_PAUSES: Final = (0.1, 0.4)
+"""Seconds before each new attempt at a snapshot point that an election or a slow broker has spoilt."""
 
 _REMOTE_LOG: Final = msgspec.msgpack.Decoder(RemoteLog)
 
 
 class Result(NamedTuple):
-    """With `is_current`, the restore point has all that was committed when the round began.
-
-    Without `lags`, the restore point also has all that was acknowledged before the ticket.
-    """
+    """The outcome of a round."""
 
     is_current: bool = False
+    """Whether the newest whole catalog has all that was committed when the round began."""
     lags: tuple[rounds.Lag, ...] = ()
+    """The partitions that are behind, or have not committed all that was acknowledged before the ticket."""
     has_backlog: bool = False
+    """Whether an upload has run out of time, so that the next round should begin at once."""
 
 
-class Rounds:
-    """The rounds of one coordinator."""
+class RoundRunner:
+    """Runs the rounds of one backup coordinator, one at a time."""
 
     def __init__(self, access: BucketAccess, calls: Calls, repacking: Repacking) -> None:
         self._access = access
@@ -76,9 +85,12 @@ class Rounds:
         self._calls = calls
         self._repacking = repacking
         self._room = CatalogRoom(access)
-        self._cutter = Cutter(access, calls)
+        self._snapshots = SnapshotTaker(access, calls)
         self._saved: tuple[CatalogName, str | None, object] | None = None
-        """A catalog, with the secrets key and the restorable metadata that it is known to match."""
+        """A catalog, with the secrets key and the restorable metadata that it is known to match.
+
+        A lost catalog has None for both. Nothing matches that, so the next round writes a new catalog.
+        """
         self._clock_error_ms = 0
         self._has_adopted = False
         self._least_number = 0
@@ -89,47 +101,66 @@ class Rounds:
         """The same for the brokers that have not replied."""
 
     async def run(self, ticket: str) -> Result:
-        """One round. Raises BucketError and KafkaError."""
+        """One round. A `ticket` means that somebody waits for the point. Raises BucketError, KafkaError."""
         access, finish = self._access, self._base.turns.finish
         self.problems, self.absences = {}, {}
-        if ticket:
+        if ticket:  # the point must have each change of the metadata from before the request
             await self._calls.command(ConfirmMetadata())
         await access.check_marker(again=bool(ticket))
         before = await self._predecessor()
         image = access.image
         polled = await self._poll(image, ticket)
         self._check_time(before)
-        has_work = any(each.has_work for each in polled.values())
+        has_uploads = any(reply.has_work for reply in polled.values())
+
+        # An idle cluster relies on its last catalog. With a reason for doubt, check that the object exists.
         has_silent_broker = len(polled) < len(serving_brokers(image))
         is_doubted = bool(ticket) or has_silent_broker or access.damage.names(image.bucket.catalog)
-        if before and is_doubted and not has_work and await is_lost(access, str(before.name)):
-            self._saved = before.name, None, None  # so the copy in memory gives a new catalog
-        notes = {each: reply.notes for each, reply in polled.items()}
-        cut, has_backlog = await finish(judge(image, notes, notes)), False
-        if (
-            before is None
-            or image.bucket.next_number < self._least_number
-            or image.bucket.next_number <= self._repacking.used_number
-            or has_work
-            or self._repacking.has_work
-            or rounds.completes(cut, before)
-            or not await self._has_metadata(before, image)
-        ):
-            cut, time_ms = await self._cutter.cut(notes)
-            for pause in CUT_PAUSES:
-                if rounds.may_pass(cut):
-                    await asyncio.sleep(pause)
-                    cut, time_ms = await self._cutter.cut(notes)
-            has_backlog = await self._save(before, image.bucket.next_number, cut, time_ms)
-        is_current = rounds.is_whole(cut, before)
-        waiting = (key for each in polled.values() for key in each.uncommitted)
-        cut.behind.update((key, Obstacle.UNCOMMITTED) for key in waiting if cut.image.topics.partition(*key))
-        return Result(is_current, await finish(rounds.lags(cut)), has_backlog)
+        if before and is_doubted and not has_uploads and await is_lost(access, str(before.name)):
+            self._saved = before.name, None, None
+
+        # The polled offsets are not from one moment. They only show whether a new catalog is worth a hold.
+        notes = {broker_id: reply.notes for broker_id, reply in polled.items()}
+        snapshot = await finish(judge(image, notes, held=notes.keys()))
+        has_backlog = False
+        number = image.bucket.next_number
+        has_work = has_uploads or self._repacking.has_work
+        if before is None or has_work or await self._needs_successor(before, number, snapshot):
+            snapshot, time_ms = await self._take_snapshot(notes)
+            has_backlog = await self._save(before, number, snapshot, time_ms)
+
+        is_current = rounds.is_whole(snapshot, before)
+        for reply in polled.values():
+            for key in reply.uncommitted:
+                if snapshot.image.topics.partition(*key):
+                    snapshot.behind[key] = Obstacle.UNCOMMITTED
+        return Result(is_current, await finish(rounds.lags(snapshot)), has_backlog)
+
+    async def _needs_successor(self, before: Catalog, number: int, snapshot: SnapshotPoint) -> bool:
+        """Whether the catalog `number` is needed even if no remote log has changed."""
+        # A restore takes the highest number, which must be this cluster's and not a clone's.
+        is_below_clone = number < self._least_number
+        # The objects of a kept point can expire only once a catalog has their number.
+        is_used_by_kept_point = number <= self._repacking.used_number
+        if is_below_clone or is_used_by_kept_point or rounds.is_newly_whole(snapshot, before):
+            return True
+        return not await self._has_metadata(before, snapshot.image)
+
+    async def _take_snapshot(self, polled: Mapping[int, Notes]) -> tuple[SnapshotPoint, int]:
+        """A snapshot point and its time. Tries again if only a brief obstacle would make it partial."""
+        snapshot, time_ms = await self._snapshots.take(polled)
+        for pause in SNAPSHOT_PAUSES:
+            if rounds.is_worth_retaking(snapshot):
+                await asyncio.sleep(pause)
+                snapshot, time_ms = await self._snapshots.take(polled)
+        return snapshot, time_ms
 
     async def _predecessor(self) -> Catalog | None:
+        """The catalog from which this round goes on: the committed one, or a substitute if that is lost."""
         access = self._access
         if not self._has_adopted:
-            self._least_number, self._has_adopted = await adopt_newer_catalog(access, self._calls), True
+            self._least_number = await adopt_newer_catalog(access, self._calls)
+            self._has_adopted = True
         image = access.image
         try:
             return await access.current_catalog()
@@ -141,19 +172,22 @@ class Rounds:
         return await access.current_catalog()
 
     async def _replace_lost(self, image: MetadataImage) -> None:
-        """See `lost_catalog`."""
+        """Find a substitute for the committed catalog, by the three cases of `lost_catalog`."""
         lost, number, finish = image.bucket.catalog, image.bucket.next_number, self._base.turns.finish
         remains, _ = await self._calls.ask_each(REMAINS, dict.fromkeys(serving_brokers(image), lost))
-        if data := next((each.catalog for each in remains.values() if each.catalog), None):
-            self._access.offer(copy := await asyncio.to_thread(decode_catalog, lost, data))
+        copies = [reply.catalog for reply in remains.values() if reply.catalog]
+        if copies:
+            copy = await asyncio.to_thread(decode_catalog, lost, copies[0])
+            self._access.offer(copy)
             self._saved = copy.name, None, None
-        elif dependent_topic(image) is None:
-            await self._calls.command(CommitCatalog(number, "", number + 1))
-        else:
-            check_covers(earlier := await earlier_catalog(self._access, image), image, remains)
-            cut = await finish(judge(image, {}, ()))
+        elif dependent_topic(image) is None:  # without a catalog, all logs are uploaded again
+            await self._calls.command(CommitCatalog(expected=number, catalog="", next_number=number + 1))
+        else:  # a partial catalog repeats the earlier remote logs, and has each partition behind
+            earlier = await earlier_catalog(self._access, image)
+            check_covers(earlier, image, remains)
+            snapshot = await finish(judge(image, {}, ()))
             remote_log = earlier.remote_log if earlier else lambda _: None
-            topics = await finish(rounds.catalog_topics(cut, earlier, remote_log))
+            topics = await finish(rounds.catalog_topics(snapshot, earlier, remote_log))
             time_ms = earlier.name.time_ms if earlier else self._base.directories.expiry.now_ms()
             await self._write(
                 earlier, CatalogName(number, time_ms, self._access.token(), False), image, topics
@@ -164,17 +198,22 @@ class Rounds:
         polled, failures = await self._calls.ask_each(POLL, polls)
         self._note_failures(failures)
         now_ms = self._base.directories.expiry.now_ms()
-        leads = {image.brokers[each].machine: reply.now_ms - now_ms for each, reply in polled.items()}
+        leads = {
+            image.brokers[broker_id].machine: reply.now_ms - now_ms for broker_id, reply in polled.items()
+        }
         self._clock_error_ms = rounds.clock_error_ms(list(leads.values()))
-        if not self._access.secrets_key and any(each.has_secrets_key for each in polled.values()):
+        if not self._access.secrets_key and any(reply.has_secrets_key for reply in polled.values()):
             self.problems["secrets"] = f"this broker writes the catalogs, and lacks the others' {SECRETS_KEY}"
         return polled
 
     def _note_failures(self, failures: Mapping[int, str]) -> None:
-        for each, cause in sorted(failures.items()):
-            self.absences[f"broker {each}"] = f"broker {each} does not take part in the backup: {cause}"
+        for broker_id, cause in sorted(failures.items()):
+            self.absences[f"broker {broker_id}"] = (
+                f"broker {broker_id} does not take part in the backup: {cause}"
+            )
 
     async def _has_metadata(self, catalog: Catalog, image: MetadataImage) -> bool:
+        """Whether the catalog has all settings that a catalog of `image` would have."""
         if catalog.defaults != static_defaults(self._base.configuration.layers(image)):
             return False
         if catalog.authority != await authority_to_save(self._access, catalog):
@@ -186,56 +225,62 @@ class Rounds:
             self._saved = wanted
         return self._saved == wanted
 
-    async def _save(self, before: Catalog | None, number: int, cut: Cut, time_ms: int) -> bool:
-        """Upload, and write the catalog if it has news. Returns whether only the time was too short."""
+    async def _save(self, before: Catalog | None, number: int, snapshot: SnapshotPoint, time_ms: int) -> bool:
+        """Upload up to the snapshot point, and write the catalog `number` unless it would repeat `before`.
+
+        Returns whether a backlog is left: some log has made progress, and was still unfinished when the
+        upload's time ran out. An upload that fails outright is no backlog, and is retried after a pause.
+        """
         began = self._base.clock.monotonic()
-        async with self._room.held(number, before) as has_room:
-            logs = await self._upload(number, cut) if has_room else self._skip_upload(cut)
+        async with self._room.set_aside(number, before) as has_room:
+            logs = await self._upload(number, snapshot) if has_room else self._skip_upload(snapshot)
             is_late = self._base.clock.monotonic() - began >= UPLOAD_BUDGET
             topics = await self._base.turns.finish(
-                rounds.catalog_topics(cut, before, lambda key: logs.get(key) or self._access.remote_log(key))
+                rounds.catalog_topics(
+                    snapshot, before, lambda key: logs.get(key) or self._access.remote_log(key)
+                )
             )
             repacked = await self._repacking.step(number, topics) if has_room else Repacked(topics)
         topics = repacked.topics
         # Only a catalog of this number lets the objects of a failed upload expire, which may fill the bucket.
-        may_have_orphans = self._room.was_held and Obstacle.NOT_UPLOADED in cut.behind.values()
+        may_have_orphans = self._room.was_held and Obstacle.NOT_UPLOADED in snapshot.behind.values()
+        has_new_logs = rounds.has_progress(before, topics)
+        frees_room = not has_room  # the catalog lets the objects of the failed attempts expire
         if (
             before is None
-            or number < self._least_number
-            or number <= self._repacking.used_number
-            or may_have_orphans
-            or rounds.has_progress(before, topics)
-            or rounds.completes(cut, before)
-            or not await self._has_metadata(before, cut.image)
+            or has_new_logs
+            or frees_room
+            or await self._needs_successor(before, number, snapshot)
         ):
             name = CatalogName(
-                number, self._time(before, time_ms), self._access.token(), rounds.is_whole(cut, before)
+                number, self._time(before, time_ms), self._access.token(), rounds.is_whole(snapshot, before)
             )
-            await self._write(before, name, cut.image, topics)
+            await self._write(before, name, snapshot.image, topics)
             if before is not None:
-                _report_dropped_records(before, logs, cut.image)
+                _report_dropped_records(before, logs, snapshot.image)
         self._repacking.confirm(repacked)
-        return is_late and any(cut.behind.get(key) is Obstacle.NOT_UPLOADED for key in logs)
+        return is_late and any(snapshot.behind.get(key) is Obstacle.NOT_UPLOADED for key in logs)
 
-    def _skip_upload(self, cut: Cut) -> dict[TopicIdPartition, RemoteLog]:
+    def _skip_upload(self, snapshot: SnapshotPoint) -> dict[TopicIdPartition, RemoteLog]:
         """Leave the last free bytes to the catalog, which may drop a deleted topic."""
-        self.problems["room"] = f"{cut.image.bucket.url} is full, so nothing is uploaded"
-        for cuts in cut.by_leader.values():
-            cut.behind.update(dict.fromkeys(cuts, Obstacle.NOT_UPLOADED))
+        self.problems["room"] = f"{snapshot.image.bucket.url} is full, so nothing is uploaded"
+        for snapshots in snapshot.by_leader.values():
+            snapshot.behind.update(dict.fromkeys(snapshots, Obstacle.NOT_UPLOADED))
         return {}
 
-    async def _upload(self, number: int, cut: Cut) -> dict[TopicIdPartition, RemoteLog]:
+    async def _upload(self, number: int, snapshot: SnapshotPoint) -> dict[TopicIdPartition, RemoteLog]:
         """The changed remote logs. Adds the unfinished partitions to those that are behind."""
-        uploads = {each: Upload(number, cuts) for each, cuts in cut.by_leader.items()}
+        uploads = {leader: Upload(number, snapshots) for leader, snapshots in snapshot.by_leader.items()}
         replies, failures = await self._calls.ask_each(UPLOAD, uploads, UPLOAD_TIMEOUT)
         self._note_failures(failures)
-        for each, cuts in cut.by_leader.items():
-            unfinished = replies[each].unfinished if each in replies else cuts
-            cut.behind.update(dict.fromkeys(unfinished, Obstacle.NOT_UPLOADED))
-        encoded = (item for each in replies.values() for item in each.logs.items())
+        for leader, snapshots in snapshot.by_leader.items():
+            unfinished = replies[leader].unfinished if leader in replies else snapshots
+            snapshot.behind.update(dict.fromkeys(unfinished, Obstacle.NOT_UPLOADED))
+        encoded = (item for reply in replies.values() for item in reply.logs.items())
         return {key: _REMOTE_LOG.decode(data) async for key, data in in_turns(encoded, self._base.clock)}
 
     def _time(self, before: Catalog | None, own_ms: int) -> int:
+        """The catalog's time: that of most brokers' clocks, and always after the predecessor's time."""
         return max(own_ms - self._clock_error_ms, before.name.time_ms + 1 if before else 0)
 
     def _check_time(self, before: Catalog | None) -> None:
@@ -254,8 +299,10 @@ class Rounds:
         image: MetadataImage,
         topics: dict[bytes, CatalogTopic],
     ) -> None:
+        """Put a catalog, and commit it. Its number skips past the catalogs of a clone, if there are any."""
         access, key = self._access, self._access.secrets_key
-        expected, token = name.number, successor_mark(image.bucket) + name.token
+        expected = name.number
+        token = successor_mark(image.bucket) + name.token
         name = name._replace(number=max(expected, self._least_number), token=token)
         saved = rounds.without_pending(image, topics)
         metadata, secrets = await asyncio.to_thread(split_metadata, saved, key)
@@ -270,15 +317,23 @@ class Rounds:
         store = await access.store()
         async with self._room.storing(catalog):
             catalog, data = await self._encode(catalog, before, image)
-        point, revives = str(name) if name.is_whole else "", rounds.revives(image, before, catalog)
-        # Expiry must not take a skipped catalog for this catalog's ancestor.
-        revives |= name.number != expected or (
-            before is not None and str(before.name) != image.bucket.catalog
+        # Expiry assumes that a catalog needs only the old objects that the preceding number needs too. Each
+        # exception is a revival, whose objects expiry looks up separately.
+        skips_numbers = name.number != expected
+        follows_earlier_catalog = before is not None and str(before.name) != image.bucket.catalog
+        is_revival = (
+            rounds.adds_restored_log(image, before, catalog) or skips_numbers or follows_earlier_catalog
         )
         commit = CommitCatalog(
-            expected, str(name), name.number + 1, point, revives, image.bucket.expired_below
+            expected=expected,
+            catalog=str(name),
+            next_number=name.number + 1,
+            restore_point=str(name) if name.is_whole else "",
+            revives=is_revival,
+            expired_below=image.bucket.expired_below,
         )
-        # Readers trust each stored catalog, and the uploads rest on the predecessor of this number.
+        # A restore may choose any stored catalog, committed or not. So check before the put that the commit
+        # can still succeed: if another round has won, the objects of `before` may be about to expire.
         check_commit(await self._calls.command(ConfirmMetadata()), commit)
         async with self._room.storing(catalog):
             await store.put(str(name), data)
@@ -315,12 +370,10 @@ def _report_dropped_records(
     """Name the restore point with the tiered records that a stale leader's log has replaced."""
     for key, new in logs.items():
         old, topic = before.remote_log(key), image.topics.find(key[0])
-        if (
-            old is None
-            or topic is None
-            or topic.mirrored is not None
-            or not is_tiered(image.configs.topic(topic.name))
-        ):
+        if old is None or topic is None:
+            continue
+        is_mirrored = topic.mirrored is not None  # a mirror truncates its copy on purpose
+        if is_mirrored or not is_tiered(image.configs.topic(topic.name)):
             continue
         if old.epochs == new.epochs and old.end_offset <= new.end_offset:  # the usual case
             continue

@@ -73,15 +73,12 @@ class BackupState:
 
     async def _note(self, outcome: Outcome) -> None:
         now, self._lags = self._base.clock.monotonic(), outcome.lags
+        is_log_due = now >= self._log_at and bool(self._lags)
         if outcome.age is not None:
             self._current_at, self._log_at = now - outcome.age, inf
         elif self._log_at == inf:
             self._log_at = now + LOG_AFTER
-        elif (
-            now >= self._log_at
-            and self._lags
-            and is_coordinator(self._access.image, self._base.identity.node_id)
-        ):
+        elif is_log_due and is_coordinator(self._access.image, self._base.identity.node_id):
             self._log_at = now + LOG_EVERY
             Events("broker").warning("backup.behind", reason=self._lags[0].line())
 
@@ -150,7 +147,8 @@ class BackupState:
                 size += log.size
                 yield
             origin = restored.urls[0] if restored and restored.urls[0] != image.bucket.url else None
-            behind, is_restoring = len(found.behind) if found else 0, bool(restored and restored.needs_logs)
+            behind = len(found.behind) if found else 0
+            is_restoring = bool(restored and restored.needs_logs)
             left_out = is_left_out(image.configs.topic(topic.name))
             topics.append(TopicInBucket(topic.name, size, behind, is_restoring, origin, is_left_out=left_out))
         return topics

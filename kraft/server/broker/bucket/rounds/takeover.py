@@ -20,15 +20,21 @@ async def adopt_newer_catalog(access: BucketAccess, calls: Calls) -> int:
     A clone's catalogs are not adopted. The result is then the first number beyond them, and otherwise 0.
     """
     bucket = access.image.bucket
-    newer = [each for each in await list_catalogs(await access.store()) if each.number >= bucket.next_number]
+    newer = [name for name in await list_catalogs(await access.store()) if name.number >= bucket.next_number]
     if not newer:
         return 0
     if is_overtaken(newer, bucket):
         return newer[-1].number + 1
-    newest, point = newer[-1], next((str(each) for each in reversed(newer) if each.is_whole), "")
-    # The lost commits may have revived objects.
-    await calls.command(
-        CommitCatalog(bucket.next_number, str(newest), newest.number + 1, point, True, bucket.expired_below)
+    newest = newer[-1]
+    newer_whole = [name for name in newer if name.is_whole]
+    commit = CommitCatalog(
+        expected=bucket.next_number,
+        catalog=str(newest),
+        next_number=newest.number + 1,
+        restore_point=str(newer_whole[-1]) if newer_whole else "",
+        revives=True,  # any of the lost commits may have been a revival
+        expired_below=bucket.expired_below,
     )
+    await calls.command(commit)
     Events("broker").info("backup.adopted", catalog=str(newest), expected=bucket.next_number)
     return 0

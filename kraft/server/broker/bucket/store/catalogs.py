@@ -57,7 +57,7 @@ class CatalogFollower:
         before, self._image = self._image, image
         if image.topics is not before.topics:
             records = (topic.restored for topic in image.topics if topic.restored)
-            self._restored = {each.topic_id.bytes: each for each in records if each.needs_objects}
+            self._restored = {record.topic_id.bytes: record for record in records if record.needs_objects}
             if self._restored.keys() != self._sources.keys():
                 self._sources_due.set()
         if image.bucket.url != before.bucket.url or (before.bucket.catalog and not image.bucket.catalog):
@@ -90,7 +90,10 @@ class CatalogFollower:
             return own
         if (source := self._sources.get(key[0])) is not None:
             return source[key[1]] if key[1] < len(source) else _EMPTY
-        return None if key[0] in self._restored or not bucket.url else own or _EMPTY
+        awaits_source_catalog = key[0] in self._restored
+        if awaits_source_catalog or not bucket.url:
+            return None
+        return own or _EMPTY
 
     async def run(self) -> None:
         """Follow until cancelled. An origin that is away does not delay the own catalog."""
@@ -118,7 +121,8 @@ class CatalogFollower:
     async def load(self) -> None:
         """Load the catalog that the metadata name. Raises BucketError."""
         while not self._is_current:
-            async with (lock := self._loading):
+            lock = self._loading  # a change of the URL replaces the lock
+            async with lock:
                 if self._is_current or lock is not self._loading:
                     continue
                 bucket, before = self._image.bucket, self.catalog

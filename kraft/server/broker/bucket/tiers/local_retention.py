@@ -1,4 +1,4 @@
-"""One round of the local retention of tiered topics; see `logstore.remote.offloading`."""
+"""One run of the local retention of tiered topics; see `logstore.remote.offloading`."""
 
 from __future__ import annotations
 
@@ -19,10 +19,12 @@ from replication.tiers.limits import offloadable_end
 
 
 async def offload_segments(access: BucketAccess, syncs: LogSyncs) -> None:
-    """Remove the due segments of all replicas. The round makes no request. Raises StorageError."""
+    """Remove the due segments of all replicas. The run makes no request. Raises StorageError."""
     base = access.base
     due: dict[LocalReplica, DueSegments] = {}
-    async for replica in in_turns((each for each in base.replicas if each.log.config.offloads), base.clock):
+    async for replica in in_turns(
+        (replica for replica in base.replicas if replica.log.config.offloads), base.clock
+    ):
         found: DueSegments | Busy | None = await when_at_hand(partial(_choose, access, replica))
         while isinstance(found, Busy):
             await until_ready(found)

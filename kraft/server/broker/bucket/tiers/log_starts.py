@@ -28,7 +28,7 @@ _SUBJECT: Final = "retention"
 
 
 class LogStarts(Part):
-    """Follows the starts of each catalog, and expires remote heads after each round of retention."""
+    """Follows the starts of each catalog, and expires remote heads after each run of retention."""
 
     def __init__(self, access: BucketAccess) -> None:
         self._access = access
@@ -46,7 +46,7 @@ class LogStarts(Part):
         self._is_due.set()
 
     def expire(self, spared: SparedRecords) -> None:
-        """Begin a round of retention. The remote head takes no disk, so it waits for unknown dead letters."""
+        """Begin a run of retention. The remote head takes no disk, so it waits for unknown dead letters."""
         self._spared = spared if spared.is_complete else None
         self._is_due.set()
 

@@ -20,7 +20,7 @@ FIRST_PAUSE: Final = 1.0
 LONGEST_PAUSE: Final = 30.0
 REMEMBERED_SIGNS: Final = 1000
 KEPT_SIGNS: Final = 2
-"""A listing is no snapshot. With two signs, it cannot miss both the new sign and the deleted one."""
+"""A listing is not atomic. With two signs, it cannot miss both the new sign and the deleted one."""
 
 _SUBJECT: Final = "clone"
 
@@ -59,7 +59,8 @@ class DeletionGuard(Part):
         """See `Part`."""
         backoff, watched_url = Backoff(FIRST_PAUSE, LONGEST_PAUSE), ""
         while True:
-            duty = url, period_ms, retention_ms = self._duty()
+            duty = self._duty()
+            url, period_ms, retention_ms = duty
             if url != watched_url:
                 self._foreign, watched_url = ForeignSigns(self._broker_id), url
             pause = period_ms / 1000 if url else None

@@ -53,7 +53,11 @@ class Expiry:
         self._is_forked = False
 
     async def run_if_due(self) -> None:
-        """Raises BucketError, KafkaError."""
+        """Expire once a catalog has been too old for an upkeep period. Raises BucketError, KafkaError.
+
+        The delay lets one listing of the bucket serve many catalogs. A full bucket cannot wait so long, so
+        the delay is shorter while the newest catalog is partial.
+        """
         image, base = self._access.image, self._access.base
         newest = CatalogName.parse(image.bucket.catalog)
         if self._keeping.has_released:
@@ -63,7 +67,7 @@ class Expiry:
         retention_ms = base.configuration.current(image, BACKUP_RETENTION)
         delay_ms = self._access.upkeep_period_ms
         kept_from_ms = base.directories.expiry.now_ms() - retention_ms
-        alone_from_ms = kept_from_ms - delay_ms
+        clones_since_ms = kept_from_ms - delay_ms
         if newest is not None and not newest.is_whole:  # the uploads may be waiting for room
             interval_ms = base.configuration.current(image, BACKUP_INTERVAL)
             delay_ms = min(delay_ms, max(retention_ms // PERIODS_PER_RETENTION, 2 * interval_ms))
@@ -73,15 +77,15 @@ class Expiry:
         self._seen_catalog = image.bucket.catalog
         if is_due and not must_wait and await self._guard.may_delete():
             async with self._keeping.lock:
-                await self._run(kept_from_ms, kept_from_ms - delay_ms // 2, alone_from_ms)
+                await self._run(kept_from_ms, kept_from_ms - delay_ms // 2, clones_since_ms)
         elif self._is_forked or (has_new_catalog and base.clock.monotonic() >= self._look_at):
-            await self._own_catalogs(await self._access.store(), alone_from_ms)
+            await self._own_catalogs(await self._access.store(), clones_since_ms)
 
-    async def _own_catalogs(self, store: ObjectStore, alone_from_ms: int) -> list[CatalogName]:
+    async def _own_catalogs(self, store: ObjectStore, clones_since_ms: int) -> list[CatalogName]:
         """Raises BucketError if a clone may be running, since each copy would delete the other's objects."""
         names = await list_catalogs(store)
         self._look_at = self._access.base.clock.monotonic() + LOOK_EVERY
-        self._is_forked = has_fork(names, alone_from_ms)
+        self._is_forked = has_fork(names, clones_since_ms)
         if self._is_forked:
             raise BucketError(
                 f"two copies of this cluster have written restore points to {store.url}. Stop the clone, and "
@@ -89,10 +93,10 @@ class Expiry:
             )
         return names
 
-    async def _run(self, kept_from_ms: int, partial_from_ms: int, alone_from_ms: int) -> None:
+    async def _run(self, kept_from_ms: int, partial_from_ms: int, clones_since_ms: int) -> None:
         store = await self._access.store()
         bucket = self._access.image.bucket
-        names = await self._own_catalogs(store, alone_from_ms)
+        names = await self._own_catalogs(store, clones_since_ms)
         # An older release would refuse to restore a whole catalog that is below the expired number.
         passes_whole_points = allows(self._access.image, Level.CHECKED_BACKUPS)
         plan = plan_expiry(names, bucket, kept_from_ms, partial_from_ms if passes_whole_points else None)

@@ -50,7 +50,7 @@ _Request = KeepPoint | ReleasePoint
 
 
 class Keeping(Part):
-    """Serves requests one by one. Expiry holds `lock` while it runs, and resets `has_released`."""
+    """Serves requests one by one. Expiry has `lock` while it runs, and resets `has_released`."""
 
     def __init__(
         self, access: BucketAccess, calls: Calls, repacking: Repacking, guard: DeletionGuard

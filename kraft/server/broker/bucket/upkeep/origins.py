@@ -71,7 +71,9 @@ class _Copy:
 
     async def _logs(self, logs: Iterable[RemoteLog]) -> None:
         extents = reached_extents(partial(read_extent, [self._own, *self._origins]), logs, set())
-        absent = {each.object_name: each async for each in extents if each.object_name not in self._present}
+        absent = {
+            extent.object_name: extent async for extent in extents if extent.object_name not in self._present
+        }
         queue = (absent[name] for name in sorted(absent))  # a living origin deletes the oldest first
         workers = (self._objects(queue) for _ in range(COPIES_AT_ONCE))
         for failure in await asyncio.gather(*workers, return_exceptions=True):

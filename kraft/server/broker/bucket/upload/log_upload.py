@@ -1,4 +1,4 @@
-"""Runs the steps of one log's upload, for as long as the replica leads as it did at the cut."""
+"""Runs the steps of one log's upload, while the replica still leads in the epoch of the snapshot point."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from logstore.remote.upload.growth import Growth
 from logstore.remote.upload.local_reads import producers_at
 from logstore.steps import LogSteps, guarded
 from metadata.levels import Level, allows
-from replication.backups.cuts import PartitionCut
+from replication.backups.partition_snapshots import PartitionSnapshot
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
@@ -45,8 +45,11 @@ _DECODED_AT_ONCE: Final = 32 << 10
 """Bytes of a producer snapshot that the event loop decodes."""
 
 
-class Round(NamedTuple):
-    """The means that the logs of a round share. `producer_layers` has the bytes of recently stored layers."""
+class UploadContext(NamedTuple):
+    """The objects that all of a broker's uploads in one round share.
+
+    `producer_layers` has the bytes of the recently stored layers of the producers' state.
+    """
 
     access: BucketAccess
     puts: Puts
@@ -54,32 +57,38 @@ class Round(NamedTuple):
     producer_layers: Mapping[Extent, bytes]
 
 
-def leads_as_cut(replica: LocalReplica, cut: PartitionCut) -> bool:
-    """Whether the log still has the records of the cut. A leader never truncates, and a deletion deposes."""
+def leads_as_at_snapshot(replica: LocalReplica, snapshot: PartitionSnapshot) -> bool:
+    """Whether the log still has the records of the snapshot point.
+
+    A leader never truncates its log, and a deleted replica ceases to lead. So an unchanged role proves it.
+    """
     log, role = replica.log, replica.role
-    is_same_epoch = role.epoch == cut.leader_epoch and log.latest_epoch >= 0
+    is_same_epoch = role.epoch == snapshot.leader_epoch and log.latest_epoch >= 0
     return isinstance(role, LeaderRole) and is_same_epoch and log.failed is None
 
 
 class LogUpload:
-    """The way from the remote log `previous` to the cut. The bucket is damaged from `damaged_at` on."""
+    """Extends the remote log `previous` up to the snapshot point, one remote segment at a time.
+
+    With `damaged_at`, the bucket's copy is damaged from that offset on, and is uploaded again from there.
+    """
 
     def __init__(
         self,
-        shared: Round,
+        context: UploadContext,
         replica: LocalReplica,
-        cut: PartitionCut,
+        snapshot: PartitionSnapshot,
         previous: RemoteLog,
         damaged_at: int | None = None,
     ) -> None:
-        self._round = shared
+        self._context = context
         self._view = replica.log.view
         self._previous = previous
         self._growth: Growth | None = None
         self.replica = replica
-        self.cut = cut
+        self.snapshot = snapshot
         self.damaged_at = damaged_at
-        self.drafts = Drafts(shared.puts.packer, shared.puts.stored)
+        self.drafts = Drafts(context.puts.packer, context.puts.stored)
         self.is_done = False
 
     async def advance(self, most_bytes: int) -> int:
@@ -92,10 +101,10 @@ class LogUpload:
             if self._only_drops_head(self._growth.remote):
                 self.drafts.add(await self._run(self._growth.draft()), None)
         growth, span = self._growth, None
-        if growth.remote.end_offset < self.cut.end_offset:
-            span = await self._run(growth.add_segment(self._round.puts.packer, most_bytes))
+        if growth.remote.end_offset < self.snapshot.end_offset:
+            span = await self._run(growth.add_segment(self._context.puts.packer, most_bytes))
         self.drafts.add(await self._run(growth.draft()), None if span is None else span.content.object_name)
-        if growth.remote.end_offset == self.cut.end_offset:
+        if growth.remote.end_offset == self.snapshot.end_offset:
             self.is_done, self._growth = True, None
         return 0 if span is None else span.size
 
@@ -107,35 +116,37 @@ class LogUpload:
         """
         previous = self._previous
         has_later_start = bool(previous.spans) and remote.start_offset > previous.start_offset
-        keeps_end = previous.end_offset <= remote.end_offset < self.cut.end_offset
+        keeps_end = previous.end_offset <= remote.end_offset < self.snapshot.end_offset
         return has_later_start and keeps_end and self.damaged_at is None
 
     async def _begin(self) -> Growth:
-        view, (_, start, end) = self._view, self.cut
+        view = self._view
+        start, end = self.snapshot.start_offset, self.snapshot.end_offset
         remote = await self._read(trimmed(view, self._previous, start, await self._kept_end()))
-        with contextlib.suppress(DamagedObjectError, MissingObjectError):  # such a page expires as a whole
+        with contextlib.suppress(DamagedObjectError, MissingObjectError):  # such a page expires later
             remote = replace(remote, spans=await self._read(without_head(remote.spans, remote.start_offset)))
         remote = bridged(view, remote, start)
-        if remote.end_offset > end:  # a later cut is in the catalog
+        if remote.end_offset > end:  # a later snapshot point is in the catalog
             raise OvertakenError
         if not remote.spans:
-            now_ms = self._round.access.base.directories.expiry.now_ms()
+            now_ms = self._context.access.base.directories.expiry.now_ms()
             remote = replace(remote, began=CopyBegin(now_ms, view.compacted_to, view.purged_to))
         producers = await self._producers(remote)
         self._check()
-        may_add_layer = self.damaged_at is None and allows(self._round.access.image, Level.CHECKED_BACKUPS)
+        may_add_layer = self.damaged_at is None and allows(self._context.access.image, Level.CHECKED_BACKUPS)
         return Growth(view, remote, producers, end, self._known_layers(remote) if may_add_layer else {})
 
     def _known_layers(self, remote: RemoteLog) -> dict[Extent, bytes]:
         """The layers of the producers' state with their bytes. Empty unless this broker has all of them."""
-        known = self._round.producer_layers
+        known = self._context.producer_layers
         has_all = all(layer in known for layer in remote.producer_layers)
         return {layer: known[layer] for layer in remote.producer_layers} if has_all else {}
 
     async def _kept_end(self) -> int:
+        """The offset up to which the previous remote log is intact, and has the records of this log."""
         self._check()
         view, previous = self._view, self._previous
-        agreed = agreed_end(view, previous, self.cut.start_offset)
+        agreed = agreed_end(view, previous, self.snapshot.start_offset)
         trusted_end = previous.end_offset if self.damaged_at is None else self.damaged_at
         compared = min(agreed, trusted_end)
         try:
@@ -149,7 +160,7 @@ class LogUpload:
         return kept_end(view, previous, agreed, 0 if is_foreign else trusted_end)
 
     async def _read(self, reading: Reading[T]) -> T:
-        return await self._round.access.finish(reading, self.replica.key[0])
+        return await self._context.access.finish(reading, self.replica.key[0])
 
     async def _producers(self, remote: RemoteLog) -> ProducerStates:
         """The state at the end of `remote`. A new leader prefers its own log, which costs no request."""
@@ -170,7 +181,7 @@ class LogUpload:
             states = await self._run(local())
             if not states.incomplete and states.first_undecided() is None:
                 return states
-        layers = layers or await self._round.access.read_producer_layers(remote, self.replica.key[0])
+        layers = layers or await self._context.access.read_producer_layers(remote, self.replica.key[0])
 
         def decode() -> ProducerStates:
             return ProducerStates(decode_snapshot(merge_layers(layers)))
@@ -178,12 +189,12 @@ class LogUpload:
         return decode() if sum(map(len, layers)) <= _DECODED_AT_ONCE else await in_disk_thread(decode)
 
     def _check(self) -> None:
-        if not leads_as_cut(self.replica, self.cut):
+        if not leads_as_at_snapshot(self.replica, self.snapshot):
             raise OvertakenError
 
     async def _run(self, steps: LogSteps[T]) -> T:
         with contextlib.closing(guarded(steps, self._check)) as checked:
-            return await run_steps(checked, _Paced(self._round.pace))
+            return await run_steps(checked, _Paced(self._context.pace))
 
 
 class _Paced(StepPolicy):

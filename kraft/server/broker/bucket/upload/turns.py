@@ -12,7 +12,7 @@ from typing import Final
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import KafkaError
 from kraft.server.broker.bucket.access import BucketAccess
-from kraft.server.broker.bucket.upload.log_upload import LogUpload, Round
+from kraft.server.broker.bucket.upload.log_upload import LogUpload, UploadContext
 from kraft.server.stepping.spread import RECHECK
 from logstore.remote.extents import BucketError
 from logstore.remote.upload.basis import OvertakenError
@@ -30,9 +30,9 @@ class UploadTurns:
         self._now = access.base.clock.monotonic
         self._turns = count(1)
         self._last_turns: dict[TopicIdPartition, int] = {}
-        self._owed = 0.0
-        """The uploaded bytes that the rate had not covered at `_paid_at`."""
-        self._paid_at = self._now()
+        self._bytes_ahead = 0.0
+        """The uploaded bytes that the rate had not covered at `_measured_at`."""
+        self._measured_at = self._now()
         self.failures: list[str] = []
         """A line for each log that has failed in this round."""
 
@@ -42,35 +42,45 @@ class UploadTurns:
         self.failures = []
 
     async def serve(
-        self, shared: Round, uploads: Iterable[LogUpload], deadline: float, most_bytes: float = math.inf
+        self,
+        context: UploadContext,
+        uploads: Iterable[LogUpload],
+        deadline: float,
+        most_bytes: float = math.inf,
     ) -> int:
         """Advance the uploads until they end, a limit is reached, or a put fails. Returns the bytes."""
-        waiting = deque(sorted(uploads, key=lambda each: self._last_turns[each.replica.key]))
+        waiting = deque(sorted(uploads, key=lambda upload: self._last_turns[upload.replica.key]))
         total = 0
-        while waiting and shared.puts.failure is None and (rate := await self._pay(deadline)):
+        while waiting and context.puts.failure is None:
+            rate = await self._wait_for_rate(deadline)
+            if not rate:
+                break
             upload = waiting.popleft()
             self._last_turns[upload.replica.key] = next(self._turns)
             if (size := await self._advance(upload, rate)) is not None:
-                self._owed += size
+                self._bytes_ahead += size
                 total += size
                 if not upload.is_done:
                     waiting.append(upload)
-            await shared.puts.send()
-            await shared.pace.pause()
+            await context.puts.send()
+            await context.pace.pause()
             if self._now() >= deadline or total >= most_bytes:
                 break
         return total
 
-    async def _pay(self, deadline: float) -> int:
+    async def _wait_for_rate(self, deadline: float) -> int:
         """Wait until the rate allows an upload. Returns the rate in bytes a second, or 0 at the deadline."""
         while True:
             rate, now = self._access.base.configuration.current(self._access.image, COPY_RATE), self._now()
-            self._owed, self._paid_at = max(0.0, self._owed - rate * (now - self._paid_at)), now
-            if self._owed <= rate * _BURST:
+            self._bytes_ahead, self._measured_at = (
+                max(0.0, self._bytes_ahead - rate * (now - self._measured_at)),
+                now,
+            )
+            if self._bytes_ahead <= rate * _BURST:
                 return rate
             if now >= deadline:
                 return 0
-            await asyncio.sleep(min(self._owed / rate, RECHECK))
+            await asyncio.sleep(min(self._bytes_ahead / rate, RECHECK))
 
     async def _advance(self, upload: LogUpload, most_bytes: int) -> int | None:
         """None if the log gets no further in this round."""

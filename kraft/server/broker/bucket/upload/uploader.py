@@ -1,8 +1,10 @@
 """Uploads a broker's share of a round.
 
-1. Retention is held at the cut, since DeleteRecords may pass records that the restore point needs.
-2. The logs take turns until each has reached its cut, or the time is over.
-3. Compacted logs that have grown in the bucket go on with their `renewal`, which takes over at the cut.
+1. A hold stops retention at the snapshot point's log start, since a later DeleteRecords could otherwise
+   remove records that the restore point needs.
+2. The logs take turns until each has reached the snapshot point, or the time is over.
+3. A compacted log may also have a `renewal`: a new copy that grows over several rounds, and replaces the old
+   copy when it reaches the snapshot point.
 4. A log whose put has failed keeps the segments before that put.
 
 A repair uploads a log again from its first damaged offset. Other replicas of a tiered log may have offloaded
@@ -20,7 +22,7 @@ from msgspec.structs import replace
 
 from kafkawire.aliases import TopicIdPartition
 from kraft.server.broker.bucket.access import BucketAccess
-from kraft.server.broker.bucket.upload.log_upload import LogUpload, Round, leads_as_cut
+from kraft.server.broker.bucket.upload.log_upload import LogUpload, UploadContext, leads_as_at_snapshot
 from kraft.server.broker.bucket.upload.puts import Puts
 from kraft.server.broker.bucket.upload.turns import UploadTurns
 from kraft.server.stepping.budgets import BACKGROUND_TURN, SHORTEST_UPLOAD_TURN
@@ -32,8 +34,8 @@ from logstore.remote.upload.basis import has_tiered_records, is_current, needs_r
 from logstore.remote.upload.drafts import Drafts
 from logstore.remote.upload.packing import Packer
 from metadata.controller.settings.tiering import is_left_out
-from replication.backups.cuts import PartitionCut, Uploaded
 from replication.backups.names import data_name
+from replication.backups.partition_snapshots import PartitionSnapshot, Uploaded
 from replication.holds import RetentionHold
 from replication.partition import LocalReplica
 
@@ -69,7 +71,7 @@ class Uploader:
         """The unfinished repairs of tiered logs, each with the damaged offset at which it began."""
 
     def has_work(self, replica: LocalReplica) -> bool:
-        """Whether a cut would change the remote log of a partition that this broker leads."""
+        """Whether a snapshot point would change the remote log of a partition that this broker leads."""
         if is_left_out(self._access.image.configs.topic(replica.topic)):
             return False
         remote, log = self._access.remote_log(replica.key), replica.log
@@ -87,7 +89,7 @@ class Uploader:
         return needs_renewal(replica.log.view, remote, is_old=is_old)
 
     async def upload(
-        self, number: int, cuts: Mapping[TopicIdPartition, PartitionCut], budget_seconds: float
+        self, number: int, snapshots: Mapping[TopicIdPartition, PartitionSnapshot], budget_seconds: float
     ) -> Mapping[TopicIdPartition, Uploaded]:
         """The remote logs for the catalog `number`, whose predecessor is loaded.
 
@@ -98,13 +100,13 @@ class Uploader:
         holds: dict[LocalReplica, RetentionHold[LocalReplica]] = {}
         deadline = self._clock.monotonic() + budget_seconds
         attempt = access.image.bucket.url, access.image.bucket.catalog, number
-        found = ((access.base.replicas.by_key(key), access.remote_log(key)) for key in cuts)
+        found = ((access.base.replicas.by_key(key), access.remote_log(key)) for key in snapshots)
         logs = {replica: remote for replica, remote in found if replica is not None and remote is not None}
         results: Mapping[TopicIdPartition, Uploaded] = {}
         try:
             for replica, remote in logs.items():
                 needed = access.damaged.get(replica.key, remote.end_offset)
-                holds[replica] = RetentionHold("upload", max(cuts[replica.key].start_offset, needed))
+                holds[replica] = RetentionHold("upload", max(snapshots[replica.key].start_offset, needed))
                 replica.holds.place(holds[replica])
             store = await access.store()
             async with self._lock, asyncio.TaskGroup() as group:
@@ -112,12 +114,12 @@ class Uploader:
                     self._attempt, self._uncommitted = attempt, {}
                 puts = Puts(store, Packer(lambda: data_name(number, access.token())), group)
                 pace = Pace(self._clock.monotonic, SHORTEST_UPLOAD_TURN, BACKGROUND_TURN)
-                shared = Round(access, puts, pace, self._producer_layers)
+                context = UploadContext(access, puts, pace, self._producer_layers)
                 works = {
-                    replica.key: self._plan(shared, replica, cuts[replica.key], remote)
+                    replica.key: self._plan(context, replica, snapshots[replica.key], remote)
                     async for replica, remote in in_turns(logs.items(), self._clock)
                 }
-                await self._run(shared, works, deadline)
+                await self._run(context, works, deadline)
                 results = await self._collect(works)
         except* BucketError as errors:
             access.note_problem(PROBLEM, str(errors.exceptions[0]))
@@ -128,40 +130,49 @@ class Uploader:
                 replica.holds.release(hold)
         return results
 
-    def _plan(self, shared: Round, replica: LocalReplica, cut: PartitionCut, committed: RemoteLog) -> _Work:
-        if not leads_as_cut(replica, cut):
+    def _plan(
+        self, context: UploadContext, replica: LocalReplica, snapshot: PartitionSnapshot, committed: RemoteLog
+    ) -> _Work:
+        """Choose a partition's uploads: the new records, the rest of a repair, or also a renewal."""
+        if not leads_as_at_snapshot(replica, snapshot):
             return _Work(Uploaded(committed, is_complete=False))
         view, damaged_at = replica.log.view, self._access.damaged.get(replica.key)
         remote = self._uncommitted.get(replica.key, committed)
-        if remote.start_offset > max(cut.start_offset, committed.start_offset):  # from a later cut
+        if remote.start_offset > max(
+            snapshot.start_offset, committed.start_offset
+        ):  # from a later snapshot point
             remote = committed
-        is_complete = damaged_at is None and is_current(view, remote, cut.start_offset, cut.end_offset)
+        is_complete = damaged_at is None and is_current(
+            view, remote, snapshot.start_offset, snapshot.end_offset
+        )
         repaired_from, repair = self._repairs.get(replica.key, (None, None))
         if repair is not None and (repaired_from, repair) == (damaged_at, remote.renewal):
-            resumed = LogUpload(shared, replica, cut, repair, repair.end_offset)
+            resumed = LogUpload(context, replica, snapshot, repair, repair.end_offset)
             return _Work(Uploaded(remote, is_complete=False), resumed, damaged_at=damaged_at)
         self._repairs.pop(replica.key, None)
-        upload = None if is_complete else LogUpload(shared, replica, cut, remote, damaged_at)
+        upload = None if is_complete else LogUpload(context, replica, snapshot, remote, damaged_at)
         if not self._needs_renewal(replica, remote):
             return _Work(Uploaded(replace(remote, renewal=None), is_complete), upload, damaged_at=damaged_at)
-        # Even an empty renewal holds back the purges that would make a copy start again.
+        # Even an empty renewal goes into the catalog: it delays the purges that would restart the copy.
         renewal = remote.renewal if remote.renewal is not None and damaged_at is None else RemoteLog()
         before = Uploaded(replace(remote, renewal=renewal), is_complete)
-        return _Work(before, upload, LogUpload(shared, replica, cut, renewal), damaged_at)
+        return _Work(before, upload, LogUpload(context, replica, snapshot, renewal), damaged_at)
 
-    async def _run(self, shared: Round, works: Mapping[TopicIdPartition, _Work], deadline: float) -> None:
-        uploads = [each.upload for each in works.values() if each.upload is not None]
-        renewals = [each.renewal for each in works.values() if each.renewal is not None]
-        puts, turns = shared.puts, self._turns
+    async def _run(
+        self, context: UploadContext, works: Mapping[TopicIdPartition, _Work], deadline: float
+    ) -> None:
+        uploads = [work.upload for work in works.values() if work.upload is not None]
+        renewals = [work.renewal for work in works.values() if work.renewal is not None]
+        puts, turns = context.puts, self._turns
         turns.begin_round(works)
-        size = await turns.serve(shared, uploads, deadline)
+        size = await turns.serve(context, uploads, deadline)
         if (now := self._clock.monotonic()) < deadline:
-            await turns.serve(shared, renewals, (now + deadline) / 2, RENEWED_BYTES + 2 * size)
+            await turns.serve(context, renewals, (now + deadline) / 2, RENEWED_BYTES + 2 * size)
         for place in (Drafts.place, Drafts.fall_back):
             for upload in uploads + renewals:
                 place(upload.drafts)
                 await puts.send()
-                await shared.pace.pause()
+                await context.pace.pause()
             await puts.finish()
         self._access.note_problem(PROBLEM, puts.failure or min(turns.failures, default=None))
 
@@ -178,10 +189,11 @@ class Uploader:
         return results
 
     def _result(self, work: _Work) -> Uploaded:
+        """The remote log for the catalog. A repair or a renewal replaces the old copy only once finished."""
         outcome = self._outcome(work.upload)
         if outcome is not None and work.upload is not None and work.damaged_at is not None:
             replica, previous = work.upload.replica, work.before.remote_log
-            offloadable_end = min(replica.log.agreed_end(previous), work.upload.cut.end_offset)
+            offloadable_end = min(replica.log.agreed_end(previous), work.upload.snapshot.end_offset)
             if replica.log.config.remote_storage_enable and outcome.remote_log.end_offset < offloadable_end:
                 self._repairs[replica.key] = work.damaged_at, outcome.remote_log
                 return Uploaded(replace(previous, renewal=outcome.remote_log), is_complete=False)
@@ -204,4 +216,4 @@ class Uploader:
             return None
         if draft.producer_layer:
             self._producer_layers[draft.remote.producer_layers[-1]] = draft.producer_layer
-        return Uploaded(draft.remote, draft.remote.end_offset == upload.cut.end_offset)
+        return Uploaded(draft.remote, draft.remote.end_offset == upload.snapshot.end_offset)
