@@ -293,6 +293,8 @@ class BucketHistory:
 
     def _judge_idle_cluster(self) -> None:
         own = self._own
+        if operators.dropped_points(own):
+            self._do("release the dropped records", partial(operators.release_dropped_points, own))
         if Trouble.FAILS_DELETES.value in own.rates.every:  # no later expiry makes up for the last one
             self._world.stores.faults.append(StoreFault(Trouble.FAILS_DELETES))
             self._world.run_for(self._setup.backup_retention + OUTAGE)

@@ -18,10 +18,13 @@ from chaos.mirrors.workloads import FAILURES
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.backups import CREATE_BACKUP, CreateBackup, CreatedBackup, RestoreTopic
+from kafkawire.private.restore_points import RELEASE_POINT, ReleasePoint
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kafkawire.protocol.records.delete_records import DeleteRecordsRequest
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
+from replication.backups.kept_points import holds_dropped_records
+from replication.backups.names import CatalogName
 
 REVIVED = "revived"
 """The new name of a restored topic."""
@@ -72,6 +75,19 @@ async def delete_restored_topic(own: JudgedCluster, cluster: ClusterClient) -> N
     """Delete the restored topic. Its objects must stay for the kept catalogs."""
     if REVIVED in own.image.topics:
         await Admin(cluster).delete_topic(REVIVED)
+
+
+def dropped_points(own: JudgedCluster) -> list[str]:
+    """The names of the points that the brokers keep for dropped records."""
+    catalogs = filter(None, map(CatalogName.parse, own.store.objects))
+    return [name.kept_as for name in catalogs if holds_dropped_records(name.kept_as)]
+
+
+async def release_dropped_points(own: JudgedCluster, cluster: ClusterClient) -> None:
+    """Give up the records that unclean elections have dropped."""
+    for name in dropped_points(own):
+        if not (await call(RELEASE_POINT, ReleasePoint(name), cluster)).is_done:
+            raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"{name} is not released yet")
 
 
 class Errand(RepeatingClient):

@@ -47,6 +47,16 @@ def is_scheduled(name: str) -> bool:
     return name.partition("-")[0] in KEEP_PERIODS and "-" in name
 
 
+def dropped_name(number: int) -> str:
+    """The name under which a point is kept because its successor drops records of a tiered topic."""
+    return f"dropped-{number}"
+
+
+def holds_dropped_records(name: str) -> bool:
+    """Whether this is a `dropped_name`."""
+    return re.fullmatch("dropped-[0-9]+", name) is not None
+
+
 def check_new_name(name: str) -> None:
     """Raise BucketError unless a user may keep a point under this name."""
     if not is_point_name(name):
@@ -56,6 +66,8 @@ def check_new_name(name: str) -> None:
         )
     if is_scheduled(name):
         raise BucketError(f"names that begin with {name.partition('-')[0]}- belong to the schedule")
+    if holds_dropped_records(name):
+        raise BucketError(f"names like {name} belong to the points that keep dropped records")
 
 
 def find_kept(url: str, names: Sequence[CatalogName], name: str) -> CatalogName:

@@ -33,6 +33,7 @@ from kraft.server.broker.bucket.rounds.calls import (
     serving_brokers,
 )
 from kraft.server.broker.bucket.rounds.catalog_room import CatalogRoom
+from kraft.server.broker.bucket.rounds.dropped_records import dropped_ranges, keep_dropped_records
 from kraft.server.broker.bucket.rounds.lost_catalog import check_covers, earlier_catalog, is_lost
 from kraft.server.broker.bucket.rounds.member import UPLOAD_BUDGET
 from kraft.server.broker.bucket.rounds.snapshot_taker import SnapshotTaker
@@ -47,7 +48,6 @@ from metadata.configs.bucket_keys import SECRETS_KEY
 from metadata.controller.bucket.bucket import check_commit
 from metadata.controller.bucket.urls import dependent_topic
 from metadata.controller.commands.bucket_commands import CommitCatalog, ConfirmMetadata
-from metadata.controller.settings.tiering import is_tiered
 from metadata.image import MetadataImage
 from metadata.levels import Level, allows
 from replication.backups import rounds
@@ -245,19 +245,19 @@ class RoundRunner:
         # Only a catalog of this number lets the objects of a failed upload expire, which may fill the bucket.
         may_have_orphans = self._room.was_held and Obstacle.NOT_UPLOADED in snapshot.behind.values()
         has_new_logs = rounds.has_progress(before, topics)
-        frees_room = not has_room  # the catalog lets the objects of the failed attempts expire
         if (
             before is None
             or has_new_logs
-            or frees_room
+            or may_have_orphans
             or await self._needs_successor(before, number, snapshot)
         ):
             name = CatalogName(
                 number, self._time(before, time_ms), self._access.token(), rounds.is_whole(snapshot, before)
             )
+            dropped = list(dropped_ranges(before, logs, snapshot.image)) if before else []
+            if before and dropped:
+                await keep_dropped_records(self._access, before, dropped)
             await self._write(before, name, snapshot.image, topics)
-            if before is not None:
-                _report_dropped_records(before, logs, snapshot.image)
         self._repacking.confirm(repacked)
         return is_late and any(snapshot.behind.get(key) is Obstacle.NOT_UPLOADED for key in logs)
 
@@ -362,28 +362,3 @@ def restores_alike(catalog: Catalog, image: MetadataImage, key: str | None) -> b
         return False
     fresh = metadata_of(replace(catalog, metadata=metadata, secrets=secrets), key)
     return rounds.restorable(saved) == rounds.restorable(fresh)
-
-
-def _report_dropped_records(
-    before: Catalog, logs: Mapping[TopicIdPartition, RemoteLog], image: MetadataImage
-) -> None:
-    """Name the restore point with the tiered records that a stale leader's log has replaced."""
-    for key, new in logs.items():
-        old, topic = before.remote_log(key), image.topics.find(key[0])
-        if old is None or topic is None:
-            continue
-        is_mirrored = topic.mirrored is not None  # a mirror truncates its copy on purpose
-        if is_mirrored or not is_tiered(image.configs.topic(topic.name)):
-            continue
-        if old.epochs == new.epochs and old.end_offset <= new.end_offset:  # the usual case
-            continue
-        kept_end = max(old.agreed_end(new.epochs, new.end_offset), new.start_offset, old.start_offset)
-        if kept_end < old.end_offset:
-            Events("broker").error(
-                "backup.records_dropped",
-                topic=topic.name,
-                partition=key[1],
-                offset=kept_end,
-                end=old.end_offset,
-                point=before.name.number,
-            )

@@ -20,7 +20,9 @@ async def adopt_newer_catalog(access: BucketAccess, calls: Calls) -> int:
     A clone's catalogs are not adopted. The result is then the first number beyond them, and otherwise 0.
     """
     bucket = access.image.bucket
-    newer = [name for name in await list_catalogs(await access.store()) if name.number >= bucket.next_number]
+    names = await list_catalogs(await access.store(), with_kept=True)
+    access.dropped_points.add(names)
+    newer = [name for name in names if name.number >= bucket.next_number and not name.kept_as]
     if not newer:
         return 0
     if is_overtaken(newer, bucket):

@@ -26,7 +26,10 @@ _SUBJECT: Final = "clone"
 
 
 class DeletionGuard(Part):
-    """Each deletion of catalogs or data asks `may_delete` first."""
+    """Each deletion of catalogs or data asks `may_delete` first.
+
+    Only a writer that takes back its own last put does not ask, since no catalog needs that object.
+    """
 
     runs_from = Stage.UNFENCED
 

@@ -75,10 +75,12 @@ class Expiry:
         must_wait = base.directories.expiry.is_held or any(topic.restored for topic in image.topics)
         has_new_catalog = image.bucket.catalog != self._seen_catalog
         self._seen_catalog = image.bucket.catalog
-        if is_due and not must_wait and await self._guard.may_delete():
-            async with self._keeping.lock:
-                await self._run(kept_from_ms, kept_from_ms - delay_ms // 2, clones_since_ms)
-        elif self._is_forked or (has_new_catalog and base.clock.monotonic() >= self._look_at):
+        if is_due and not must_wait:
+            async with self._keeping.lock:  # first, since the guard's answer would age during the wait
+                if await self._guard.may_delete():
+                    await self._run(kept_from_ms, kept_from_ms - delay_ms // 2, clones_since_ms)
+                    return
+        if self._is_forked or (has_new_catalog and base.clock.monotonic() >= self._look_at):
             await self._own_catalogs(await self._access.store(), clones_since_ms)
 
     async def _own_catalogs(self, store: ObjectStore, clones_since_ms: int) -> list[CatalogName]:

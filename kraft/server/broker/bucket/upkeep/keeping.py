@@ -206,8 +206,12 @@ class Keeping(Part):
                 raise BucketError(f"the topic {topic.name} is being restored from that point")
         if points:
             if not await self._guard.may_delete():
-                raise BucketError("no point is released while another copy of this cluster may be running")
+                raise BucketError(
+                    "no point is released while another copy of this cluster may be running. "
+                    "After a change of the backup coordinator, that doubt lasts up to 30 minutes"
+                )
             self.has_released = True
             await store.delete(catalogs)
+            self._access.dropped_points.remove(points)
         for point in points:
             self._events.info("backup.released", name=point.kept_as, point=point.number)

@@ -1,0 +1,78 @@
+"""Saves the tiered records that a stale leader's log replaces in the bucket.
+
+After an unclean election without the store, the bucket follows the new leader's log. The last catalog before
+that may have the only copy of some records. So the round keeps that catalog before it stores the successor.
+The newest catalog never expires, and each later expiry finds the kept copy, so no expiry comes in between.
+
+The copy is not repacked, unlike other kept points: a damaged object must not stop the rounds.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from kafkawire.aliases import TopicIdPartition
+from kraft.process.events import Events
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.object_store.reading import list_catalogs
+from logstore.remote.remote_log import RemoteLog
+from metadata.controller.settings.tiering import is_tiered
+from metadata.image import MetadataImage
+from metadata.levels import Level, allows
+from replication.backups.catalog import Catalog, encode_catalog
+from replication.backups.kept_points import dropped_name
+
+
+class DroppedRange(NamedTuple):
+    """The offsets of a partition that a catalog has, and its successor lacks."""
+
+    topic: str
+    partition: int
+    offset: int
+    end: int
+
+
+def dropped_ranges(
+    before: Catalog, logs: Mapping[TopicIdPartition, RemoteLog], image: MetadataImage
+) -> Iterator[DroppedRange]:
+    """The tiered records of `before` that the newly uploaded `logs` replace."""
+    for key, new in logs.items():
+        old, topic = before.remote_log(key), image.topics.find(key[0])
+        if old is None or topic is None or topic.mirrored is not None:
+            continue
+        has_only_grown = old.epochs == new.epochs and old.end_offset <= new.end_offset
+        if has_only_grown or not is_tiered(image.configs.topic(topic.name)):
+            continue
+        kept_end = max(old.agreed_end(new.epochs, new.end_offset), new.start_offset, old.start_offset)
+        if kept_end < old.end_offset:
+            yield DroppedRange(topic.name, key[1], kept_end, old.end_offset)
+
+
+async def keep_dropped_records(access: BucketAccess, before: Catalog, ranges: Sequence[DroppedRange]) -> None:
+    """Keep `before` until a person releases it, and log the ranges. Raises BucketError."""
+    if allows(access.image, Level.CHECKED_BACKUPS):
+        await _keep(access, before)
+    for dropped in ranges:
+        Events("broker").error(
+            "backup.records_dropped",
+            topic=dropped.topic,
+            partition=dropped.partition,
+            offset=dropped.offset,
+            end=dropped.end,
+            point=before.name.number,
+        )
+
+
+async def _keep(access: BucketAccess, before: Catalog) -> None:
+    store, name = await access.store(), dropped_name(before.name.number)
+    catalogs = await list_catalogs(store, with_kept=True)
+    if not any(catalog.kept_as == name for catalog in catalogs):  # a failed round may have kept the point
+        copy = replace(before, name=before.name.kept_copy(access.token(), name))
+        await store.put(str(copy.name), await asyncio.to_thread(encode_catalog, copy))
+        catalogs.append(copy.name)
+        Events("broker").info("backup.kept", name=name, point=before.name.number)
+    access.dropped_points.add(catalogs)
