@@ -14,6 +14,7 @@ from kraft.admin.operations.topics.offsets import list_offsets
 from replication.backups.names import CatalogName
 from tests.admin.mirror_views.scenes import send
 from tests.bucket.admin.scenes import back_up
+from tests.docs.snippets import ROOT
 from tests.waiting import PATIENCE, until
 
 KEY = "object.storage.secrets.key"
@@ -167,6 +168,25 @@ async def test_plans_count_the_records_in_the_bucket(tiered, cli):
     for change in ("-c remote.storage.enable=false", "--unset remote.storage.enable"):
         ended = await cli.run(f"topics alter old --dry-run -c remote.log.delete.on.disable=true {change}")
         assert re.search("only in the bucket.* 10 of at most 10 records", ended.stderr)
+
+
+async def test_the_documented_steps_bring_a_tiered_topic_back_to_the_disks(tiered, cli, folder, tmp_path):
+    await cli.run("groups reset reports --topic old --to 4 --execute")
+    await send(tiered, "old", "not uploaded yet")
+    records = (await cli.run("consume old --exit -o json")).stdout
+    section = (ROOT / "docs/bucket/tiering.md").read_text().split("## Back to the disks")[1].split("\n## ")[0]
+    saved = tmp_path / "reports.json"
+    for step in re.findall("`kraft ([^`]+)`", section):
+        line, _, redirection = step.replace("clicks", "old").partition(" > ")
+        output = await cli.run(line.replace(saved.name, str(saved)))
+        if redirection:
+            saved.write_text(output.stdout)
+    await cli.run("configs set --cluster object.storage.url=")  # refused while a topic needs the bucket
+    folder.rename(folder.with_name("away"))
+    assert (await cli.run("consume old --exit -o json")).stdout == records
+    assert records.count('"offset"') == 11
+    (position,) = (await cli.run_json("groups describe reports"))["offsets"]
+    assert (position["topic"], position["committed"]) == ("old", 4)
 
 
 async def test_the_advice_for_lost_tiered_records_gives_them_up(tiered, cli, folder):
