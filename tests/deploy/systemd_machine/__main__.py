@@ -58,6 +58,7 @@ def install(root: Path) -> None:
         "etc/hostname": "machine\n",
         "etc/hosts": "127.0.0.1 localhost\n127.0.1.1 machine\n",
         "opt/guest.py": Path(__file__).with_name("guest.py").read_text(),
+        "opt/tests/waiting.py": (CHECKOUT / "tests/waiting.py").read_text(),
     }
     for name, text in files.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)

@@ -11,6 +11,7 @@ from pathlib import Path
 from urllib.request import urlopen
 
 import kraft
+from tests.waiting import equal_to, until
 
 MARK = "trial: "
 RECORDS_BEFORE_RESTART = 1000
@@ -82,8 +83,8 @@ async def write(numbers) -> None:
 async def check_restart(occasion: str, *command: str) -> None:
     before = unit("MainPID")
     output(*command)
-    while unit("MainPID") in (before, "0") or unit("ActiveState") != "active":  # noqa: ASYNC110 - no event
-        await asyncio.sleep(0.5)
+    await until(lambda: unit("MainPID"), lambda pid: pid not in (before, "0"))
+    await until(lambda: unit("ActiveState"), equal_to("active"))
     check_ready(occasion)
     counts = [await stored(name) for name in TOPICS]
     assert counts == [RECORDS_BEFORE_RESTART] * len(TOPICS), counts
