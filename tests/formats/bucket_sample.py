@@ -1,6 +1,7 @@
 """The part of a sample that format 11 has added: a bucket, its cluster, and a cluster restored from it.
 
 The metadata name the bucket by an absolute path. That path leads through the nodes' working directory.
+Since format 12, the bucket has a kept point too.
 """
 
 from __future__ import annotations
@@ -38,9 +39,11 @@ _VALUES = {offset: b"%d" % offset for offset in range(SPANS_PER_PAGE + MAX_TAIL 
 
 
 @contextlib.asynccontextmanager
-async def _running(directory: Path, folder: str, key: str) -> AsyncIterator[BucketCluster]:
+async def _running(
+    directory: Path, folder: str, key: str, settings: dict[str, str] | None = None
+) -> AsyncIterator[BucketCluster]:
     plan = plan_cluster(1, 1, directory / folder)
-    async with LocalCluster(plan, _SETTINGS | {key: _URL}, secret="0" * 32) as nodes:
+    async with LocalCluster(plan, _SETTINGS | {key: _URL} | (settings or {}), secret="0" * 32) as nodes:
         with contextlib.chdir(directory):
             await nodes.start()
         async with ClusterClient(plan.bootstrap, PATIENT) as client:
@@ -70,6 +73,7 @@ async def make(directory: Path) -> None:
             await cluster.append("clicks", value)
         await asyncio.to_thread(_abort_one, cluster.bootstrap)
         await cluster.kraft("users set alice --execute", input="s3cret")
+        await cluster.kraft("backups keep sample --execute")
         catalog = cluster.catalog(await cluster.back_up())
         spans = [span for log in catalog.remote_logs() for span in log.spans]
         assert catalog.secrets
@@ -79,15 +83,17 @@ async def make(directory: Path) -> None:
     await _check(directory, "restored", "restore.url")
 
 
-async def check(directory: Path) -> None:
+async def check(directory: Path, number: int) -> None:
     """Both clusters open, the bucket restores, and the first cluster goes on with its backup."""
     await _check(directory, "restored", "restore.url")
     await _check(directory, "restored-again", "restore.url")
     await _check(directory, "backed-up", "object.storage.url")
+    if number >= 12:
+        await _check(directory, "restored-from-kept", "restore.url", {"restore.point": "sample"})
 
 
-async def _check(directory: Path, folder: str, key: str) -> None:
-    async with _running(directory, folder, key) as cluster:
+async def _check(directory: Path, folder: str, key: str, settings: dict[str, str] | None = None) -> None:
+    async with _running(directory, folder, key, settings) as cluster:
         await cluster.has("clicks", _VALUES)
         await cluster.has("payments", {0: b"aborted", 2: b"paid"})
         assert len((await cluster.fetch("payments")).aborted) == 1

@@ -1,7 +1,7 @@
 """The part of a sample that format 6 has added: a node of two processes with a half-finished queue.
 
 The node has stopped cleanly, so each process has a checkpoint of its closed logs. Since format 8, the queue's
-topic keeps its unfinished tasks.
+topic keeps its unfinished tasks. Since format 12, a dead letter of a second queue waits, with its error.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ FOLDER = "queueing"
 FLAGS = ("--init", "--processes", "2")
 TASKS = range(6)
 ACCEPTED, REJECTED, RELEASED = (0, 3), 2, (1, 4, 5)
+ERROR = "KeyError: 'waiting'"
 
 
 async def make(directory: Path) -> None:
@@ -46,7 +47,34 @@ async def make(directory: Path) -> None:
                         task.reject()
                 await queue.flush()
             assert await _dead_letter(client) == REJECTED
+            await _leave_a_waiting_dead_letter(client, node.bootstrap)
         await node.stop()
+
+
+async def _leave_a_waiting_dead_letter(client: kraft.Client, bootstrap: str) -> None:
+    stuck = client.topic("stuck", value=int)
+    await stuck.create(partitions=1, config={"retention.ms": "-1"})
+    await stuck.send(7)
+    async with stuck.queue("waiting") as queue:
+        (task,) = await queue.poll(PATIENCE, 1)
+        await _take_dead_letters(bootstrap, "false")
+        task.reject(ERROR)
+        await queue.flush()
+
+
+async def _take_dead_letters(bootstrap: str, value: str) -> None:
+    setting = f"errors.deadletterqueue.group.enable={value}"
+    assert await ask("configs", "set", "--topic", "dlq.waiting", setting, "--execute", "-b", bootstrap)
+
+
+async def _check_waiting_dead_letter(client: kraft.Client, bootstrap: str) -> None:
+    async with client.topic("dlq.waiting", value=int).read(until_end=True) as letters:
+        assert [letter async for letter in letters] == []
+    await _take_dead_letters(bootstrap, "true")
+    async with client.topic("stuck", value=int).queue("waiting", configure=False) as queue:
+        assert await queue.poll(1, 1) == []  # a fetch resumes the dead letters
+        async with client.topic("dlq.waiting", value=int).read() as letters:
+            assert (await anext(letters)).dead_letter_error == ERROR
 
 
 async def _dead_letter(client: kraft.Client) -> int:
@@ -73,3 +101,5 @@ async def check(directory: Path, number: int) -> None:
                 await queue.handle(note, until_end=True)
             assert sorted(delivered) == [(number, 2) for number in RELEASED]
             assert await _dead_letter(client) == REJECTED
+            if number >= 12:
+                await _check_waiting_dead_letter(client, node.bootstrap)

@@ -46,4 +46,4 @@ async def test_a_registry_opens_whole(number: int, tmp_path: Path) -> None:
 @pytest.mark.parametrize("number", [each for each in sorted(WRITERS) if each >= 11])
 async def test_a_bucket_and_its_clusters_open_whole(number: int, tmp_path: Path) -> None:
     unpack(number, tmp_path)
-    await bucket_sample.check(tmp_path)
+    await bucket_sample.check(tmp_path, number)
