@@ -650,7 +650,7 @@ class Log:
     def apply_retention(
         self,
         now_ms: int,
-        high_watermark: int,
+        limit: int,
         *,
         at_most: int = 2**31,
         urgently: bool = False,
@@ -659,11 +659,13 @@ class Log:
     ) -> int | Busy:
         """Delete up to `at_most` expired segments, and return their number. Raises StorageError.
 
+        Records from the offset `limit` on stay. That is the high watermark, or less under a hold.
+
         `urgently` also deletes the active segment if all its records are below the log start offset. In a log
         that keeps unfinished tasks, only the segments below `finished_end` expire by age.
         """
         policy = RetentionPolicy.of_log(self.config, now_ms, finished_end=finished_end, by_age=by_age)
-        deleted = delete_expired_segments(self._content, policy, high_watermark, at_most, urgently=urgently)
+        deleted = delete_expired_segments(self._content, policy, limit, at_most, urgently=urgently)
         if deleted:
             self.integrity.forget_deleted()
         return deleted

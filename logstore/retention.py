@@ -25,14 +25,13 @@ _TAIL = 64 * 1024
 
 
 def delete_expired_segments(
-    content: LogContent, policy: RetentionPolicy, high_watermark: int, at_most: int, *, urgently: bool
+    content: LogContent, policy: RetentionPolicy, limit: int, at_most: int, *, urgently: bool
 ) -> int | Busy:
     """See `Log.apply_retention`."""
     content.check_usable()
     if (busy := content.changes.busy(ChangeKind.BARRIER)) is not None:
         return busy
     content.now_ms = policy.now_ms
-    limit = high_watermark
     if content.has_remote_head:  # the remote head expires first
         limit = min(limit, content.local_start)
     segments = content.segments
