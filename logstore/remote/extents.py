@@ -48,7 +48,9 @@ class Extent(msgspec.Struct, frozen=True, array_like=True, gc=False):
     def verify(self, data: Buffer) -> None:
         """Raise DamagedObjectError unless `data` are the extent's bytes."""
         if len(data) != self.size:
-            raise DamagedObjectError(f"{self.object_name} is cut before byte {self.position + self.size}")
+            raise DamagedObjectError(
+                f"{self.object_name} is truncated before byte {self.position + self.size}"
+            )
         if crc32c(data) != self.checksum:
             raise DamagedObjectError(
                 f"{self.object_name} is damaged: {self.size} bytes at {self.position} have a wrong checksum"

@@ -171,5 +171,5 @@ def _checked_body(name: str, data: Buffer) -> tuple[int, memoryview]:
         )
     body = memoryview(data)[_HEAD.size :]
     if crc32c(body) != checksum:
-        raise DamagedObjectError(f"{name} is damaged or cut: the checksum is wrong")
+        raise DamagedObjectError(f"{name} is damaged or truncated: the checksum is wrong")
     return version, body

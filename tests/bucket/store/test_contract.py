@@ -104,8 +104,8 @@ async def test_a_long_listing_is_whole(store, monkeypatch):
     ("content", "error", "words"),
     [
         (None, MissingObjectError, "data/a is missing in "),
-        (b"0", DamagedObjectError, "data/a is cut"),
-        (b"0123", DamagedObjectError, "data/a is cut"),
+        (b"0", DamagedObjectError, "data/a is truncated"),
+        (b"0123", DamagedObjectError, "data/a is truncated"),
         (b"012x456", DamagedObjectError, "data/a is damaged"),
     ],
 )
