@@ -29,9 +29,9 @@ class DroppedPoints:
         self._points.update(name for name in catalogs if holds_dropped_records(name.kept_as))
         self._report()
 
-    def remove(self, released: Iterable[CatalogName]) -> None:
-        """Follow a release."""
-        self._points.difference_update(released)
+    def remove(self, name: str) -> None:
+        """Follow the release of the kept point `name`."""
+        self._points = {point for point in self._points if point.kept_as != name}
         self._report()
 
     def clear(self) -> None:

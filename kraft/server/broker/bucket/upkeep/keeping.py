@@ -114,6 +114,7 @@ class Keeping(Part):
         namesakes = [name for name in names if name.kept_as and name.kept_as == request.name]
         if isinstance(request, ReleasePoint):
             await self._release(store, namesakes)
+            self._access.dropped_points.remove(request.name)  # also if an earlier delete has lost its reply
             return
         kept_points.check_new_name(request.name)
         if namesakes and namesakes[0].number != request.number:
@@ -212,6 +213,5 @@ class Keeping(Part):
                 )
             self.has_released = True
             await store.delete(catalogs)
-            self._access.dropped_points.remove(points)
         for point in points:
             self._events.info("backup.released", name=point.kept_as, point=point.number)
