@@ -11,7 +11,7 @@ from chaos.bucket.judged_cluster import JudgedCluster
 from chaos.bucket.ledger import local_batches
 from chaos.cluster.checks.convergence import stored_records
 from chaos.cluster.checks.invariants import ViolationError
-from replication.backups.expiry import forgetting_bound_ms
+from replication.backups.expiry import deletion_wait_ms, undisturbed_forgetting_ms
 
 WORK_INTERVALS = 8
 WORK_SECONDS = 3.0
@@ -19,22 +19,31 @@ WORK_SECONDS = 3.0
 
 
 class ForgettingJudge:
-    """Judges a healed cluster. The bound does not run while a broker reports a problem with the bucket."""
+    """Judges a healed cluster. The bound does not run while a broker reports a problem with the bucket.
 
-    def __init__(self) -> None:
+    The bound's wait for a new coordinator is granted only from `healed_at` on, the end of the faults.
+    """
+
+    def __init__(self, healed_at: float) -> None:
+        self._healed_at = healed_at
         self._overdue_at: dict[str, float] = {}
 
     def unforgotten(self, own: JudgedCluster) -> Iterator[str]:
         """Removed records that the bucket still has. Raises ViolationError for one beyond its bound."""
         setup, now = own.setup, own.world.simulator.now
-        bound = forgetting_bound_ms(round(setup.backup_retention * 1000), round(setup.backup_interval * 1000))
-        allowed = bound / 1000 + WORK_INTERVALS * setup.backup_interval + WORK_SECONDS
+        settings = round(setup.backup_retention * 1000), round(setup.backup_interval * 1000)
+        may_delete_at = self._healed_at + deletion_wait_ms(*settings) / 1000
+        allowed = (
+            undisturbed_forgetting_ms(*settings) / 1000
+            + WORK_INTERVALS * setup.backup_interval
+            + WORK_SECONDS
+        )
         if _is_hindered(own):
             self._overdue_at.clear()
         stored = b"".join(own.store.objects.values())
         remaining = [place for value, place in _removed_values(own).items() if value in stored]
         for place in remaining:
-            if now > self._overdue_at.setdefault(place, now + allowed):
+            if now > self._overdue_at.setdefault(place, max(now, may_delete_at) + allowed):
                 raise ViolationError(
                     f"{place} was removed over {allowed:g} s ago, and is still in the bucket"
                 )

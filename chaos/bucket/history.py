@@ -79,6 +79,7 @@ class BucketHistory:
         self._clusters = [JudgedCluster(self._world, self._setup)]
         self._steps = [self._story]
         self._is_stormy = False
+        self._healed_at = 0.0
         self._named_gaps = restores.NamedGaps()
 
     @property
@@ -302,7 +303,7 @@ class BucketHistory:
         self._world.start(auditor := LastAuditor(own))
         self._await(lambda: () if auditor.done else (f"a consumer is stuck at {auditor.positions}",))
         wanted = (
-            ForgettingJudge().unforgotten,
+            ForgettingJudge(self._healed_at).unforgotten,
             verdicts.unsettled,
             verdicts.unrestored,
             verdicts.unsaved,
@@ -326,6 +327,7 @@ class BucketHistory:
         self._own.check_disks()
         self._is_stormy = False
         self._own.faults.heal()
+        self._healed_at = self._world.simulator.now
 
     def _stop(self, clients: list[SimulatedClient]) -> None:
         for client in clients:

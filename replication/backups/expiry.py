@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from logstore.invariants import violated
 from metadata.records import BucketRecord
 from replication.backups.names import CatalogName, data_number
+from replication.backups.signs import sign_period_ms, usual_patience_ms
 
 PERIODS_PER_RETENTION: Final = 8
 MIN_ROUNDS_PER_PERIOD: Final = 20
@@ -29,9 +30,19 @@ def upkeep_period_ms(retention_ms: int, interval_ms: int) -> int:
     return max(retention_ms // PERIODS_PER_RETENTION, MIN_ROUNDS_PER_PERIOD * interval_ms)
 
 
-def forgetting_bound_ms(retention_ms: int, interval_ms: int) -> int:
+def undisturbed_forgetting_ms(retention_ms: int, interval_ms: int) -> int:
     """The time after which a removed record is only in kept points, apart from the work's own time."""
     return retention_ms + PERIODS_TO_FORGET * upkeep_period_ms(retention_ms, interval_ms)
+
+
+def deletion_wait_ms(retention_ms: int, interval_ms: int) -> int:
+    """The time for which a new coordinator deletes nothing; see `signs`."""
+    return usual_patience_ms(sign_period_ms(interval_ms, retention_ms))
+
+
+def forgetting_bound_ms(retention_ms: int, interval_ms: int) -> int:
+    """The bound that the status shows. It allows for a change of the coordinator just before the deletion."""
+    return undisturbed_forgetting_ms(retention_ms, interval_ms) + deletion_wait_ms(retention_ms, interval_ms)
 
 
 class ExpiryPlan(NamedTuple):

@@ -26,6 +26,8 @@ SIGNS_PER_RETENTION: Final = 8
 SHORTEST_PERIOD_MS: Final = 1000
 LONGEST_PERIOD_MS: Final = 600_000
 PERIODS_OF_PATIENCE: Final = 3
+LATE_PUT_MS: Final = 10_000
+"""The time for which a store may still carry out a put, after the writer has died or given up."""
 SIGHTINGS_OF_A_COPY: Final = 3
 """Listings with new foreign signs that prove a living copy. Two may only show a predecessor's last signs."""
 
@@ -52,6 +54,11 @@ class Sign(NamedTuple):
 def sign_period_ms(interval_ms: int, retention_ms: int) -> int:
     """The time between two signs. A short retention needs a short wait after a restart."""
     return min(LONGEST_PERIOD_MS, max(retention_ms // SIGNS_PER_RETENTION, interval_ms, SHORTEST_PERIOD_MS))
+
+
+def usual_patience_ms(period_ms: int) -> int:
+    """The time for which deletion waits after a change of the coordinator, unless a clone was seen."""
+    return max(PERIODS_OF_PATIENCE * period_ms, LATE_PUT_MS)
 
 
 class ForeignSigns:
@@ -99,4 +106,4 @@ class ForeignSigns:
         this cluster, also after a restart of its own. So the demand travels in the sign.
         """
         has_seen_copy = self._sightings_of_own_id >= SIGHTINGS_OF_A_COPY
-        return max(PERIODS_OF_PATIENCE * period_ms, retention_ms if has_seen_copy else 0)
+        return max(usual_patience_ms(period_ms), retention_ms if has_seen_copy else 0)

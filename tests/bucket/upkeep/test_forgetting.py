@@ -25,16 +25,16 @@ from kraft.client.admin import Admin
 from logstore.invariants import ViolatedInvariantError
 from metadata.configs.bucket_keys import KEEP_PERIODS
 from metadata.records import BucketRecord
-from replication.backups.expiry import check_deletion, forgetting_bound_ms
+from replication.backups.expiry import check_deletion, undisturbed_forgetting_ms
 from replication.backups.kept_points import plan_schedule
 from replication.backups.names import CatalogName
 from tests.bucket.restore.scripts import append, ask, await_logs, back_up, create, restored, set_default
-from tests.bucket.rounds.scripts import forked
+from tests.bucket.rounds.scripts import forked, restart, status
 from tests.mirrors.sides import Side
 
 pytestmark = pytest.mark.cluster
 
-BOUND = forgetting_bound_ms(1000, 100) / 1000 + 1
+BOUND = undisturbed_forgetting_ms(1000, 100) / 1000 + 1
 
 
 def bucket_contains(cluster, text):
@@ -144,6 +144,20 @@ def test_a_removed_record_leaves_an_idle_bucket_within_the_bound(way):
         assert ask(second, Side.values, "people", offset=1) == {1: b"a neighbour"}
     if way == "left out":
         assert append(second, "people", b"next") == 2
+
+
+@forked
+def test_the_bound_of_the_status_holds_across_a_restart_just_before_the_deletion():
+    cluster = scripted_cluster(SHORT, brokers=1)
+    create(cluster, "people")
+    write(cluster, "people", (None, b"the secret address"))
+    back_up(cluster)
+    cluster.do(lambda client: Admin(client).delete_topic("people"))
+    deadline = cluster.world.simulator.now + status(cluster).forgets_within_ms / 1000
+    restart(cluster, 1)
+    assert bucket_contains(cluster, b"the secret")
+    cluster.world.run_for(deadline - cluster.world.simulator.now)
+    assert not bucket_contains(cluster, b"the secret")
 
 
 DAY_MS = 86_400_000

@@ -32,11 +32,11 @@ def test_a_failure_of_the_store_starts_the_wait_again():
 
 
 def test_only_a_proven_copy_is_asked_to_wait_for_the_whole_retention():
-    for broker_id, patience_ms in ((1, DAY_MS), (2, 3000)):
+    for broker_id, patience_ms in ((1, DAY_MS), (2, 15_000)):
         foreign = ForeignSigns(1)
         for second, token in enumerate("abc"):
-            assert (foreign.show_living_writer, foreign.own_patience_ms(1000, DAY_MS)) == (False, 3000)
+            assert (foreign.show_living_writer, foreign.own_patience_ms(5000, DAY_MS)) == (False, 15_000)
             foreign.listed([sign(token, broker_id)], second)
-        assert (foreign.show_living_writer, foreign.own_patience_ms(1000, DAY_MS)) == (True, patience_ms)
+        assert (foreign.show_living_writer, foreign.own_patience_ms(5000, DAY_MS)) == (True, patience_ms)
         foreign.listed([], 3)
         assert (foreign.show_living_writer, foreign.are_silent(3)) == (False, True)

@@ -72,7 +72,7 @@ async def _keep(access: BucketAccess, before: Catalog) -> None:
     catalogs = await list_catalogs(store, with_kept=True)
     if not any(catalog.kept_as == name for catalog in catalogs):  # a failed round may have kept the point
         copy = replace(before, name=before.name.kept_copy(access.token(), name))
-        await store.put(str(copy.name), await asyncio.to_thread(encode_catalog, copy))
+        await access.late_puts.put_catalog(store, copy.name, await asyncio.to_thread(encode_catalog, copy))
         catalogs.append(copy.name)
         Events("broker").info("backup.kept", name=name, point=before.name.number)
     access.dropped_points.add(catalogs)

@@ -336,7 +336,7 @@ class RoundRunner:
         # can still succeed: if another round has won, the objects of `before` may be about to expire.
         check_commit(await self._calls.command(ConfirmMetadata()), commit)
         async with self._room.storing(catalog):
-            await store.put(str(name), data)
+            await access.late_puts.put_catalog(store, name, data)
         self._room.stored(name)
         access.offer(catalog)
         self._saved = name, key, rounds.restorable(image)

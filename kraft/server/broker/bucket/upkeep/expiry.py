@@ -98,11 +98,14 @@ class Expiry:
     async def _run(self, kept_from_ms: int, partial_from_ms: int, clones_since_ms: int) -> None:
         store = await self._access.store()
         bucket = self._access.image.bucket
+        awaited_numbers = self._access.late_puts.awaited_numbers()
         names = await self._own_catalogs(store, clones_since_ms)
         # An older release would refuse to restore a whole catalog that is below the expired number.
         passes_whole_points = allows(self._access.image, Level.CHECKED_BACKUPS)
         plan = plan_expiry(names, bucket, kept_from_ms, partial_from_ms if passes_whole_points else None)
         if plan is not None:
+            if any(number <= plan.oldest for number in awaited_numbers):
+                return  # the expiry stays due
             known_pages: set[Extent] = set()
             reached = await self._reached(store, plan.roots, known_pages)
             revivals = kept_revivals(bucket, plan.oldest)

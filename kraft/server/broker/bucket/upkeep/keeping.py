@@ -167,7 +167,7 @@ class Keeping(Part):
         copy = replace(catalog, name=source.kept_copy(self._access.token(), name))
         data = await asyncio.to_thread(encode_catalog, copy)
         await self._check_unexpired(store, source, object_number)
-        await store.put(str(copy.name), data)
+        await self._access.late_puts.put_catalog(store, copy.name, data)
         try:
             await self._check_unexpired(store, source, object_number)
         except (BucketError, KafkaError):
