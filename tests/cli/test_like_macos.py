@@ -17,6 +17,7 @@ from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.server.transport.keepalive import silence_of
 from tests.cli.dev_process import KRAFT, bootstrap_in, dev_cluster, pids_in
+from tests.pidfds import pidfd_open
 
 LIKE_MACOS = ("env", f"PYTHONPATH={Path(__file__).with_name('like_macos')}", *KRAFT)
 
@@ -60,7 +61,7 @@ def test_commands_console_and_metrics_work(tmp_path: Path, monkeypatch: pytest.M
 @pytest.mark.cluster
 def test_nodes_do_not_outlive_a_killed_dev(tmp_path: Path) -> None:
     with dev_cluster(temporary=tmp_path, program=LIKE_MACOS) as (process, printed):
-        node = os.pidfd_open(*pids_in(printed))
+        node = pidfd_open(*pids_in(printed))
         process.kill()
     exit_of_node = select.poll()
     exit_of_node.register(node)

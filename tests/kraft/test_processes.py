@@ -16,6 +16,7 @@ import pytest
 from kraft.launch.children import ManagedProcess, PortInUseError, StartError, reserve_port
 from kraft.launch.local_cluster import FIRST_CONTROLLER_ID, plan_cluster
 from kraft.process.readiness import NodeAddresses, announce_ready, parse_ready_line, ready_line
+from tests.pidfds import pidfd_open
 
 pytestmark = pytest.mark.cluster
 READY = """
@@ -138,7 +139,7 @@ asyncio.run(main())
 """
     with subprocess.Popen([sys.executable, "-c", parent], stdout=subprocess.PIPE, text=True) as running:
         assert running.stdout is not None
-        child_fd = os.pidfd_open(int(running.stdout.readline()))
+        child_fd = pidfd_open(int(running.stdout.readline()))
         running.kill()
     loop = asyncio.get_running_loop()
     ended = asyncio.Event()

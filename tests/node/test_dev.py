@@ -13,6 +13,7 @@ import pytest
 
 from cli.frame.execution import DEGRADED
 from tests.cli.dev_process import bootstrap_in, dev_cluster, pids_in
+from tests.pidfds import pidfd_open, pidfd_send_signal
 
 pytestmark = [pytest.mark.xdist_group("processes")]
 
@@ -34,7 +35,7 @@ def kraft(bootstrap: str, *arguments: str) -> str:
 def test_one_node_by_default_and_nothing_is_left(tmp_path: Path) -> None:
     with dev_cluster(temporary=tmp_path) as (process, said):
         (pid,) = pids_in(said)
-        ended = os.pidfd_open(pid)
+        ended = pidfd_open(pid)
         assert (
             kraft(bootstrap_in(said), "topics", "create", "orders", "--partitions", "3") == "created orders\n"
         )
@@ -47,7 +48,7 @@ def test_one_node_by_default_and_nothing_is_left(tmp_path: Path) -> None:
         assert kraft(bootstrap_in(said), "topics", "list") == ""
     assert process.returncode == 0
     with pytest.raises(ProcessLookupError):
-        signal.pidfd_send_signal(ended, signal.SIGTERM)
+        pidfd_send_signal(ended, signal.SIGTERM)
     os.close(ended)
     assert list(tmp_path.iterdir()) == []
 

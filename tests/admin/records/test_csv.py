@@ -58,7 +58,7 @@ def saved(**dialect) -> str:
         *(saved(delimiter=each) for each in ";\t|"),
         saved(quoting=csv.QUOTE_ALL),
         "sep=:\n" + saved(delimiter=":"),
-        saved(lineterminator=",,\n"),
+        saved(lineterminator="$\n").replace("$", ",,"),
         'id, note\n007, "ring ""twice"",\nthen; wait"\n2, \n3, ä\n',
     ],
 )

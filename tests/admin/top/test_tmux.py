@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.pidfds import pidfd_open, pidfd_send_signal
 from tests.waiting import PATIENCE, eventually
 
 pytestmark = [pytest.mark.tools, pytest.mark.cluster]
@@ -117,13 +118,13 @@ def test_sigterm_restores_the_terminal_and_tells_of_the_interrupted_command(tmux
 
 def test_top_ends_when_its_terminal_is_gone(tmux) -> None:
     tmux.start()
-    process = os.pidfd_open(tmux.pid)
+    process = pidfd_open(tmux.pid)
     try:
         tmux("respawn-pane", "-k", "cat")
         assert select.select([process], [], [], PATIENCE)[0]
     finally:
         with contextlib.suppress(ProcessLookupError):
-            signal.pidfd_send_signal(process, signal.SIGKILL)
+            pidfd_send_signal(process, signal.SIGKILL)
         os.close(process)
 
 

@@ -18,6 +18,7 @@ from confluent_kafka.admin import AdminClient
 
 from kraft.testing import Cluster, ClusterError
 from kraft.testing.network.callers import descendants
+from tests.pidfds import pidfd_open
 
 pytestmark = pytest.mark.cluster
 
@@ -111,7 +112,7 @@ def test_nodes_survive_a_fork_and_end_with_their_program(end: signal.Signals, tm
     ):
         assert "in a forked process" in program.stdout.readline()
         assert program.stdout.readline() == "alive\n"
-        processes = [stack.enter_context(open(os.pidfd_open(pid))) for pid in descendants(program.pid)]
+        processes = [stack.enter_context(open(pidfd_open(pid))) for pid in descendants(program.pid)]
         assert len(processes) == 3  # the fork server, the proxy and the node
         program.send_signal(end)
         program.stdin.close()
