@@ -87,7 +87,7 @@ async def test_a_violation_in_a_request_ends_the_node_without_a_reply(tmp_path: 
         assert isinstance(outcome, Exception)
         reason = await reason_of_failure(node)
     assert reason.startswith("violated invariant: the high watermark is within the log (replica=<t-0 ")
-    assert reason.endswith("hw=0 end=1>, offset=2)")
+    assert reason.endswith("hw=0 end=1 holds=[]>, offset=2)")
 
 
 async def test_no_handler_on_any_thread_can_swallow_a_violation(tmp_path: Path) -> None:

@@ -250,6 +250,7 @@ def test_the_whole_sdk_loads_no_module_of_the_server(installed: Path, applicatio
         "schemas",
         "sdk",
         "sync",
+        "system",
         "testing",
     }
     assert not {*SERVER, "pysyncobj", "cbor2", "typer", "rich", "pytest"} & set(loaded)
