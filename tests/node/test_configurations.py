@@ -51,10 +51,13 @@ needs_ipv6 = pytest.mark.skipif(not has_ipv6(), reason="the loopback interface h
 
 
 class ConfiguredNodes:
-    """Runs nodes in the test's loop. Each port from 9090 to 9099 is replaced by a free port."""
+    """Runs nodes in the test's loop. Each port from 9090 to 9099 is replaced by a free port.
+
+    Many files listen on all addresses, so the port must be free on each, and not only on 127.0.0.1.
+    """
 
     def __init__(self, directory: Path, stack: AsyncExitStack) -> None:
-        self.ports: defaultdict[int, int] = defaultdict(reserve_port)
+        self.ports: defaultdict[int, int] = defaultdict(lambda: reserve_port("0.0.0.0"))
         self.log_dirs = ""
         self._directory = directory
         self._stack = stack
