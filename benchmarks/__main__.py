@@ -23,15 +23,12 @@ from benchmarks.figures import Figure, text_table
 from benchmarks.profiles import Profiles
 
 MEASURED = (
-    "throughput",
     "small_requests",
     "compiled",
     "processes",
     "acls",
     "validation",
-    "replicated",
     "replication_cost",
-    "tailing",
     "light_tailing",
     "bulk_writer",
     "long_line",
@@ -40,8 +37,6 @@ MEASURED = (
     "paused_leader",
     "autopilot",
     "tiered_replacement",
-    "startup",
-    "idle_memory",
     "test_kit",
     "many_partitions",
     "large_restarts",

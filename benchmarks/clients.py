@@ -19,6 +19,7 @@ from confluent_kafka.cimpl import NewTopic
 
 TIMEOUT = 120.0
 """Seconds after which a client gives up and the benchmark fails."""
+FIRST_RECORD_TIMEOUT = 30.0
 
 
 SESSION_TIMEOUT = 6.0
@@ -159,3 +160,30 @@ def end_offset(bootstrap: str, topic: str) -> int:
         return int(high)
     finally:
         consumer.close()
+
+
+def first_record(bootstrap: str, replicas: int) -> None:
+    """Create a topic and produce one record to it."""
+    admin = AdminClient(quiet(bootstrap))
+    deadline = time.monotonic() + FIRST_RECORD_TIMEOUT
+    while True:
+        try:
+            admin.create_topics([NewTopic("first", 1, replicas)])["first"].result(
+                timeout=FIRST_RECORD_TIMEOUT
+            )
+            break
+        except KafkaException:
+            # One broker may be ready before the other brokers that it lists.
+            if time.monotonic() > deadline:
+                raise
+            time.sleep(0.02)
+    acknowledged: list[KafkaError | None] = []
+
+    def reported(error: KafkaError | None, _message: Message) -> None:
+        acknowledged.append(error)
+
+    producer = Producer({**quiet(bootstrap), "acks": "all", "linger.ms": 0})
+    producer.produce("first", b"value", on_delivery=reported)
+    producer.flush(FIRST_RECORD_TIMEOUT)
+    if acknowledged != [None]:
+        raise ClientFailedError(f"the first record: {acknowledged}")

@@ -15,7 +15,6 @@ from pathlib import Path
 from benchmarks import clients
 from benchmarks.loads import Client
 from benchmarks.machine import CpuMeter
-from benchmarks.measured.startup import first_record
 from interop import apache_kafka
 from interop.jvm import java, tail
 from kraft.launch.children import StartError, reserve_port
@@ -112,7 +111,7 @@ async def running(
         ready = b"node.ready" if jars is None else b"Kafka Server started"
         for node_id, home in homes.items():
             await _wait_for(ready, home / "node.log", processes[node_id])
-        await asyncio.to_thread(first_record, plain, nodes)
+        await asyncio.to_thread(clients.first_record, plain, nodes)
         yield Rival(title, processes, plain, tls, time.perf_counter() - began)
 
 

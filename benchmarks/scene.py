@@ -66,15 +66,6 @@ class Scene:
                 await asyncio.sleep(0.05)
         raise ClientFailedError("no controller became active")
 
-    async def wait_after(self, blow: Callable[[], None]) -> float:
-        """Inject the fault, wait for traffic to resume, and return the longest acknowledgement gap."""
-        await self.traffic.flows(time.perf_counter())
-        struck = time.perf_counter()
-        blow()
-        await asyncio.sleep(CLEAR_AFTER)
-        await self.traffic.flows(time.perf_counter())
-        return self.traffic.longest_gap(struck)
-
     async def create_topic(self, name: str) -> float:
         """Retry a topic creation until it is acknowledged; return the time of the acknowledgement."""
         deadline = time.monotonic() + TIMEOUT

@@ -21,11 +21,10 @@ from pathlib import Path
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-from benchmarks import clients, machine, request_costs, rivals
+from benchmarks import clients, loads, machine, request_costs, rivals
 from benchmarks.bench import Bench, node_pids
 from benchmarks.clients import Load
 from benchmarks.figures import Figure, shown, text_table
-from benchmarks.measured.replicated import paced
 from benchmarks.warm_pages import warm_pages
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 
@@ -63,7 +62,8 @@ def consume(topic: str, load: Load, cluster: LocalCluster) -> float:
 
 def acknowledge(topic: str, cluster: LocalCluster) -> float:
     """Measure the median milliseconds until a paced producer's record is acknowledged."""
-    return statistics.median(paced(cluster.plan.bootstrap, topic, 1)) * 1000
+    with loads.single_records(clients.quiet(cluster.plan.bootstrap), topic) as send:
+        return statistics.median(send(1, loads.SINGLE_RATE)) * 1000
 
 
 def create_topics(cluster: LocalCluster) -> float:

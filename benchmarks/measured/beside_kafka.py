@@ -26,8 +26,6 @@ from benchmarks.compiled_build import compiled_python
 from benchmarks.figures import Figure, Other, compared, percentile
 from benchmarks.loads import Client
 from benchmarks.machine import memory_of
-from benchmarks.measured.idle_memory import IDLE, MEMORY_BOUND
-from benchmarks.measured.startup import ONE_NODE_BOUND
 from benchmarks.measured.tls import write_certificates
 from benchmarks.rivals import Rival
 from benchmarks.scene import CLEAR_AFTER
@@ -41,6 +39,11 @@ WARM_UP = {1: 60, 3: 90}
 """Seconds of single records before Kafka is measured, by the number of nodes."""
 LATER_WARM_UP = 8
 """Seconds for which Kafka takes each later load of single records before that load is measured."""
+IDLE = 5.0
+"""Seconds between a new cluster's first record and the measurement of its memory."""
+START_BOUND = 0.8
+MEMORY_BOUND = 70.0
+"""Seconds and megabytes, for one node."""
 CPU_BOUND = 0.5
 BOUNDS = {"3 replicas, single records: p50": 0.8}
 """Bounds of ratios."""
@@ -101,7 +104,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             start = compared(f"{size}: start to the first record", "s", own.starts, kafka, theirs.starts)
             memory = compared(f"{size}: idle memory", "MB", own.memory, kafka, theirs.memory)
             if nodes == 1:
-                figures += [replace(start, bound=ONE_NODE_BOUND), replace(memory, bound=MEMORY_BOUND)]
+                figures += [replace(start, bound=START_BOUND), replace(memory, bound=MEMORY_BOUND)]
             else:
                 name = f"{size}: a producer's wait after its leader is killed"
                 median = compared(f"{name}, median", "s", own.failovers, kafka, theirs.failovers)

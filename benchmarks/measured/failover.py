@@ -1,9 +1,9 @@
-"""Producer wait when a node is killed, with default broker and client settings.
+"""Waits when the active controller is killed, with default broker and client settings.
 
-Three controllers, three brokers, one partition with three replicas and min.insync.replicas=2. Leaders get
-SIGKILL, then active controllers. Between trials the node restarts and the ISR recovers. The wait is the
-longest gap in acknowledgements around the kill, for an idempotent producer that sends every 2 ms. Controller
-trials also measure the time from the kill until a topic creation is acknowledged.
+Three controllers, three brokers, one partition with three replicas and min.insync.replicas=2. Between trials
+the controller restarts. One figure is the longest gap in acknowledgements around the kill, for an idempotent
+producer that sends every 2 ms. The other is the time from the kill until a topic creation is acknowledged.
+`beside_kafka` measures a killed leader.
 """
 
 from __future__ import annotations
@@ -18,28 +18,18 @@ from benchmarks.scene import Scene, figures, scene, trials
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """Kill leaders, then active controllers."""
+    """Kill active controllers."""
     count = bench.rounds(30, 6)
     creations: list[float] = []
     async with scene(bench, {}) as setup:
-        killed = await trials("kill a leader", count, lambda: _kill_leader(setup), bench)
         unseated = await trials(
             "kill the active controller", count, lambda: _kill_controller(setup, creations), bench
         )
     note = f"{setup.traffic.acknowledged:,} records acknowledged, none refused"
     return [
-        *figures("leader killed: a producer's wait", killed, (0.5, 1.0), note),
         *figures("active controller killed: wait for a new topic", creations, (1.5, 1.5)),
-        *figures("active controller killed: a producer's wait", unseated, (1.5, 1.5)),
+        *figures("active controller killed: a producer's wait", unseated, (1.5, 1.5), note),
     ]
-
-
-async def _kill_leader(setup: Scene) -> float:
-    leader = await setup.leader()
-    wait = await setup.wait_after(lambda: leader.send_signal(signal.SIGKILL))
-    await leader.wait()
-    await leader.start()
-    return wait
 
 
 async def _kill_controller(setup: Scene, creations: list[float]) -> float:

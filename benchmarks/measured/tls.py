@@ -1,8 +1,6 @@
-"""TLS beside Apache Kafka: the broker's CPU per gigabyte, and the delay that a storm of connections causes.
+"""The delay that a storm of TLS connections causes, beside Apache Kafka.
 
-Both brokers run at once, from the same properties, with a certificate for an RSA key of 2,048 bits. They
-take turns: confluent-kafka produces values of 1 KiB to one partition, and consumes them, as in `throughput`.
-Small and large batches warm the JVM up first. Each figure is the median of the rounds that follow.
+Both brokers run at once, from the same properties, with a certificate for an RSA key of 2,048 bits.
 
 During a storm, waves of 500 clients connect at once. An established client sends one small request after
 another, and the figure is its longest wait. Apache Kafka needs Java 17 and Maven.
@@ -14,7 +12,6 @@ import asyncio
 import contextlib
 import socket
 import ssl
-import statistics
 import sys
 import threading
 import time
@@ -33,9 +30,8 @@ from cryptography.hazmat.primitives import serialization
 
 from benchmarks import clients
 from benchmarks.bench import CACHE, Bench
-from benchmarks.clients import ClientFailedError, Load
-from benchmarks.figures import Figure, Other, percentile
-from benchmarks.warm_pages import warm_pages
+from benchmarks.clients import ClientFailedError
+from benchmarks.figures import Figure, percentile
 from interop import apache_kafka
 from interop.targets import Unavailable
 from kraft.launch.children import ManagedProcess, reserve_port
@@ -43,10 +39,6 @@ from kraft.launch.local_cluster import HOST
 
 STORM_BOUND = 50.0
 """Milliseconds."""
-WARMING_BATCHES = (16_384, 1_000_000, 1_000_000, 1_000_000)
-"""Bytes of a batch in each round before the measurement. The JVM compiles code after many calls."""
-WARMING_REQUESTS = 3000
-"""The most requests in one such round."""
 USER = "storm"
 _API_VERSIONS = bytes.fromhex("0000000a 0012 0000 00000007 0000")
 
@@ -55,8 +47,6 @@ class Broker(NamedTuple):
     """A running broker, with its ports by listener."""
 
     title: str
-    pid: int
-    directory: Path
     ports: dict[str, int]
 
     def address(self, listener: str) -> str:
@@ -74,7 +64,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
                 brokers.append(await stack.enter_async_context(_apache(directory)))
             except Unavailable as error:
                 bench.say(f"without Apache Kafka: {error}")
-            return [*await _costs(bench, brokers, authority), *await _storms(bench, brokers, authority)]
+            return await _storms(bench, brokers, authority)
 
 
 # -- the brokers ----------------------------------------------------------------------------------
@@ -117,7 +107,7 @@ async def _ours(directory: Path) -> AsyncIterator[Broker]:
     process = ManagedProcess("node", command, home / "node.log")
     await process.start()
     try:
-        yield Broker("broker", process.pid, home, ports)
+        yield Broker("broker", ports)
     finally:
         await process.kill()
 
@@ -126,73 +116,11 @@ async def _ours(directory: Path) -> AsyncIterator[Broker]:
 async def _apache(directory: Path) -> AsyncIterator[Broker]:
     home, (ports, settings) = directory / "apache", _settings(directory)
     jars = await asyncio.to_thread(apache_kafka.download, CACHE)
-    before = _children()
     # The heap and the collector of Kafka's start script.
     async with apache_kafka.broker(
         jars, home, settings, ("-Xms1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20")
     ):
-        (pid,) = _children() - before
-        yield Broker(f"Apache Kafka {apache_kafka.version(jars)}", pid, home, ports)
-
-
-def _children() -> set[int]:
-    return {int(pid) for pid in Path("/proc/thread-self/children").read_text().split()}
-
-
-# -- CPU ------------------------------------------------------------------------------------------
-
-
-async def _costs(bench: Bench, brokers: Sequence[Broker], authority: Path) -> list[Figure]:
-    load = Load(bench.rounds(400_000, 150_000), 1024)
-    for broker in brokers:
-        bench.say(f"warm up, {broker.title}")
-        for number, batch_size in enumerate(
-            WARMING_BATCHES[-1:] if broker is brokers[0] else WARMING_BATCHES
-        ):
-            address, topic, tls = broker.address("SSL"), f"warm-{number}", _client_settings(authority)
-            await asyncio.to_thread(clients.create_topic, broker.address("PLAINTEXT"), topic)
-            part = Load(min(load.records, WARMING_REQUESTS * batch_size // load.size), load.size)
-            await asyncio.to_thread(clients.produce, address, topic, part, batch_size=batch_size, **tls)
-            await asyncio.to_thread(
-                clients.consume, address, topic, part.records, fetch_message_max_bytes=batch_size, **tls
-            )
-    rounds: dict[str, list[tuple[float, float]]] = {broker.title: [] for broker in brokers}
-    for number in range(bench.rounds(5, 2)):
-        for broker in brokers:
-            costs = await _round(bench, broker, f"round-{number}", load, authority)
-            bench.say(f"round {number + 1}, {broker.title}: {costs[0]:.2f} and {costs[1]:.2f} CPU-s/GB")
-            rounds[broker.title].append(costs)
-    figures = []
-    for index, work in enumerate(("produce", "consume")):
-        ours, *others = [statistics.median(each[index] for each in rounds[it.title]) for it in brokers]
-        beside = tuple(Other(it.title, cost, 1) for it, cost in zip(brokers[1:], others, strict=True))
-        figures.append(Figure(f"{work} 1 KiB values over TLS, broker", ours, "CPU-s/GB", beside=beside))
-    return figures
-
-
-def _client_settings(authority: Path) -> dict[str, str]:
-    return {"security_protocol": "SSL", "ssl_ca_location": str(authority)}
-
-
-async def _round(
-    bench: Bench, broker: Broker, topic: str, load: Load, authority: Path
-) -> tuple[float, float]:
-    """The CPU seconds per gigabyte of producing and of consuming."""
-    address, pids = broker.address("SSL"), {broker.title: broker.pid}
-    tls = _client_settings(authority)
-    await asyncio.to_thread(clients.create_topic, broker.address("PLAINTEXT"), topic)
-    with (
-        bench.directory() as reserve,
-        warm_pages(reserve, broker.directory, round(load.gigabytes * 1.2e9)),
-        bench.metered(f"produce over TLS {broker.title}", pids) as produced,
-    ):
-        await asyncio.to_thread(clients.produce, address, topic, load, **tls)
-    with bench.metered(f"consume over TLS {broker.title}", pids) as consumed:
-        await asyncio.to_thread(clients.consume, address, topic, load.records, **tls)
-    # The records stay: a deletion would cost CPU during a later round.
-    return produced.cpu[broker.title].total / load.gigabytes, consumed.cpu[
-        broker.title
-    ].total / load.gigabytes
+        yield Broker(f"Apache Kafka {apache_kafka.version(jars)}", ports)
 
 
 # -- storms ---------------------------------------------------------------------------------------
