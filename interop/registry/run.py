@@ -13,6 +13,7 @@ from interop.execution import Report, run_script
 from interop.security.markdown import table
 from interop.steps import OK, UNSUPPORTED
 from kraft.launch.local_cluster import HOST, ClusterPlan, LocalCluster, plan_cluster, with_registry
+from kraft.version import __version__
 
 ALL = "registry"
 """The name that selects all of these clients."""
@@ -65,6 +66,7 @@ def results(reports: Sequence[Report]) -> str:
 
 
 def write_page(reports: Sequence[Report]) -> None:
-    """Replace the page's first table."""
+    """Replace the page's first table, and the version of kraft-node that the page names."""
     text = re.sub(r"(?m)(^\|.*\n)+", lambda _: results(reports), PAGE.read_text(encoding="utf-8"), count=1)
+    text = re.sub(r"kraft-node \d+\.\d+\.\d+", f"kraft-node {__version__}", text, count=1)
     PAGE.write_text(text, encoding="utf-8")
