@@ -1,7 +1,7 @@
 """Measure the project's performance targets: `python -m benchmarks [NAME …]`, or `make bench`.
 
 The benchmarks use real node processes and real clients. A final table shows each figure, its bound and
-whether the bound is met. docs/benchmarks.md explains the figures.
+whether the bound is met. benchmarks/README.md explains the figures.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import sys
 import time
 from pathlib import Path
 
-from benchmarks import machine, page
+from benchmarks import machine, pages, results, tables
 from benchmarks.bench import Bench
 from benchmarks.figures import Figure, text_table
 from benchmarks.profiles import Profiles
@@ -83,9 +83,11 @@ def arguments() -> argparse.Namespace:
     parser.add_argument(
         "--markdown",
         action="store_true",
-        help="print tables as in docs/benchmarks.md; by default, that page's",
+        help="print tables as in benchmarks/README.md; by default, that page's",
     )
-    parser.add_argument("--write-page", action="store_true", help="renew the tables of docs/benchmarks.md")
+    parser.add_argument(
+        "--write-page", action="store_true", help="store the figures, and renew the tables of both pages"
+    )
     parser.add_argument(
         "--from-json", type=Path, metavar="FILE", help="use the figures of a saved run instead of measuring"
     )
@@ -101,10 +103,10 @@ def arguments() -> argparse.Namespace:
         parser.error(f"unknown: {', '.join(sorted(unknown))}; there are {', '.join(NAMES)}")
     if chosen.beside_kafka and "beside_kafka" not in chosen.names:
         chosen.names.append("beside_kafka")
-    if chosen.write_page and chosen.names:
-        parser.error("--write-page takes no names: the page comes from one run of all its benchmarks")
+    if chosen.write_page and (unlisted := set(chosen.names) - set(tables.SUBJECTS)):
+        parser.error(f"no page has the figures of {', '.join(sorted(unlisted))}")
     chosen.markdown |= chosen.write_page
-    chosen.names = chosen.names or list(page.SUBJECTS if chosen.markdown else NAMES)
+    chosen.names = chosen.names or list(tables.SUBJECTS if chosen.markdown else NAMES)
     return chosen
 
 
@@ -144,9 +146,9 @@ def main() -> int:
     else:
         figures, described = run(bench, chosen.names, chosen.json)
     if chosen.markdown:
-        print(tables := page.markdown_tables(figures, chosen.names, described))
+        print(tables.markdown_tables(figures, chosen.names, described))
         if chosen.write_page:
-            page.PAGE.write_text(page.with_tables(page.PAGE.read_text("utf-8"), tables), "utf-8")
+            pages.renew(results.by_benchmark(figures, described))
     else:
         print(f"\n{text_table(figures)}\n\nMachine: {described}.")
     for failure in bench.failures:

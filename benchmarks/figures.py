@@ -9,6 +9,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+Spread = tuple[float, float]
+"""The lowest and the highest value of a figure's rounds."""
+
 
 @dataclass(frozen=True, slots=True)
 class Other:
@@ -20,6 +23,7 @@ class Other:
     name: str
     value: float | None
     bound: float | None = None
+    spread: Spread | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +43,7 @@ class Figure:
     beside: tuple[Other, ...] = ()
     benchmark: str = ""
     build: str = "plain"
+    spread: Spread | None = None
 
     def ratio(self, other: float) -> float:
         """This figure divided by another value. Both count as printed, so the ratio follows from its row."""
@@ -72,7 +77,19 @@ class Figure:
     def from_json(cls, saved: Mapping[str, Any]) -> Figure:
         """The inverse of `as_json`."""
         fields = {name: value for name, value in saved.items() if name not in ("verdict", "beside")}
-        return cls(**fields, beside=tuple(Other(**each) for each in saved["beside"]))
+        beside = tuple(Other(**_with_spread(other)) for other in saved["beside"])
+        return cls(**_with_spread(fields), beside=beside)
+
+
+def _with_spread(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """The fields, with the spread as a tuple again. JSON has only lists."""
+    spread = fields.get("spread")
+    return {**fields, "spread": tuple(spread) if spread else None}
+
+
+def spread_of(rounds: Sequence[float]) -> Spread | None:
+    """The range of the rounds. A single round has none."""
+    return (min(rounds), max(rounds)) if len(rounds) > 1 else None
 
 
 def compared(
@@ -86,24 +103,26 @@ def compared(
     at_least: bool = False,
 ) -> Figure:
     """The median of some rounds, beside the median of `other`. `bound` applies to the ratio."""
-    beside = Other(other, statistics.median(theirs), bound)
-    return Figure(name, statistics.median(own), unit, at_least=at_least, beside=(beside,))
+    beside = Other(other, statistics.median(theirs), bound, spread_of(theirs))
+    return Figure(
+        name, statistics.median(own), unit, at_least=at_least, beside=(beside,), spread=spread_of(own)
+    )
 
 
-def _rounded(value: float) -> float:
-    return float(f"{value:.3g}")
+def _rounded(value: float, significant: int = 3) -> float:
+    return float(f"{value:.{significant}g}")
 
 
 BEHIND = "did not keep up"
 HEADINGS = ("figure", "measured", "bound", "", "how")
 
 
-def shown(value: float) -> str:
-    """A number with three significant digits, never in scientific notation."""
+def shown(value: float, significant: int = 3) -> str:
+    """A number with so many significant digits, never in scientific notation."""
     if value == 0 or not math.isfinite(value):
         return f"{value:.0f}"
-    digits = max(0, 2 - math.floor(math.log10(abs(value))))
-    text = f"{_rounded(value):,.{digits}f}"
+    digits = max(0, significant - 1 - math.floor(math.log10(abs(value))))
+    text = f"{_rounded(value, significant):,.{digits}f}"
     return text.rstrip("0").rstrip(".") if "." in text else text
 
 

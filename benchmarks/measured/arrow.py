@@ -18,7 +18,7 @@ import pyarrow as pa
 
 import kraft
 from benchmarks.bench import Bench
-from benchmarks.figures import Figure, Other
+from benchmarks.figures import Figure, Other, spread_of
 
 BOUND = 3.0
 _START = datetime(2026, 1, 1, tzinfo=UTC)
@@ -58,16 +58,19 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         ):
             topic = k.topic("orders", value=kind, key=str)
             direct, by_records = await _compare(bench, topic, fields)
-            loop = Other("a loop over records", count / by_records, BOUND)
+            own, loop = ([count / seconds for seconds in rounds] for rounds in (direct, by_records))
+            beside = (Other("a loop over records", max(loop), BOUND, spread_of(loop)),)
             name = f"`to_arrow`, {label}"
-            figures.append(Figure(name, count / direct, "records/s", at_least=True, beside=(loop,)))
+            figures.append(
+                Figure(name, max(own), "records/s", at_least=True, beside=beside, spread=spread_of(own))
+            )
     return figures
 
 
 async def _compare(
     bench: Bench, topic: kraft.Topic[str, Any], fields: Callable[[Any], Any]
-) -> tuple[float, float]:
-    """The best seconds of `to_arrow`, and of the way through records."""
+) -> tuple[list[float], list[float]]:
+    """The seconds of each round of `to_arrow`, and of the way through records."""
     schema = (await topic.to_arrow()).schema  # also warms the broker
     direct, by_records = [], []
     for _ in range(bench.rounds(3, 1)):
@@ -77,7 +80,7 @@ async def _compare(
         by_records.append(seconds)
         if not table.equals(twin.sort_by([("_partition", "ascending"), ("_offset", "ascending")])):
             raise AssertionError("the two ways give different tables")
-    return min(direct), min(by_records)
+    return direct, by_records
 
 
 async def _from_records(

@@ -1,7 +1,7 @@
 """The cost of the backup: CPU, a producer's latency, requests and memory.
 
 Two clusters of three nodes take the same loads in turns. One of them has a bucket on SeaweedFS, which shares
-the cores. docs/benchmarks.md describes the loads.
+the cores. benchmarks/README.md describes the loads.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """kraft-node and Apache Kafka in turns, with default settings: start, memory, failover and loads.
 
-One node of each product runs, and then three. docs/benchmarks.md describes the loads. Apache Kafka needs
+One node of each product runs, and then three. benchmarks/README.md describes the loads. Apache Kafka needs
 Java 17 and Maven. The loads run on the compiled build, which needs a C compiler.
 """
 
@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-import statistics
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -186,10 +185,10 @@ def medians(title: str, kafka: str, own: Sequence[Outcome], theirs: Sequence[Out
     """The medians of the rounds. Kafka has figures only if it has kept up in most rounds."""
     has_kept_up = 2 * sum(each.has_kept_up for each in theirs) > len(theirs)
     for name, unit in own[0].values:
-        ours, other = (statistics.median(each.values[name, unit] for each in side) for side in (own, theirs))
+        ours, others = ([outcome.values[name, unit] for outcome in side] for side in (own, theirs))
         bound = CPU_BOUND if name.startswith("CPU") else BOUNDS.get(f"{title}: {name}")
-        beside = Other(kafka, other if has_kept_up else None, bound)
-        yield Figure(f"{title}: {name}", ours, unit, beside=(beside,))
+        figure = compared(f"{title}: {name}", unit, ours, kafka, others, bound)
+        yield figure if has_kept_up else replace(figure, beside=(Other(kafka, None, bound),))
 
 
 def _paced_turn(

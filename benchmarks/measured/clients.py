@@ -19,7 +19,7 @@ from collections.abc import Mapping, Sequence
 import kraft
 from benchmarks.bench import Bench
 from benchmarks.clients import ClientFailedError
-from benchmarks.figures import Figure, Other
+from benchmarks.figures import Figure, Other, spread_of
 from benchmarks.libraries.work import Cost
 
 RATE_BOUNDS = {"aiokafka": 3.0, "kafka-python": 5.0, "confluent-kafka": 0.5}
@@ -55,12 +55,12 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         works = list(WORKS) if len(sizes) == 1 else ["produce", "consume"]
         tasks = [(work, library) for work in works for library in DIVISORS]
         tasks.insert(len(DIVISORS), ("consume", "confluent-kafka"))  # the first reader finds the broker cold
-        costs = await _best(bench, tasks, count, sizes)
+        costs = await _rounds(bench, tasks, count, sizes)
         for work in works:
             is_bounded = work != "iterate" and len(sizes) == 1
             figures.append(_rates(f"{WORKS[work]} {label}", costs[work], is_bounded=is_bounded))
     echoes = [*(("echo", library) for library in DIVISORS), ("flushed_echo", "confluent-kafka")]
-    costs = await _best(bench, echoes, 300, [100])
+    costs = await _rounds(bench, echoes, 300, [100])
     flushed = {"kraft": costs["echo"]["kraft"], **costs["flushed_echo"]}
     return [
         *figures,
@@ -70,11 +70,11 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     ]
 
 
-async def _best(
+async def _rounds(
     bench: Bench, tasks: Sequence[tuple[str, str]], count: int, sizes: Sequence[int]
-) -> dict[str, dict[str, Cost]]:
-    """The lowest cost of a record by work and library. Each round has a fresh broker."""
-    costs: dict[str, dict[str, Cost]] = {work: {} for work, _ in tasks}
+) -> dict[str, dict[str, list[Cost]]]:
+    """The cost of a record in each round, by work and library. Each round has a fresh broker."""
+    costs: dict[str, dict[str, list[Cost]]] = {work: {} for work, _ in tasks}
     for _ in range(bench.rounds(3, 1)):
         async with bench.cluster(1, 1) as cluster, kraft.connect(cluster.plan.bootstrap) as k:
             for work, library in tasks:
@@ -82,7 +82,7 @@ async def _best(
                 await k.topic(topic).create(partitions=1, exist_ok=True)
                 task = (library, work, cluster.plan.bootstrap, topic, count // DIVISORS[library], *sizes)
                 cost = Cost(*json.loads(await _python("-m", "benchmarks.libraries", *map(str, task))))
-                costs[work][library] = min(cost, costs[work].get(library, cost))
+                costs[work].setdefault(library, []).append(cost)
     return costs
 
 
@@ -98,20 +98,20 @@ async def _python(*arguments: str) -> bytes:
     return output
 
 
-def _rates(name: str, costs: Mapping[str, Cost], *, is_bounded: bool) -> Figure:
-    ours = costs["kraft"]
-    beside = (
-        Other(each, 1 / costs[each].wall, bound if is_bounded else None)
-        for each, bound in RATE_BOUNDS.items()
+def _rates(name: str, costs: Mapping[str, Sequence[Cost]], *, is_bounded: bool) -> Figure:
+    rates = {library: [1 / cost.wall for cost in rounds] for library, rounds in costs.items()}
+    beside = tuple(
+        Other(library, max(rates[library]), bound if is_bounded else None, spread_of(rates[library]))
+        for library, bound in RATE_BOUNDS.items()
     )
-    return Figure(
-        name, 1 / ours.wall, "records/s", None, f"{ours.cpu * 1e6:.2f} µs of CPU each", True, tuple(beside)
-    )
+    own, note = rates["kraft"], f"{min(costs['kraft']).cpu * 1e6:.2f} µs of CPU each"
+    return Figure(name, max(own), "records/s", note=note, at_least=True, beside=beside, spread=spread_of(own))
 
 
-def _latencies(name: str, costs: Mapping[str, Cost], bound: float | None) -> Figure:
-    ours = costs["kraft"]
-    beside = tuple(Other(each, cost.wall * 1e3, bound) for each, cost in costs.items() if each != "kraft")
+def _latencies(name: str, costs: Mapping[str, Sequence[Cost]], bound: float | None) -> Figure:
+    best = {library: min(rounds) for library, rounds in costs.items()}
+    ours = best.pop("kraft")
+    beside = tuple(Other(library, cost.wall * 1e3, bound) for library, cost in best.items())
     return Figure(name, ours.wall * 1e3, "ms", note=f"{ours.cpu * 1e3:.2f} ms of CPU", beside=beside)
 
 

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import statistics
 import sys
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 
 from confluent_kafka.admin import AdminClient
 
@@ -17,7 +17,7 @@ from benchmarks import clients, rivals
 from benchmarks.bench import Bench
 from benchmarks.clients import ClientFailedError, Load
 from benchmarks.compiled_build import compiled_python
-from benchmarks.figures import Figure, Other
+from benchmarks.figures import Figure, compared
 from benchmarks.machine import CpuMeter
 from benchmarks.measured.small_requests import BURST, TOPIC, pipeline, size_of_response
 from benchmarks.parts.wire import Wire
@@ -38,16 +38,17 @@ async def measure(bench: Bench) -> Sequence[Figure]:
                 rivals.running(first, nodes, None, None, python) as compiled,
                 rivals.running(second, nodes, None, None, sys.executable) as plain,
             ):
-                own, other = await asyncio.to_thread(_medians, compiled, plain, bench.rounds(15, 3))
-        name, beside = f"{size}, pipelined single records, compiled", Other("the plain build", other, BOUND)
-        figures.append(Figure(name, own, "requests/CPU-s", at_least=True, beside=(beside,), build="compiled"))
+                own, other = await asyncio.to_thread(_rates, compiled, plain, bench.rounds(15, 3))
+        name = f"{size}, pipelined single records, compiled"
+        figure = compared(name, "requests/CPU-s", own, "the plain build", other, BOUND, at_least=True)
+        figures.append(replace(figure, build="compiled"))
     return figures
 
 
-def _medians(compiled: Rival, plain: Rival, rounds: int) -> list[float]:
+def _rates(compiled: Rival, plain: Rival, rounds: int) -> list[Sequence[float]]:
     with _turns(compiled) as first, _turns(plain) as second:
         _warm_up, *rates = [(first(), second()) for _ in range(1 + rounds)]
-    return [statistics.median(each) for each in zip(*rates, strict=True)]
+    return list(zip(*rates, strict=True))
 
 
 @contextlib.contextmanager

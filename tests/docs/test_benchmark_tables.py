@@ -1,4 +1,4 @@
-"""The benchmarks print the tables of docs/benchmarks.md, also from saved figures."""
+"""The benchmarks write their pages from stored figures, and print their tables."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks import page
+from benchmarks import pages, results, summary, tables
 from benchmarks.__main__ import NAMES, main
 from benchmarks.bench import Bench
 from benchmarks.figures import Figure, Other, compared
@@ -18,30 +18,27 @@ from benchmarks.measured import paused_leader, transactions
 from benchmarks.measured.beside_kafka import Outcome, medians
 
 TABLES = """\
-| figure | build | kraft-node | Kafka |
-| --- | --- | ---: | ---: |
-| one node: idle memory | plain | 71.2 MB | 416 MB |
+Machine: two cores, kraft-node 1.2.3.
 
-Machine: two cores.
-
-## Beside Apache Kafka
+### Beside Apache Kafka
 
 | figure | build | kraft-node | Kafka | ratio |
 | --- | --- | ---: | ---: | ---: |
 | one node: idle memory | plain | 71.2 MB (≤ 70, **missed**) | 416 MB | 0.171 |
 | CPU | plain | 30 % | 50 % | 0.6 (≤ 0.5, **missed**) |
 
-## The SDK beside other Python clients
+### The SDK beside other Python clients
 
 | figure | build | kraft-node | aiokafka | ratio | kafka-python | ratio |
 | --- | --- | ---: | ---: | ---: | ---: | ---: |
 | produce | plain | 1,000 records/s | 100 records/s | 10 (≥ 3) |  |  |
 | consume | compiled | 7,000 records/s |  |  | 3,500 records/s | 2 |
 
-## Transactions
+### Transactions
 
 Not measured in this run.
 """
+MACHINE = "two cores, kraft-node 1.2.3"
 FIGURES = [
     Figure("one node: idle memory", 71.23, "MB", 70, beside=(Other("Kafka", 416),), benchmark="beside_kafka"),
     replace(compared("CPU", "%", [30, 20, 90], "Kafka", [40, 50, 60], 0.5), benchmark="beside_kafka"),
@@ -61,7 +58,7 @@ FIGURES = [
 
 @pytest.fixture
 def saved(tmp_path: Path) -> str:
-    document = {"machine": "two cores", "quick": False, "figures": [each.as_json() for each in FIGURES]}
+    document = {"machine": MACHINE, "quick": False, "figures": [each.as_json() for each in FIGURES]}
     (tmp_path / "saved").write_text(json.dumps(document))
     return str(tmp_path / "saved")
 
@@ -71,11 +68,35 @@ def status_of(monkeypatch: pytest.MonkeyPatch, *arguments: str) -> int:
     return main()
 
 
-def test_the_page_has_a_section_for_each_of_its_benchmarks_and_describes_all() -> None:
-    text = page.PAGE.read_text(encoding="utf-8")
-    written = text[text.index(page.BEGIN) : text.index(page.END)]
-    assert re.findall(r"^## (.*)", written, re.MULTILINE) == list(page.SUBJECTS.values())
-    assert set(page.SUBJECTS) <= set(NAMES) <= set(re.findall(r"^(?:\| )?`(\w+)`", text, re.MULTILINE))
+def test_the_pages_have_the_stored_figures_and_describe_each_benchmark() -> None:
+    stored = results.load()
+    assert set(stored) == set(tables.SUBJECTS) <= set(NAMES)
+    for page, text in pages.rendered(stored).items():
+        assert page.read_text(encoding="utf-8") == text, "run python -m benchmarks.pages"
+    described = re.findall(r"^(?:\| )?`(\w+)`", pages.README.read_text(encoding="utf-8"), re.MULTILINE)
+    assert set(NAMES) <= set(described)
+
+
+def test_each_row_for_users_names_one_stored_figure() -> None:
+    stored = results.load()
+    for table in summary.TABLES:
+        names = [figure.name for figure in stored[table.benchmark].figures]
+        for ending in table.rows:
+            assert sum(name.endswith(ending) for name in names) == 1, ending
+
+
+def test_users_get_two_digits_with_a_range_and_no_kafka_that_fell_behind() -> None:
+    produced = compared("one node, bulk: produce", "MB/s", [233, 198.7, 1260], "Kafka", [178], 0.5)
+    behind = Figure("one node, single records: p99", 5, "ms", beside=(Other("Kafka", None),))
+    figures = [replace(figure, build="compiled") for figure in (produced, behind)]
+    assert summary.markdown({"beside_kafka": results.Result(MACHINE, figures)}) == (
+        "## Throughput and latency\n\n"
+        "kraft-node 1.2.3, compiled build.\n\n"
+        "| figure | kraft-node | Kafka |\n"
+        "| --- | ---: | ---: |\n"
+        "| one node, bulk: produce | 230 MB/s (200 to 1,300) | 180 MB/s |\n\n"
+        f"## The machine\n\n{MACHINE}."
+    )
 
 
 def test_saved_figures_are_printed_with_ratios_that_follow_from_their_rows(
@@ -86,17 +107,28 @@ def test_saved_figures_are_printed_with_ratios_that_follow_from_their_rows(
     assert capsys.readouterr().out == TABLES
 
 
-def test_a_run_replaces_all_figures_of_the_page_and_keeps_its_prose(
+def test_a_run_replaces_the_figures_of_its_benchmarks_and_keeps_the_rest(
     saved: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(page, "PAGE", tmp_path / "page.md")
-    page.PAGE.write_text(f"before\n{page.BEGIN}\nearlier figures\n{page.END}\nafter\n")
-    assert status_of(monkeypatch, "--write-page", "--from-json", saved) == 0
-    tables = page.markdown_tables(FIGURES, list(page.SUBJECTS), "two cores")
-    assert page.PAGE.read_text("utf-8") == f"before\n{page.BEGIN}\n\n{tables}\n\n{page.END}\nafter\n"
-    assert "leader killed" not in tables
+    earlier = results.load()
+    monkeypatch.setattr(results, "FILE", tmp_path / "results.json")
+    results.save(earlier)
+    for name in ("USERS_PAGE", "README"):
+        monkeypatch.setattr(pages, name, tmp_path / name)
+        (tmp_path / name).write_text(f"before\n{pages.BEGIN}\nearlier figures\n{pages.END}\nafter\n")
+
+    assert status_of(monkeypatch, "--write-page", "--from-json", saved, "beside_kafka") == 0
+
+    assert results.load() == earlier | {"beside_kafka": results.Result(MACHINE, FIGURES[:2])}
+    for page in (pages.USERS_PAGE, pages.README):
+        text = page.read_text(encoding="utf-8")
+        assert text.startswith("before\n")
+        assert text.endswith("\nafter\n")
+        assert "earlier figures" not in text
+        assert "kraft-node 1.2.3" in text
+        assert earlier["queues"].version in text
     with pytest.raises(SystemExit):
-        status_of(monkeypatch, "--write-page", "--from-json", saved, "clients")
+        status_of(monkeypatch, "--write-page", "--from-json", saved, "failover")
 
 
 @pytest.mark.parametrize(
@@ -105,7 +137,7 @@ def test_a_run_replaces_all_figures_of_the_page_and_keeps_its_prose(
 def test_kafka_has_a_ratio_only_if_it_keeps_up_in_most_rounds(kept_up: tuple[bool, ...], cells: str) -> None:
     own, theirs = [Outcome({("p50", "ms"): 2})] * 3, [Outcome({("p50", "ms"): 4}, each) for each in kept_up]
     figures = [replace(each, benchmark="beside_kafka") for each in medians("load", "Kafka", own, theirs)]
-    assert page.markdown_tables(figures, ["beside_kafka"], "").endswith(
+    assert tables.markdown_tables(figures, ["beside_kafka"], "").endswith(
         f"| load: p50 | plain | 2 ms | {cells} |"
     )
 
