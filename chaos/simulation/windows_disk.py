@@ -21,7 +21,7 @@ from chaos.simulation.virtual_time import Randomness
 from kafkawire.aliases import Buffer
 from logstore.disk.dirty_pages import DirtyPages
 from logstore.disk.memory import MemoryStorage
-from logstore.disk.storage import File, MakeRoom, Stamp, StorageError
+from logstore.disk.storage import File, Stamp, StorageError
 
 SCANNED_SHARE: Final = 0.1
 """The share of the changed files that the scanner holds after their close."""
@@ -70,7 +70,6 @@ class WindowsDisk:
 
     def __init__(self, memory: MemoryStorage, rng: Randomness) -> None:
         self.cache = memory.cache
-        self.on_full: tuple[MakeRoom, ...] = ()
         self._memory = memory
         self._rng = rng
         self._lifetime = memory.lifetime

@@ -125,7 +125,7 @@ class Node:
         self._clock = clock or SystemClock()
         self._rng = random.Random()
         self._incarnation = uuid.uuid4()
-        self._storage = storage or open_storage()
+        self._storage = storage or open_storage(self._make_room)
         reserve_bytes = config.settings[RESERVE_KEY]
         assert isinstance(reserve_bytes, int)
         self._reserve = DiskReserve(self._storage, directories_of(config), self._clock, reserve_bytes)
@@ -144,6 +144,10 @@ class Node:
     def stop(self) -> None:
         """Begin a controlled shutdown."""
         self._stopping.set()
+
+    def _make_room(self, path: str, size: int) -> bool:
+        """See `MakeRoom`. The reserve needs the storage, and so does not exist when the storage is opened."""
+        return self._reserve.make_room(path, size)
 
     def _ready(self, addresses: NodeAddresses) -> None:
         self._started.set()
@@ -190,11 +194,12 @@ class Node:
         return failure
 
     async def _run(self, controllers: Addresses) -> None:
-        config, server = self._config, self._server()
+        config = self._config
         async with contextlib.AsyncExitStack() as stack:
             member = await self._quorum_member() if config.is_controller else None
             if member is not None:
                 await self._check_no_original(member)
+            server = self._server(member)
             authenticator = Authenticator(
                 config.sasl, lambda: _newest_image(member, broker), self._clock, config.cluster.secret
             )
@@ -268,12 +273,13 @@ class Node:
 
     # -- parts ------------------------------------------------------------------------------------
 
-    def _server(self) -> NodeServer:
+    def _server(self, member: QuorumMember | None) -> NodeServer:
         config = self._config
         return NodeServer(
             config.node_id,
             self._identity.cluster_id,
             config.cluster.secret.reveal(),
+            on_link=None if member is None else member.link_opened,
             security=self._security,
             incarnation=self._incarnation.hex,
         )

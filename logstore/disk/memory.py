@@ -208,7 +208,7 @@ class MemoryStorage:
         self._rng = rng
         self.capacity = capacity
         self.cache = PageCache()
-        self.on_full: tuple[MakeRoom, ...] = ()
+        self._make_room: MakeRoom | None = None
         self.lifetime = 0
         self._files: dict[str, _Inode] = {}
         self._directories: dict[str, set[str]] = {"": set()}
@@ -218,6 +218,11 @@ class MemoryStorage:
         self._failing_syncs = 0
         self._failing_reads = 0
         self._failing_path = ""
+
+    def mount(self, make_room: MakeRoom) -> MemoryStorage:
+        """The disk for a node's new process. The disk outlives that process, and `kill` ends the mount."""
+        self._make_room = make_room
+        return self
 
     # Fault injection.
 
@@ -231,7 +236,7 @@ class MemoryStorage:
     def kill(self) -> None:
         """Lose the process only: every byte stays (synced or not), every open handle is dead."""
         self.lifetime += 1
-        self.on_full = ()
+        self._make_room = None
 
     def fail_writes(self, count: int = 1, *, path: str = "") -> None:
         """The next `count` writes and truncations of files whose path contains `path` raise StorageError."""
@@ -270,7 +275,7 @@ class MemoryStorage:
         if self.capacity is not None:
             growth = max(0, position + len(data) - len(inode.content))
             while growth > (room := max(0, self.capacity - self._used)):
-                if not any(make_room(path, len(data)) for make_room in self.on_full):
+                if self._make_room is None or not self._make_room(path, len(data)):
                     self._grow(inode, position, data[: max(0, len(data) - (growth - room))])
                     raise StorageFullError(path, "No space left on device")
         self._grow(inode, position, data)

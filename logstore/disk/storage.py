@@ -40,7 +40,11 @@ Stamp = tuple[int, int, int]
 """The inode, the size and the time of the last change of a file or directory. No copy has the same stamp."""
 
 MakeRoom = Callable[[str, int], bool]
-"""Frees space for that many bytes of the file at a path, and returns whether it did. Any thread may call."""
+"""Frees space for that many bytes of the file at a path, and returns whether it did. Any thread may call.
+
+A node gives its storage such a function. An operation that finds no space calls the function, and is repeated
+for as long as space is freed.
+"""
 
 
 class StorageError(Exception):
@@ -96,8 +100,6 @@ class Storage(Protocol):
     """A tree of directories and files, addressed by `/`-joined paths."""
 
     cache: PageCache
-    on_full: tuple[MakeRoom, ...]
-    """Called when an operation finds no space. The operation is repeated for as long as space is freed."""
     reserves_device_names: bool
     """Whether names such as `con` and `nul.events` stand for devices, as on Windows."""
 
@@ -159,7 +161,7 @@ class Storage(Protocol):
         """Total and usable bytes of the directory's volume; -1 where that is not known."""
 
     def allocate(self, path: str, size: int) -> None:
-        """Create or resize a file so that it occupies `size` bytes of the disk. Never calls `on_full`."""
+        """Create or resize a file so that it occupies `size` bytes of the disk. Never uses `MakeRoom`."""
 
 
 def _storage_error(error: OSError, path: str) -> StorageError:
@@ -272,11 +274,14 @@ class LocalStorage:
     """The disk of this machine; see `Storage`."""
 
     cache: PageCache = system_cache()
-    on_full: tuple[MakeRoom, ...] = ()
     reserves_device_names = False
+    _make_room: MakeRoom | None = None
+
+    def __init__(self, make_room: MakeRoom | None = None) -> None:
+        self._make_room = make_room
 
     def repeat(self, operation: Callable[[], T], error: OSError, path: str, size: int = 0) -> T:
-        """Repeat an operation that failed with `error`, while `on_full` frees space. Raises StorageError.
+        """Repeat an operation that failed with `error`, while `MakeRoom` frees space. Raises StorageError.
 
         Each attempt asks for twice as much, since another program may take the space first.
         """
@@ -285,7 +290,7 @@ class LocalStorage:
                 return operation()
             except OSError as again:
                 error = again
-        while error.errno in _NO_SPACE and any(make_room(path, size) for make_room in self.on_full):
+        while error.errno in _NO_SPACE and self._make_room is not None and self._make_room(path, size):
             try:
                 return operation()
             except OSError as again:

@@ -278,7 +278,7 @@ def test_a_new_controller_knows_live_brokers_by_their_links(monkeypatch: pytest.
     """With the default election timeouts, the successor is active before brokers notice the pause."""
     monkeypatch.setattr(ClusterShape, "quorum", staticmethod(dict))
     assert in_a_child(fencings_while_one_of_three_controllers_is_paused) == 0
-    bug = Mutant("open links prove no life", ((ControllerEndpoints, "_link_opened", lambda *_: None),))
+    bug = Mutant("open links prove no life", ((ControllerEndpoints, "link_opened", lambda *_: None),))
     with bug.applied():
         assert in_a_child(fencings_while_one_of_three_controllers_is_paused) > 0
 

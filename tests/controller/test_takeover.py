@@ -28,14 +28,14 @@ class Standby:
     def __init__(self, node: ControllerNode) -> None:
         self.node = node
         self.handlers = Handlers(DEFAULT_LIMITS, on_bug=lambda error: None)
-        endpoints_of(node).register(self.handlers)
+        self._endpoints = endpoints_of(node)
+        self._endpoints.register(self.handlers)
         self._numbers = iter(range(1, 100))
 
     def link(self, peer_id: int, incarnation: str = "") -> Link:
         identity = Identity(peer_id, CLUSTER, "broker", incarnation)
         link = Link(PeerSession(next(self._numbers).to_bytes(16), b"", identity), lambda: None)
-        for tell in self.handlers.link_opened:
-            tell(link)
+        self._endpoints.link_opened(link)
         return link
 
 

@@ -132,8 +132,9 @@ class SimulatedPeer(Peer):
 class SimulatedServer:
     """Accepts links from other nodes and dispatches their calls to `handlers`."""
 
-    def __init__(self, on_bug: Callable[[BaseException], None]) -> None:
+    def __init__(self, on_bug: Callable[[BaseException], None], on_link: Callable[[Link], None]) -> None:
         self.handlers = Handlers(DEFAULT_LIMITS, on_bug)
+        self._on_link = on_link
         self._links = 0
         self._ending: set[asyncio.Task[None]] = set()
 
@@ -167,6 +168,5 @@ class SimulatedServer:
             self._ending.add(task)
             task.add_done_callback(self._ending.discard)
 
-        for opened in self.handlers.link_opened:
-            opened(link)
+        self._on_link(link)
         end.receive(received, ended)

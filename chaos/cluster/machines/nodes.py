@@ -48,8 +48,9 @@ from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.system.disks import name_rules
 from kraft.server.system.windows_storage import WindowsStorage
 from kraft.server.transport.client.client import PeerOptions
+from kraft.server.transport.server.link import Link
 from logstore.checkpoints import META_PROPERTIES, MetaProperties, write_meta_properties
-from logstore.disk.storage import Storage, StorageError
+from logstore.disk.storage import MakeRoom, Storage, StorageError
 from logstore.remote.extents import BucketError
 from metadata.controller.decision import ControllerConfig
 from metadata.delta import MetadataDelta
@@ -163,12 +164,12 @@ class Machine:
     def is_controller(self) -> bool:
         return self.node_id in self.site.controllers
 
-    def storage_for_process(self) -> Storage:
+    def storage_for_process(self, make_room: MakeRoom) -> Storage:
         """The disk as a new process uses it. Faults and checks use `storage` itself."""
         if not self.site.has_windows_rules:
-            return self.storage
+            return self.storage.mount(make_room)
         disk = WindowsDisk(self.storage, self.rng)
-        return WindowsStorage(disk, pause=disk.pause)
+        return WindowsStorage(disk, pause=disk.pause, make_room=make_room)
 
     def start(self) -> NodeProcess:
         """Start a process. No process may be running."""
@@ -236,9 +237,12 @@ class NodeProcess:
         self.rng = random.Random(machine.rng.getrandbits(64))
         self._tasks: list[asyncio.Task[None]] = []
         self._leaving = False
-        self.storage = machine.storage_for_process()
+        self.storage = machine.storage_for_process(self._make_room)
         reserve_bytes = int(machine.site.settings.get(RESERVE_KEY, AUTOMATIC))
         self.reserve = DiskReserve(self.storage, machine.log_dirs, machine.clock, reserve_bytes)
+
+    def _make_room(self, path: str, size: int) -> bool:
+        return self.reserve.make_room(path, size)
 
     @property
     def is_leaving(self) -> bool:
@@ -290,9 +294,13 @@ class NodeProcess:
         """Start the process on its own loop."""
         self.loop.call_soon(self._start)
 
+    def _link_opened(self, link: Link) -> None:
+        if self.member is not None:
+            self.member.link_opened(link)
+
     def _start(self) -> None:
         machine = self.machine
-        server = SimulatedServer(self._fail)
+        server = SimulatedServer(self._fail, self._link_opened)
         try:
             directories = self._claim_directory()
             if machine.is_controller:

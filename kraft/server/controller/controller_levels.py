@@ -12,7 +12,6 @@ from functools import partial
 from typing import Final
 
 from kraft.server.controller.service import ControllerService
-from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from metadata.controller.commands.feature_commands import SettleLevel
 from metadata.controller.settings.cluster_version import ControllerSupport
@@ -35,10 +34,6 @@ class ControllerLevels:
         self._links: dict[Link, int] = {}
         """The open links of controllers with their levels, oldest first."""
 
-    def register(self, handlers: Handlers) -> None:
-        """Watch the links that other nodes open."""
-        handlers.link_opened.append(self._opened)
-
     def support(self) -> ControllerSupport:
         """The level of each other controller; None for a voter without a link."""
         levels: dict[int, int | None] = dict.fromkeys(self._voters())
@@ -46,7 +41,8 @@ class ControllerLevels:
         levels.pop(self._service.node_id, None)
         return levels
 
-    def _opened(self, link: Link) -> None:
+    def link_opened(self, link: Link) -> None:
+        """Note the level of the controller that has opened `link`. Other nodes' links are ignored."""
         if "controller" not in link.peer_role.split(","):
             return
         stated = _LEVEL.search(link.peer_role)

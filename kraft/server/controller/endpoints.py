@@ -102,7 +102,6 @@ class ControllerEndpoints:
             handlers.handle(LONG_COMMAND_PREFIX + spec.name, partial(self._long_command, spec))
         handlers.handle(DESCRIBE_QUORUM, self._quorum)
         handlers.handle_stream(METADATA_FEED, self._feed)
-        handlers.link_opened.append(self._link_opened)
 
     # -- commands ---------------------------------------------------------------------------------
 
@@ -142,7 +141,8 @@ class ControllerEndpoints:
         """The registered brokers that have a link to this controller."""
         return {link.peer_id for link in self._links} & self._service.image.brokers.keys()
 
-    def _link_opened(self, link: Link) -> None:
+    def link_opened(self, link: Link) -> None:
+        """Watch a link that another node has opened. The loss of a broker's last link may fence it."""
         self._opened += 1
         self._links[link] = self._opened
         self._lost.pop(link.peer_id, None)

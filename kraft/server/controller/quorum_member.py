@@ -162,10 +162,14 @@ class QuorumMember:
         configured = {self.driver.node_id: self.driver.own.address, **self._setup.voters}
         return {node_id: configured[node_id] for node_id in voters.ids}
 
+    def link_opened(self, link: Link) -> None:
+        """Take a link that another node has opened; see `on_link` of `NodeServer`."""
+        self._levels.link_opened(link)
+        self.endpoints.link_opened(link)
+
     def register(self, handlers: Handlers) -> None:
         """Register this controller's handlers."""
         self.links.register(handlers)
-        self._levels.register(handlers)
         self.endpoints.register(handlers)
         handlers.handle_notify(STRANDED, self._stranded.told)
         self.voters.register(handlers)

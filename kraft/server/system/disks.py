@@ -7,17 +7,17 @@ import sys
 
 from kraft.server.system.node_storage import NodeStorage
 from logstore.checkpoints import META_PROPERTIES
-from logstore.disk.storage import LocalStorage, Storage
+from logstore.disk.storage import LocalStorage, MakeRoom, Storage
 from metadata.controller.topics.topic_names import NameRules
 
 
-def open_storage(*, for_node: bool = True) -> Storage:
-    """The disks of this machine. A command without an event loop needs no storage `for_node`."""
+def open_storage(make_room: MakeRoom | None) -> Storage:
+    """The disks of this machine: for a node with its `make_room`, or for a command without an event loop."""
     if sys.platform == "win32":
         from kraft.server.system.windows_storage import WindowsStorage
 
-        return WindowsStorage(LocalStorage(), _extended_path)
-    return NodeStorage() if for_node else LocalStorage()
+        return WindowsStorage(LocalStorage(), _extended_path, make_room=make_room)
+    return LocalStorage() if make_room is None else NodeStorage(make_room)
 
 
 def _extended_path(path: str) -> str:

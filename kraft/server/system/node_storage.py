@@ -18,7 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
 from kraft.system import posix
-from logstore.disk.storage import LocalStorage, descriptors_are_scarce
+from logstore.disk.storage import LocalStorage, MakeRoom, descriptors_are_scarce
 
 MOST_PENDING: Final = 256
 """Descriptors that may wait for the thread. Beyond that, the callers free the files themselves."""
@@ -29,7 +29,8 @@ LARGE_FILE: Final = 1 << 20
 class NodeStorage(LocalStorage):
     """See `Storage`."""
 
-    def __init__(self) -> None:
+    def __init__(self, make_room: MakeRoom | None = None) -> None:
+        super().__init__(make_room)
         self._pending: deque[int] = deque()
         self._closing = threading.Lock()
         self._thread = ThreadPoolExecutor(1, "freeing")

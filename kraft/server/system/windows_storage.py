@@ -97,10 +97,14 @@ class WindowsStorage:
     reserves_device_names = True
 
     def __init__(
-        self, disk: Storage, native: Callable[[str], str] = str, pause: Callable[[float], None] = time.sleep
+        self,
+        disk: Storage,
+        native: Callable[[str], str] = str,
+        pause: Callable[[float], None] = time.sleep,
+        make_room: MakeRoom | None = None,
     ) -> None:
         self.cache = disk.cache
-        self.on_full: tuple[MakeRoom, ...] = ()
+        self._make_room = make_room
         self._disk = disk
         self._native = native
         self._pause = pause
@@ -240,7 +244,7 @@ class WindowsStorage:
                 self._lock.release()
 
     def _locked(self, path: str, operation: Callable[[], T], size: int = 0) -> T:
-        """Run an operation under the lock, and again for as long as `on_full` frees space."""
+        """Run an operation under the lock, and again for as long as `MakeRoom` frees space."""
         while True:
             try:
                 with self._lock:
@@ -249,7 +253,7 @@ class WindowsStorage:
                     self._finish_releases()
                     return result
             except StorageFullError:
-                if not any(make_room(path, size) for make_room in self.on_full):
+                if self._make_room is None or not self._make_room(path, size):
                     raise
                 size *= 2  # another program may take the space first
 

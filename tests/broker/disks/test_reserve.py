@@ -138,6 +138,7 @@ async def test_the_ballast_serves_the_metadata_log_but_no_client_and_grows_back(
     storage: MemoryStorage,
 ) -> None:
     reserve, log = DiskReserve(storage, [ROOT], SystemClock()), filled_log(storage)
+    storage.mount(reserve.make_room)
     volume = reserve.volumes[ROOT]
     storage.make_directory(f"{ROOT}/__cluster_metadata-0")
     assert not storage.exists(f"{ROOT}/{BALLAST}")

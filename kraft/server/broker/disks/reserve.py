@@ -93,7 +93,7 @@ class Volume:
 class DiskReserve:
     """The reserves of a node's data directories. `setting` is `log.dir.reserve.bytes`.
 
-    From its creation on, the ballasts give way to the writes of `storage`.
+    The ballasts give way to the writes of a storage that was opened with `make_room`.
     """
 
     def __init__(
@@ -105,7 +105,6 @@ class DiskReserve:
         self._keeps_ballast_since: float | None = None
         self._events = Events("disk")
         self.volumes = {path: Volume(path, Ballast(storage, path)) for path in paths}
-        storage.on_full += (self._make_room,)
         for volume in self.volumes.values():
             self._take(volume, *self._measure(volume, None))
 
@@ -130,7 +129,7 @@ class DiskReserve:
             if volume.total >= 0:
                 volume.wake()
 
-    def _make_room(self, path: str, size: int) -> bool:
+    def make_room(self, path: str, size: int) -> bool:
         """See `MakeRoom`."""
         path = os.path.realpath(path)  # `metadata.log.dir` may be another name of a log directory
         roots = {os.path.realpath(each.path) + os.sep: each for each in self.volumes.values()}

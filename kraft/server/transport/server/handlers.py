@@ -38,7 +38,7 @@ METHOD_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}")
 
 
 class Handlers(msgspec.Struct, frozen=True):
-    """Handlers by method, and callbacks for new links.
+    """Handlers by method.
 
     `on_bug` reports each unexpected exception. The node keeps running.
     """
@@ -49,7 +49,6 @@ class Handlers(msgspec.Struct, frozen=True):
     streams: dict[str, StreamHandler] = msgspec.field(default_factory=dict)
     notifications: dict[str, NotifyHandler] = msgspec.field(default_factory=dict)
     channels: dict[str, ChannelHandler] = msgspec.field(default_factory=dict)
-    link_opened: list[Callable[[Link], None]] = msgspec.field(default_factory=list)
 
     def check_name(self, method: str) -> None:
         """Raise ValueError for a name that is taken or does not fit into a URL."""

@@ -74,7 +74,8 @@ class NodeServer:
 
     `on_bug` receives unexpected exceptions from handlers, routes and link callbacks. By default they are
     logged. The request fails or the link closes, and the node keeps running. A peer may have several links,
-    since it can reconnect before the old link's loss is noticed.
+    since it can reconnect before the old link's loss is noticed. `on_link` gets each new link before the
+    link's first request.
     """
 
     def __init__(
@@ -85,10 +86,12 @@ class NodeServer:
         *,
         limits: Limits = DEFAULT_LIMITS,
         on_bug: Callable[[BaseException], None] | None = None,
+        on_link: Callable[[Link], None] | None = None,
         security: LinkSecurity = SECRET_ONLY,
         incarnation: str = "",
     ) -> None:
         self._limits = limits
+        self._on_link = on_link
         self._tls = security.tls
         self._clock = SystemClock()
         identity = Identity(node_id, cluster_id, "", incarnation)
@@ -231,8 +234,8 @@ class NodeServer:
             self._limits.dead_after,
         )
         try:
-            for tell in self.handlers.link_opened:
-                tell(link)
+            if self._on_link is not None:
+                self._on_link(link)
             dispatcher = LinkDispatcher(link, self.handlers, outbox)
             if frames is None:
                 await before_0_5.serve_websocket(socket, dispatcher)
