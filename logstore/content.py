@@ -22,7 +22,7 @@ from logstore.compaction import swap
 from logstore.compaction.cleaned_segment import CleanedSegment
 from logstore.compaction.purges import Purges
 from logstore.config import LogConfig
-from logstore.disk.storage import Storage, StorageError, Syncable
+from logstore.disk.storage import DirectoryNames, Storage, StorageError, Syncable
 from logstore.durability import LogSyncState
 from logstore.epochs import NO_EPOCH, EpochCache, EpochStart
 from logstore.invariants import violated
@@ -535,6 +535,9 @@ class LogContent:
             self.purges.relocate(directory)
             self.durability.relocate(directory)
             self.segments.relocate(directory, remains)
+        # A new log start is queued behind this sync, so it cannot count before the log's new name does.
+        new_name = DirectoryNames(self.storage, directory.rpartition("/")[0])
+        self.changes.submit(iter([new_name]), ChangeKind.BACKGROUND)
 
     def close(self, *, clean: bool) -> None:
         """Close all files. If `clean`, first save the state that avoids a recovery. Raises StorageError."""

@@ -12,8 +12,10 @@ from functools import cache, partial
 from typing import Final, TypeVar
 from weakref import WeakKeyDictionary
 
+from kraft.server.stepping.log_waits import until_ready
 from kraft.server.stepping.read_threads import ReadThreads
 from kraft.server.system.threads import give_way
+from logstore.busy import Busy
 from logstore.segments.loads import DiskLoad, Load
 from logstore.steps import RemoteLoad
 
@@ -70,11 +72,14 @@ async def loaded(load: Load) -> None:
             load.leave(is_over.set)
 
 
-async def when_at_hand(attempt: Callable[[], T | Load]) -> T:
-    """Repeat an attempt after each of its loads. The attempt must check that its log is still in use."""
+async def when_at_hand(attempt: Callable[[], T | Load | Busy]) -> T:
+    """Repeat an attempt after each of its loads, and whenever its log is busy.
+
+    The attempt must check that its log is still in use.
+    """
     result = attempt()
-    while isinstance(result, Load):
-        await loaded(result)
+    while isinstance(result, Load | Busy):
+        await (until_ready(result) if isinstance(result, Busy) else loaded(result))
         result = attempt()
     return result
 

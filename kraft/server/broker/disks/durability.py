@@ -23,7 +23,6 @@ from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
 from kraft.server.stepping.disk_threads import in_disk_thread
 from kraft.server.stepping.loading import when_at_hand
-from kraft.server.stepping.log_waits import until_ready
 from kraft.server.stepping.pace import in_turns
 from kraft.server.stepping.spread import spread
 from logstore.busy import Busy
@@ -298,10 +297,7 @@ async def remove_segments(replica: LocalReplica, remove_some: Callable[[], int |
     """
     removed, present = 0, replica.log.segment_count
     while removed < present:
-        count: int | Busy = await when_at_hand(remove_some)
-        if isinstance(count, Busy):
-            await until_ready(count)
-            continue
+        count: int = await when_at_hand(remove_some)
         if not count:
             break
         removed += count

@@ -26,9 +26,8 @@ from kraft.server.broker.disks.offset_checkpoints import OffsetCheckpoints
 from kraft.server.broker.disks.partition_metadata import has_topic_id, read_topic_ids, write_topic_id
 from kraft.server.broker.disks.placement import Placement
 from kraft.server.broker.disks.stray_logs import STRAY, move_directory
-from logstore.changes import ChangeKind
 from logstore.checkpoints import LOG_STARTS, write_offsets
-from logstore.disk.storage import DirectoryNames, Storage, StorageError, StorageFullError
+from logstore.disk.storage import Storage, StorageError, StorageFullError
 from logstore.moving import LogCopy, ShortSegmentError
 from logstore.steps import LogSteps, in_thread
 from replication.partition import LocalReplica
@@ -156,8 +155,6 @@ class FutureLogs:
         log.relocate(directory, remains)
         self._placement.remove(old)
         self._placement.add(target)
-        # A new log start is queued behind this sync, so it cannot count before the log's new name does.
-        log.changes.submit(iter([DirectoryNames(storage, target)]), ChangeKind.BACKGROUND)
         yield from in_thread(partial(self._confirm, parent_of(old), directory))
         if parent_of(old) in self._states.online:
             self._deleted.add(None, remains, log.config.file_delete_delay_ms)

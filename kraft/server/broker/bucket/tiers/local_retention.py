@@ -9,7 +9,6 @@ from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.disks.durability import SEGMENTS_AT_ONCE, remove_segments
 from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.stepping.loading import when_at_hand
-from kraft.server.stepping.log_waits import until_ready
 from kraft.server.stepping.pace import in_turns
 from logstore.busy import Busy
 from logstore.remote.offloading import DueSegments
@@ -25,10 +24,7 @@ async def offload_segments(access: BucketAccess, syncs: LogSyncs) -> None:
     async for replica in in_turns(
         (replica for replica in base.replicas if replica.log.config.offloads), base.clock
     ):
-        found: DueSegments | Busy | None = await when_at_hand(partial(_choose, access, replica))
-        while isinstance(found, Busy):
-            await until_ready(found)
-            found = await when_at_hand(partial(_choose, access, replica))
+        found: DueSegments | None = await when_at_hand(partial(_choose, access, replica))
         if found is not None:
             due[replica] = found
     await syncs.sync(due)
