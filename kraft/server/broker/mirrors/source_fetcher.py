@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
-from typing import Final, NamedTuple
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple
 
 from kafkawire.apis import ApiKey
 from kafkawire.codec.primitives import TopicRef
@@ -13,7 +13,9 @@ from kafkawire.errors import ErrorCode
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
 from kafkawire.frequent.fetch_client import FetchResponse
 from kafkawire.private.mirrors import ProblemKind
+from kafkawire.steps import Done
 from kraft.client.connections import WITH_TOPIC_IDS, Connection, StallTimer
+from kraft.process.clock import Clock
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.mirrors.source import (
     EARLIEST,
@@ -28,7 +30,10 @@ from kraft.server.broker.mirrors.source import (
 )
 from kraft.server.stepping.budgets import PASS_BUDGET
 from kraft.server.stepping.log_waits import until_ready
+from kraft.server.stepping.runner import StepPolicy, run_steps
+from logstore.busy import Busy
 from logstore.disk.storage import StorageError
+from logstore.steps import LogStep
 from replication.fetches.throttles import THROTTLE_PAUSE, ByteBudget
 from replication.mirrors.partition_copy import PartitionCopy, SourcePosition
 
@@ -189,6 +194,10 @@ class SourceFetcher:
             asked.copy in self.epochs and asked.copy.position(self._base.clock.monotonic()) is asked.position
         )
 
+    def _is_copied(self, copy: PartitionCopy) -> bool:
+        """Whether this fetcher still has the copy, and the copy still agrees with the source."""
+        return copy in self.epochs and copy.is_compared
+
     async def _take(self, results: list[FetchResult]) -> None:
         clock, out_of_range = self._base.clock, []
         turn_ends = clock.monotonic() + PASS_BUDGET
@@ -210,17 +219,10 @@ class SourceFetcher:
                 steps = copy.take(
                     records, result.log_start_offset, result.high_watermark, now, clock.wall_ms()
                 )
+                copying = _Copying(copy, clock, turn_ends, self._is_copied)
                 with contextlib.closing(steps):
-                    for busy in steps:
-                        if busy is not None:
-                            await until_ready(busy, copy.replica)
-                        elif clock.monotonic() > turn_ends:
-                            await asyncio.sleep(0)
-                        else:
-                            continue
-                        turn_ends = clock.monotonic() + PASS_BUDGET
-                        if copy not in self.epochs or not copy.is_compared:
-                            break
+                    await run_steps(steps, copying)
+                turn_ends = copying.turn_ends
         if out_of_range:
             await self._look_up_ranges(out_of_range)
 
@@ -240,3 +242,35 @@ class SourceFetcher:
                 asked.copy.out_of_range(starts[key], ends[key], self._base.clock.monotonic())
             else:
                 self._refused(asked.copy, ErrorCode.OFFSET_OUT_OF_RANGE)
+
+
+class _Copying(StepPolicy):
+    """Appends one partition's part of a response. All parts share turns of PASS_BUDGET seconds.
+
+    After each wait the work ends, unless the copy `is_wanted` still.
+    """
+
+    def __init__(
+        self, copy: PartitionCopy, clock: Clock, turn_ends: float, is_wanted: Callable[[PartitionCopy], bool]
+    ) -> None:
+        self.turn_ends = turn_ends
+        self._copy = copy
+        self._now = clock.monotonic
+        self._is_wanted = is_wanted
+        self._is_given_up = False
+
+    async def next_step(self, steps: Iterator[LogStep]) -> LogStep | Done[Any]:
+        return Done(None) if self._is_given_up else await super().next_step(steps)
+
+    async def pause(self) -> None:
+        if self._now() > self.turn_ends:
+            await super().pause()
+            self._begin_turn()
+
+    async def wait_for_log(self, step: Busy) -> None:
+        await until_ready(step, self._copy.replica)
+        self._begin_turn()
+
+    def _begin_turn(self) -> None:
+        self.turn_ends = self._now() + PASS_BUDGET
+        self._is_given_up = not self._is_wanted(self._copy)
