@@ -1,7 +1,8 @@
 """One replica's log: appends batches, reads file ranges, and truncates at either end.
 
-A log is synchronous. It validates and stamps batches, writes each once, and keeps segments, indexes, leader
-epochs and producer state consistent. Callers decide when to sync, retain or truncate. An operation that must
+`Log` is the one entrance to a log. Each operation has a module of its own, such as `leader_appends`,
+`copying`, `truncation` and `retention`, which keeps segments, indexes, leader epochs and producer state
+consistent. A log is synchronous, and callers decide when to sync, retain or truncate. An operation that must
 wait for a queued change of files answers `Busy` (`logstore.changes`). docs/design/log.md has the design.
 Source: `org.apache.kafka.storage.internals.log.UnifiedLog`.
 """
@@ -9,7 +10,7 @@ Source: `org.apache.kafka.storage.internals.log.UnifiedLog`.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
 from itertools import islice
@@ -19,29 +20,25 @@ from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
     BATCH_OVERHEAD,
-    BatchHeader,
-    ControlRecord,
-    check_crc,
     read_header,
-    stamp,
-    stamp_log_append_time,
 )
 from logstore import truncation
-from logstore.appends import LogAppendInfo, QueuedAppend, queue_append, writing_in_thread
+from logstore.appends import LogAppendInfo, QueuedAppend
 from logstore.busy import Busy
-from logstore.changes import ChangeKind, Job
+from logstore.changes import ChangeKind
 from logstore.compaction.compaction import Compaction
-from logstore.config import LOG_APPEND_TIME, LogConfig
+from logstore.config import LogConfig
 from logstore.content import NEVER_LARGE, AppendObserver, LogContent
 from logstore.copying import append_copied
 from logstore.disk.storage import Storage, StorageError, Syncable
 from logstore.epochs import EpochEnd, EpochStart
 from logstore.invariants import violated
+from logstore.leader_appends import append_for_client, append_for_cluster
 from logstore.manifest import read_manifest
 from logstore.moving import LogCopy
-from logstore.preparation import LongPreparation, prepare_at_once
-from logstore.producers.producers import NO_EPOCH, ProducerState, ProducerStates, RememberedBatch
-from logstore.producers.replay import control_of, restore_producers
+from logstore.preparation import LongPreparation
+from logstore.producers.producers import NO_EPOCH, ProducerState, ProducerStates
+from logstore.producers.replay import restore_producers
 from logstore.producers.snapshots import decode_snapshot
 from logstore.recovery import repair
 from logstore.recovery.integrity import MAX_VERIFIED_BYTES, Integrity
@@ -51,19 +48,15 @@ from logstore.remote import offloading
 from logstore.remote.remote_log import RemoteLog
 from logstore.retention import delete_expired_segments
 from logstore.retention_policy import RetentionPolicy
-from logstore.rolling import roll
 from logstore.segments.deletion import ExpiredFile
 from logstore.segments.loads import Load
-from logstore.segments.segment import Segment
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
 from logstore.steps import LogSteps
 from logstore.time_search import TimeSearch, TimestampOffset, find_by_time, find_max_timestamp
 from logstore.validation import (
     OffsetsOutOfOrder,
     Origin,
-    check_client_batch,
     no_batch,
-    writable,
 )
 from logstore.view import LogView
 
@@ -80,8 +73,6 @@ __all__ = [
     "TimestampOffset",
 ]
 
-_CLIENT: Final = Origin.CLIENT  # looking up an enum member would cost every append
-_SAMPLED: Final = Origin.SAMPLED
 _FROM_CLIENTS: Final = (Origin.CLIENT, Origin.SAMPLED, Origin.PREPARED)
 
 
@@ -307,105 +298,8 @@ class Log:
             return busy
         content.now_ms = now_ms
         if origin in _FROM_CLIENTS:
-            return self._append_for_client(records, header, leader_epoch, now_ms, origin)
-        return self._append_for_cluster(records, header, leader_epoch, now_ms)
-
-    def _append_for_client(
-        self, records: Buffer, header: BatchHeader, leader_epoch: int, now_ms: int, origin: Origin
-    ) -> LogAppendInfo | QueuedAppend | LongPreparation | Busy:
-        """Check a producer's batch and its sequence, decode its records if that is due, and write it."""
-        content, config = self._content, self._content.config
-        is_doubtful = check_client_batch(records, header, config, now_ms)
-        # The third origin, PREPARED, has been decoded already.
-        must_decode = origin is _SAMPLED or (origin is _CLIENT and (is_doubtful or config.decodes_records))
-        is_stamped = config.message_timestamp_type == LOG_APPEND_TIME
-        is_large = len(records) >= content.large_append_bytes
-        # Decoding and stamping may compute a new checksum, so the producer's checksum must be checked first.
-        thread_verifies = is_large and not must_decode and not is_stamped
-        if not thread_verifies and not check_crc(records, 0, header):
-            raise _wrong_checksum()
-        if header.producer_id >= 0:
-            try:
-                original = content.producers.check(header)  # raises for a wrong epoch or sequence
-            except KafkaError:
-                _verify(records, header)  # a corrupt header must not pass for a producer's mistake
-                raise
-            if original is not None:
-                _verify(records, header)
-                return self._duplicate_result(original)
-
-        if must_decode:
-            prepared = prepare_at_once(records, header, config, now_ms)
-            if isinstance(prepared, LongPreparation):
-                return prepared
-            records, header = prepared, read_header(prepared)  # recompression makes a new batch
-
-        timestamp = now_ms if is_stamped else header.max_timestamp
-        end = content.end_offset + header.last_offset_delta + 1
-        is_full = content.segments.must_roll(config, len(records), end, timestamp, now_ms)
-        if is_full and (busy := roll(content)) is not None:
-            return busy
-        batch, append_time_ms = writable(records), -1
-        if is_stamped:
-            stamp_log_append_time(batch, 0, header, now_ms)
-            header, append_time_ms = read_header(batch), now_ms
-        stamp(batch, 0, content.end_offset, leader_epoch)
-        if leader_epoch != content.epochs.latest:
-            content.assign_newer_epoch(leader_epoch, content.end_offset)
-        if is_large:
-            return queue_append(
-                content, self._writing_large(batch, header, append_time_ms), ChangeKind.APPEND
-            )
-        return self._count(content.write(batch), len(batch), header, append_time_ms, None)
-
-    def _writing_large(
-        self, batch: Buffer, header: BatchHeader, append_time_ms: int
-    ) -> Generator[Job, None, LogAppendInfo]:
-        segment = yield from writing_in_thread(self._content, batch, 1, partial(_verify, batch, header))
-        return self._count(segment, len(batch), header, append_time_ms, None)
-
-    def _append_for_cluster(
-        self, records: Buffer, header: BatchHeader, leader_epoch: int, now_ms: int
-    ) -> LogAppendInfo | Busy:
-        """Write a batch of a coordinator or of the quorum's leader. The batch may be a transaction marker."""
-        content = self._content
-        if header.size != len(records):
-            raise KafkaError(ErrorCode.INVALID_RECORD, f"one batch of {header.size} in {len(records)} bytes")
-        _verify(records, header)
-        marker = control_of(records, 0, header) if header.producer_id >= 0 else None
-        if marker is not None:
-            content.producers.check_marker(header, marker)
-        end = content.end_offset + header.last_offset_delta + 1
-        is_full = content.segments.must_roll(content.config, header.size, end, header.max_timestamp, now_ms)
-        if is_full and (busy := roll(content)) is not None:
-            return busy
-        batch = writable(records)
-        stamp(batch, 0, content.end_offset, leader_epoch)
-        if leader_epoch != content.epochs.latest:
-            content.assign_newer_epoch(leader_epoch, content.end_offset)
-        return self._count(content.write(batch), len(batch), header, -1, marker)
-
-    def _count(
-        self,
-        segment: Segment,
-        size: int,
-        header: BatchHeader,
-        append_time_ms: int,
-        marker: ControlRecord | None,
-    ) -> LogAppendInfo:
-        """Make a written batch a part of the log: of its segment, its end offset and its producers' state."""
-        content = self._content
-        first_offset = content.end_offset
-        next_offset = first_offset + header.last_offset_delta + 1
-        segment.note(size, next_offset, header.max_timestamp)
-        content.end_offset, content.last_written = next_offset, header
-        if header.producer_id >= 0:
-            content.note_producer(header, marker, first_offset)
-        return LogAppendInfo(first_offset, next_offset - 1, append_time_ms, content.log_start, False)
-
-    def _duplicate_result(self, known: RememberedBatch) -> LogAppendInfo:
-        append_time = known.timestamp if self.config.message_timestamp_type == LOG_APPEND_TIME else -1
-        return LogAppendInfo(known.first_offset, known.last_offset, append_time, self.start_offset, True)
+            return append_for_client(content, records, header, leader_epoch, now_ms, origin)
+        return append_for_cluster(content, records, header, leader_epoch, now_ms)
 
     def append_as_follower(
         self,
@@ -813,12 +707,3 @@ def _check_bucket_has(log: Log, end: int) -> None:
     for damaged in log.remote_damage:
         if max(start, damaged.start) < min(end, damaged.stop):
             violated("no record leaves the disk against known damage", log=log.directory, damaged=damaged)
-
-
-def _verify(records: Buffer, header: BatchHeader) -> None:
-    if not check_crc(records, 0, header):
-        raise _wrong_checksum()
-
-
-def _wrong_checksum() -> KafkaError:
-    return KafkaError(ErrorCode.CORRUPT_MESSAGE, "the checksum is wrong")
