@@ -377,6 +377,8 @@ class ClientConnection(asyncio.BufferedProtocol):
             response = self._dispatch(self, frame)  # None if the handler responds later, or never
             # Both branches tell whether the next request must wait.
             must_wait = self._next_must_wait() if response is None else self._queue_response(response)
+            if must_wait and Pause.LONG_REQUEST in self._flow.pauses:
+                return  # the pause lets others go first already, and yielding would cost two more passes
             since_clock_check += 1
             if since_clock_check == _CLOCK_CHECK_EVERY or len(frame) >= LONG_REQUEST:
                 since_clock_check = 0

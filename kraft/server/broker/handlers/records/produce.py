@@ -272,7 +272,10 @@ class ProduceHandler:
             await self._append_rest(progress)
         finally:
             TransactionVerification.release(progress.checks)
-        await self._respond_in_steps(progress, slot)
+        if progress.is_short and progress.produce.acks:
+            self._respond_to_short(progress, slot)
+        else:
+            await self._respond_in_steps(progress, slot)
 
     async def _verify(self, progress: _Progress) -> None:
         """Ask the coordinator about the partitions in which the request begins a transaction."""
@@ -312,6 +315,15 @@ class ProduceHandler:
                 self._append_turn(progress)
                 if progress.unfinished is None:
                     await asyncio.sleep(0)
+
+    def _respond_to_short(self, progress: _Progress, slot: ResponseSlot) -> None:
+        """Respond like `_respond`, to a short request that has its slot. This costs less than steps."""
+        deadline = self._clock.monotonic() + progress.produce.timeout_ms / 1000
+        waiting = AwaitedProduce(self, progress.request, deadline, progress.results)
+        for partition, next_offset, role in progress.uncommitted:
+            waiting.wait_for(partition, next_offset, role)
+        slot.end_hold()
+        waiting.respond_when_done(slot)
 
     async def _respond_in_steps(self, progress: _Progress, slot: ResponseSlot) -> None:
         """Respond like `_respond`, to a request of any size."""
