@@ -160,6 +160,8 @@ class ProducerStates:
         """Drop the state of a producer that has no open transaction."""
         del self._states[producer_id]
         self._spared.pop(producer_id, None)
+        self._changed.discard(producer_id)
+        self._dates.drop(producer_id)
 
     def check(self, header: BatchHeader) -> RememberedBatch | None:
         """Validate a client's data batch, without changing any state.
@@ -308,16 +310,10 @@ class ProducerStates:
         if has_written_since or timestamp is None or state.transaction_start is not None:
             return
         if expiry.has_passed(timestamp) or expiry.is_far_ahead(timestamp):
-            self._forget(producer_id)
+            self.forget(producer_id)
         else:
             state.active_ms = timestamp
             self._changed.add(producer_id)
-
-    def _forget(self, producer_id: int) -> None:
-        del self._states[producer_id]
-        self._spared.pop(producer_id, None)
-        self._changed.discard(producer_id)
-        self._dates.drop(producer_id)
 
     def remember_earlier(self, batches: Iterable[BatchHeader]) -> None:
         """Complete each producer's last five batches from earlier headers, given in offset order.
@@ -422,7 +418,7 @@ class ProducerStates:
                 self._dates.drop(producer_id)
         expired = list(self._dates.due(now_ms - expiration_ms))
         for producer_id in expired:
-            self._forget(producer_id)
+            self.forget(producer_id)
         return len(expired)
 
 

@@ -8,7 +8,7 @@ from kafkawire.records import ControlType, build_control_batch, stamp
 from metadata import first_ids
 from metadata.controller.commands.mirror_commands import StopMirrorTopics
 from tests.replication.conftest import WALL_MS
-from tests.replication.test_mirrored_partitions import PRODUCER, Mirrored, batch
+from tests.replication.test_mirrored_partitions import DAY_MS, PRODUCER, Mirrored, batch
 
 
 @pytest.fixture(autouse=True)
@@ -62,3 +62,15 @@ def test_a_new_producer_with_a_copied_id_is_stored_once(copied, copied_end, firs
     retry = bench.produce(bench.state().leader, b"own", acks=1, **PRODUCER)
     assert (retry.first_offset, retry.duplicate) == (first_own, True)
     assert bench.replica.log.producers.get(0).coordinator_epoch <= 0  # refuses no coordinator
+
+
+@pytest.mark.parametrize("was_checked", [False, True])
+def test_the_check_for_expiry_passes_over_a_forgotten_producer(was_checked):
+    bench = Mirrored()
+    bench.answer(batch(0, b"a", **PRODUCER), end=1)
+    bench.replicate()
+    if was_checked:
+        bench.replica.log.expire_producers(WALL_MS)
+    bench.order(StopMirrorTopics("old"))
+    bench.report(stop_offset=bench.stop())
+    assert bench.replica.log.expire_producers(WALL_MS + 2 * DAY_MS) == 0
