@@ -31,7 +31,8 @@ class _Mirror(Hold[LocalReplica]):
         return replica.log.start_offset  # the log start follows the source's
 
     def delays_role(self, replica: LocalReplica, image: PartitionImage) -> bool:
-        _begin_at_promoted_start(replica, image)
+        if not _begin_at_promoted_start(replica, image):
+            return True
         offset = due_truncation(replica.settings.mirrored, replica.index, replica.log, image.leader_epoch)
         return offset is not None and replica.truncate_between_epochs(offset) is not None
 
@@ -46,8 +47,7 @@ class _PromotedMirror(Hold[LocalReplica]):
     """Keeps the former source's transactions and producers from disturbing ours (see `promoted`)."""
 
     def delays_role(self, replica: LocalReplica, image: PartitionImage) -> bool:
-        _begin_at_promoted_start(replica, image)
-        return False  # an elected replica waits for a new log start anyway
+        return not _begin_at_promoted_start(replica, image)
 
     def configured(self, replica: LocalReplica) -> None:
         forget_deleted_transactions(replica)
@@ -63,11 +63,20 @@ MIRROR: Final = _Mirror("mirror")
 PROMOTED_MIRROR: Final = _PromotedMirror("promoted mirror")
 
 
-def _begin_at_promoted_start(replica: LocalReplica, image: PartitionImage) -> None:
-    """Let an elected replica delete the records that the promoting leader had deleted."""
-    start = min(promoted_start(replica.settings, replica.index), replica.log.end_offset)
-    if image.leader == replica.local_id and start > replica.log.requested_start:
+def _begin_at_promoted_start(replica: LocalReplica, image: PartitionImage) -> bool:
+    """Let an elected replica delete the records that the promoting leader had deleted.
+
+    Returns False if a busy log has put that off. An elected replica waits for a queued log start anyway.
+    """
+    is_elected = image.leader == replica.local_id and not isinstance(replica.role, LeaderRole)
+    start, log = promoted_start(replica.settings, replica.index), replica.log
+    if not is_elected or start <= log.requested_start:
+        return True
+    if start <= log.end_offset:
         replica.delete_before(start)
+    else:
+        replica.restart_at(start)
+    return start <= log.end_offset
 
 
 def forget_deleted_transactions(replica: LocalReplica) -> None:

@@ -13,6 +13,8 @@ its settings, and keeps what it knows from later batches.
 **The log start.** A transaction whose records the promoting leader has deleted gets no abort marker. A
 replica outside the ISR may still have those records. As leader, that replica would keep the transaction
 open for ever. So the metadata keep the log start of the promotion, and each later leader begins there.
+After an unclean election, the leader's log may end before that start. Such a leader begins there with an
+empty log. Its new records would otherwise get offsets that the next leader deletes.
 """
 
 from __future__ import annotations

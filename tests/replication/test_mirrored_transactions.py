@@ -80,6 +80,36 @@ def test_a_leader_that_has_missed_the_promotion_closes_the_deleted_transaction()
     assert (bench.state().leader, log.start_offset, log.last_stable_offset(2)) == (3, 1, 2)
 
 
+def test_a_leader_that_ends_before_the_promoted_start_keeps_its_new_records():
+    bench = Mirrored(unclean_leader_election_enable="true")
+    bench.answer(batch(0, b"open", transactional=True, **PRODUCER), end=1)
+    bench.replicate()
+    bench.fence(3)
+    bench.apply_metadata()
+    bench.answer(batch(1, b"a", b"b", b"c"), end=4)
+    bench.replicate()
+    bench.answer(b"", end=4, start=3)
+    bench.order(StopMirrorTopics("old"))
+    bench.replicate()
+    bench.report(stop_offset=bench.stop(), log_start=3)
+    bench.fence(2, 1)
+    bench.unfence(3)
+    bench.apply_metadata()
+    bench.alter(3)  # ends the recovery
+    bench.apply_metadata()
+
+    own = bench.produce(3, b"own", acks=1).first_offset
+    bench.unfence(1)
+    bench.apply_metadata()
+    bench.fetch(1, 3, times=4)
+    bench.alter(3)
+    bench.apply_metadata()
+    assert set(bench.state().isr) == {1, 3}
+    for broker in (1, 3):
+        log = bench.partition(broker).log
+        assert (log.start_offset, log.last_stable_offset(own + 1)) == (own, own + 1)
+
+
 def test_a_transaction_with_a_record_left_stays_open():
     bench, second = Mirrored(), PRODUCER | {"base_sequence": 1}
     first = batch(0, b"deleted", transactional=True, **PRODUCER)
