@@ -102,7 +102,7 @@ class PartitionCopy:
         self._retry_at = 0.0
         self._failing_since = inf
         self._complete_ms = -1
-        self._has_tombstones_until_ms = max(mirrored.since_ms, mirrored.cut_ms)
+        self._has_tombstones_until_ms = _copy_begin_ms(mirrored, replica.index)
         """The copy has each tombstone that it needs, and that the source took before this time."""
         self._uncommitted: deque[tuple[int, int]] = deque()
         """The end offset and the bytes of each append above the high watermark."""
@@ -150,8 +150,9 @@ class PartitionCopy:
         end = self.replica.log.end_offset
         last = batch_before(self.replica, end)
         self._last = last
-        if last is not None and last.record_count and self._source_start < end:
+        if last is not None:
             self._has_tombstones_until_ms = max(self._has_tombstones_until_ms, last.max_timestamp)
+        if last is not None and last.record_count and self._source_start < end:
             return SourcePosition(end - 1, -1, 2 * last.size, compares=True)
         self.is_compared = True
         if end < self._source_start:
@@ -433,6 +434,16 @@ def progress_of(
         lag_ms,
         log.first_undecided(),
     )
+
+
+def _copy_begin_ms(mirrored: MirroredTopicRecord, index: int) -> int:
+    """A time before which the partition had none of its present keys; 0 if that time is unknown.
+
+    A truncation above offset 0 keeps records of any age. The old site of a reversal may have been away for a
+    week, and the active site may have purged tombstones meanwhile. Only the records tell that age.
+    """
+    keeps_older_records = mirrored.cuts.get(index, 0) > 0
+    return 0 if keeps_older_records else max(mirrored.since_ms, mirrored.cut_ms)
 
 
 def _leading_run(records: memoryview, source_end: int, *, allows_gaps: bool) -> list[tuple[int, BatchHeader]]:

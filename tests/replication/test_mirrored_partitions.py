@@ -200,6 +200,20 @@ def test_a_copy_that_may_have_missed_tombstones_goes_on_once_the_metadata_say_so
     assert bench.mirrored.missed_tombstones == ()
 
 
+@pytest.mark.parametrize(("offset", "kind"), [(1, ProblemKind.MISSED_TOMBSTONES), (0, None)])
+def test_a_truncation_does_not_hide_the_age_of_the_records_that_it_keeps(offset, kind):
+    """The old site of a reversal has the keys of last week, and the active site has compacted since."""
+    bench, now_ms = Mirrored(cleanup_policy="compact"), WALL_MS + 7 * DAY_MS
+    bench.answer(batch(0, b"a"), end=1)
+    bench.replicate()
+    bench.order(TruncateMirrorTopic("old", SOURCE, {0: offset}))
+    truncated_now = replace(bench.mirrored, since_ms=now_ms, cut_ms=now_ms)
+    bench.copy = PartitionCopy(bench.replica, truncated_now, lambda *_: None, lambda *_: None)
+    if offset:
+        bench.answer(batch(0, b"a"), end=6, now_ms=now_ms)  # the comparison of the last batch
+    assert bench.answer(batch(5, b"b"), end=6, now_ms=now_ms) is kind
+
+
 def test_a_copy_that_moves_but_stays_far_behind_may_miss_tombstones():
     bench, half_a_day_ms = Mirrored(cleanup_policy="compact"), DAY_MS // 2
     for offset in range(3):
