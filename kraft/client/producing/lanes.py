@@ -85,6 +85,7 @@ class LaneContext(msgspec.Struct, frozen=True):
     - `failed` is called with the error that failed the batches of a lane.
     - With a `transactional_id`, batches are transactional. `newest` is the highest Produce version to use.
     - An `isolating` lane serves independent senders: see `Outbox.isolate_failures`.
+    - `check_send` is called right before each request, and may fail the lane with a KafkaError.
     """
 
     cluster: ClusterClient
@@ -96,6 +97,7 @@ class LaneContext(msgspec.Struct, frozen=True):
     transactional_id: str | None = None
     newest: int | None = None
     isolating: bool = False
+    check_send: Callable[[], None] | None = None
 
 
 def closed() -> KafkaError:
@@ -379,6 +381,8 @@ class Lane:
 
     def _send(self, connection: Connection, batch: PendingBatch) -> asyncio.Future[Any]:
         context = self._context
+        if context.check_send is not None:
+            context.check_send()
         batch.attempts += 1
         request = ProduceRequest(
             context.transactional_id,

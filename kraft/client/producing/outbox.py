@@ -109,6 +109,10 @@ class Outbox:
         """Make later records transactional, and send them with Produce versions up to `newest`."""
         self._context = replace(self._context, transactional_id=transactional_id, newest=newest)
 
+    def check_each_send(self, check: Callable[[], None]) -> None:
+        """Call `check` right before each request; see `LaneContext`. Call this before the first record."""
+        self._context = replace(self._context, check_send=check)
+
     async def add(
         self,
         topic: str,

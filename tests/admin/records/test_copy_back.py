@@ -220,9 +220,11 @@ async def test_late_records_are_told_from_those_of_the_way_back(new, cli, target
 
 
 @only_kraft
+@pytest.mark.parametrize("sleeps_long", [False, True])
 async def test_a_suspended_run_that_wakes_after_a_takeover_doubles_nothing(
-    new, cli, start, target, name, monkeypatch
+    new, cli, start, target, name, monkeypatch, sleeps_long
 ):
+    """After a long sleep the sequence numbers are no help: here the source has deleted a record meanwhile."""
     monkeypatch.setattr(interrupted, "QUIET_SECONDS", 0)
     await promote(new)
     await produce_records(new, name, numbered([4, 5, 6]))
@@ -242,12 +244,19 @@ async def test_a_suspended_run_that_wakes_after_a_takeover_doubles_nothing(
     _, first_status = start(copy)
     assert await asyncio.to_thread(suspended.wait, PATIENCE)
     try:
+        if sleeps_long:
+            await cli.run(f"topics truncate {name} -b {new.address} -p 0 --before-offset 4 --execute --yes")
         second = await cli.run(copy)
+        if sleeps_long:
+            monkeypatch.setattr(interrupted, "SEND_WINDOW_MS", -1)
     finally:
         woken.set()
     assert await first_status == 1
-    assert "2 records copied" in second.stdout
-    assert await stored(target, name) == await stored(new, name)
+    if sleeps_long:
+        assert [record.key for record in (await stored(target, name))[0]] == [b"k0", b"k2", b"k4", b"k6"]
+    else:
+        assert "2 records copied" in second.stdout
+        assert await stored(target, name) == await stored(new, name)
 
 
 @only_kraft

@@ -15,6 +15,9 @@ The interrupted run may only be suspended, and may write the rest when it wakes 
 that write. So the next run writes the rest itself, with the producer id and the sequence numbers of the
 announcement. Each record then has one sequence number, whichever run sends it, and the leader stores each
 sequence number once.
+
+A leader forgets an idle producer, and a run may sleep for days. So a run sends announced records only within
+a `SendWindow`, which opens before the run proves by the journal or by a comparison that they are missing.
 """
 
 from __future__ import annotations
@@ -26,6 +29,7 @@ from contextlib import aclosing
 from typing import Final, NamedTuple
 
 from kafkawire.compression import Compression
+from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.copy_journal import CopyCheckpoint, OffsetRun
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.records.copying.codecs import CodecTrail
@@ -45,6 +49,25 @@ from kraft.client.producing.outbox import Outbox, ignore, wall_clock_ms
 
 QUIET_SECONDS: Final = 3.0
 """The time without a write after which the records of a fenced or killed run count as arrived."""
+SEND_WINDOW_MS: Final = 120_000
+"""Kafka's default `delivery.timeout.ms`, which `producer.id.expiration.ms` must exceed."""
+
+
+class SendWindow:
+    """The time in which a run may send a portion. Only the wall clock goes on while a machine sleeps."""
+
+    def __init__(self) -> None:
+        self._opened_ms = wall_clock_ms()
+
+    def reopen(self) -> None:
+        """Begin the time anew."""
+        self._opened_ms = wall_clock_ms()
+
+    def check(self) -> None:
+        """Raise KafkaError if the time is over."""
+        if wall_clock_ms() - self._opened_ms > SEND_WINDOW_MS:
+            reason = f"the copy was suspended or slow for {SEND_WINDOW_MS // 1000} s within a portion"
+            raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, reason)
 
 
 class StoredPart(NamedTuple):
@@ -136,6 +159,7 @@ async def write_rest(
     announcement: CopyCheckpoint,
     parts: Mapping[int, StoredPart],
     codec: Compression | None,
+    window: SendWindow,
 ) -> dict[int, list[OffsetRun]]:
     """Write the announced records behind the stored `parts`, as the announcing run would. Returns their runs.
 
@@ -150,6 +174,7 @@ async def write_rest(
         return producer
 
     outbox = Outbox(receiver.cluster, writing_options(receiver), identity, ignore, ignore, wall_clock_ms)
+    outbox.check_each_send(window.check)
     written: dict[int, list[OffsetRun]] = {}
     try:
         for partition, announced in announcement.announced.items():

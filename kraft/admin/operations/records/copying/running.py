@@ -24,7 +24,7 @@ from kraft.admin.operations.records.copying.group_offsets import (
     commit_group,
     translate_groups,
 )
-from kraft.admin.operations.records.copying.interrupted import StoredPart, find_stored, write_rest
+from kraft.admin.operations.records.copying.interrupted import SendWindow, StoredPart, find_stored, write_rest
 from kraft.admin.operations.records.copying.journal import CopyJournal, copy_id, wait_until_stable
 from kraft.admin.operations.records.copying.older_records import OlderRecords
 from kraft.admin.operations.records.copying.other_records import OtherRecords
@@ -256,12 +256,14 @@ class CopyRun:
         is of no use, and this run's own producer will write the missing records.
         """
         topics = self._source, copy.query.topic, self._receiver, copy.destination
+        window = SendWindow()
         parts = await find_stored(*topics, announcement)
         while True:
             try:
-                written = await write_rest(*topics, announcement, parts, self._codec)
+                written = await write_rest(*topics, announcement, parts, self._codec, window)
                 break
             except KafkaError:
+                window.reopen()
                 earlier, parts = parts, await find_stored(*topics, announcement)
                 if parts == earlier:
                     return parts

@@ -20,6 +20,7 @@ from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.copy_journal import JOURNAL_TOPIC, CopyCheckpoint, OffsetRun
 from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.records.copying.interrupted import SendWindow
 from kraft.admin.operations.records.copying.journal import TRANSACTION_SECONDS, add_to_runs
 from kraft.admin.operations.records.known_topics import known_topic
 from kraft.admin.operations.records.producing import close_quietly, writing_options
@@ -154,6 +155,8 @@ class WayBackWriter(CopyWriter):
     def __init__(self, target: Target, topic: str, key: str) -> None:
         super().__init__(target, topic, key)
         self._record_producer = IdempotentProducer(target.cluster, writing_options(target))
+        self._window = SendWindow()
+        self._record_producer.outbox.check_each_send(self._window.check)
         self._waiting: list[tuple[list[Match], Sequence[Compression]]] = []
         self._sent: Counter[int] = Counter()
         """The records of each partition so far, which is the next sequence number."""
@@ -173,11 +176,9 @@ class WayBackWriter(CopyWriter):
             producer = await self._record_producer.identity()
             announced = await self._expected_runs()
             sequences = {partition: self._sent[partition] & MAX_SEQUENCE for partition in announced}
-            await self.store(
-                CopyCheckpoint(
-                    {}, {}, epochs or {}, announced, (producer.producer_id, producer.epoch), sequences
-                )
-            )
+            identity = producer.producer_id, producer.epoch
+            self._window.reopen()
+            await self.store(CopyCheckpoint({}, {}, epochs or {}, announced, identity, sequences))
             for partition, runs in announced.items():
                 self._sent[partition] += sum(run.length for run in runs)
             for matches, codecs in self._waiting:
