@@ -39,7 +39,10 @@ class CopyCheckpoint(msgspec.Struct, frozen=True, omit_defaults=True):
     sequences: dict[int, int] = msgspec.field(default_factory=dict)
     """The sequence number of each partition's first announced record."""
     carried: dict[int, list[OffsetRun]] = msgspec.field(default_factory=dict)
-    """Records that the way back has left out, since the destination has them as late records."""
+    """Records that the way back has left out, since the destination has them as late records.
+
+    In an announcement they count only once the next run has stated them again.
+    """
 
 
 def journal_key(

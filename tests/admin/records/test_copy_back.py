@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.call import Nothing
 from kafkawire.private.copy_journal import CopyCheckpoint, OffsetRun
 from kafkawire.private.mirrors import (
@@ -217,6 +217,37 @@ async def test_late_records_are_told_from_those_of_the_way_back(new, cli, target
     assert await late() == []
     await produce_records(target, name, numbered([10]))
     assert await late() == [(0, 3, 4)]
+
+
+@only_kraft
+async def test_equal_late_records_are_carried_one_for_one(new, cli, target, name):
+    await promote(new)
+    await produce_records(target, name, numbered([9, 9]))
+    await produce_records(new, name, numbered([9, 9]))
+    copy = f"copy {name} -b {new.address} --to {target.address} --execute --append"
+    await cli.run(copy)
+    await cli.run(f"mirrors verify old -b {new.address}")
+    await produce_records(new, name, numbered([9]))
+    await cli.run(copy)
+    assert await stored(target, name) == await stored(new, name)
+
+
+@only_kraft
+async def test_an_interrupted_portion_keeps_its_carried_records(new, cli, target, name, monkeypatch):
+    async def fail(*_):
+        raise KafkaError(ErrorCode.REQUEST_TIMED_OUT)
+
+    monkeypatch.setattr(interrupted, "QUIET_SECONDS", 0)
+    await promote(new)
+    await produce_records(target, name, numbered([9]))
+    await produce_records(new, name, numbered([9, 4]))
+    copy = f"copy {name} -b {new.address} --to {target.address} --execute --append"
+    with monkeypatch.context() as faults:
+        faults.setattr(WayBackWriter, "_produce", fail)
+        assert (await cli.run(copy, status=None)).status != 0
+    await cli.run(copy)
+    assert await stored(target, name) == await stored(new, name)
+    await cli.run(f"mirrors verify old -b {new.address}")
 
 
 @only_kraft

@@ -2,7 +2,8 @@
 
 A late record reached the old topic after the promotion. `kraft consume` and `kraft produce` carry such a
 record to the new topic, with its timestamp, key, value and headers. The way back leaves out each record of
-the new topic that equals a late record of the same partition in all of these.
+the new topic that equals a late record of the same partition in all of these. Each late record stands for
+one record of the new topic, since several records may be equal.
 """
 
 from __future__ import annotations
@@ -23,8 +24,8 @@ class CarriedRecords:
     """The late records of one destination."""
 
     def __init__(self) -> None:
-        self._late: dict[int, dict[bytes, int]] = {}
-        """The offset of each late record, by partition and content."""
+        self._late: dict[int, dict[bytes, list[int]]] = {}
+        """The offsets of the late records that are not found yet, by partition and content."""
         self._found: dict[int, list[OffsetRun]] = {}
 
     async def load(self, receiver: Target, name: str, copied: Mapping[int, OffsetSet]) -> None:
@@ -36,7 +37,8 @@ class CarriedRecords:
             for offsets in copied.get(partition, OffsetSet()).missing_in(range(starts[partition], end)):
                 contents = await read_contents(receiver, name, partition, offsets, uncommitted=False)
                 late = self._late.setdefault(partition, {})
-                late.update((content, offset) for offset, content in contents.items())
+                for offset, content in contents.items():
+                    late.setdefault(content, []).append(offset)
 
     def without_carried(self, matches: list[Match]) -> list[Match]:
         """The records that the destination lacks."""
@@ -45,11 +47,11 @@ class CarriedRecords:
         kept = []
         for match in matches:
             partition, record = match
-            late_offset = self._late.get(partition, {}).get(content_of(match))
-            if late_offset is None:
-                kept.append(match)
+            late_offsets = self._late.get(partition, {}).get(content_of(match))
+            if late_offsets:
+                add_to_runs(self._found.setdefault(partition, []), record.offset, late_offsets.pop(0))
             else:
-                add_to_runs(self._found.setdefault(partition, []), record.offset, late_offset)
+                kept.append(match)
         return kept
 
     def take_found(self) -> dict[int, list[OffsetRun]]:

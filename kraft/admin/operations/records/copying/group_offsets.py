@@ -131,6 +131,8 @@ async def translate_groups(
     def advance(key: str, entry: CopyCheckpoint) -> None:
         if key in readers:
             others.add(copies[key].destination, entry)
+        if entry.announced:
+            return
         for committed, offsets in readers.get(key, ()):
             for each in offsets.keys() & entry.runs.keys():
                 offsets[each] = max(offsets[each], translate_offset(entry.runs[each], committed[each]))

@@ -101,7 +101,7 @@ class CopyJournal:
         self.epochs: dict[str, dict[int, int]] = {}
         self.last_runs: dict[str, dict[int, OffsetRun]] = {}
         self.copied: dict[str, dict[int, OffsetSet]] = {}
-        """The destination's offsets that each copy has written, or that a mirror has copied."""
+        """The destination's offsets whose records the source has too: copied, mirrored or carried over."""
         self.carried_ends: dict[str, dict[int, int]] = {}
         """The destination's offset behind the last late record that the way back has found in its source."""
         self.written_at_ms: dict[str, int] = {}
@@ -161,8 +161,8 @@ class CopyJournal:
             return
         self.announcements.pop(key, None)
         self.starts.setdefault(key, entry.positions)
-        for partition, written in entry.runs.items():
-            self.copied.setdefault(key, {}).setdefault(partition, OffsetSet()).add(written)
+        for partition, shared in (*entry.runs.items(), *entry.carried.items()):
+            self.copied.setdefault(key, {}).setdefault(partition, OffsetSet()).add(shared)
         for partition, carried in entry.carried.items():
             ends = self.carried_ends.setdefault(key, {})
             ends[partition] = max(ends.get(partition, 0), *(run.destination + run.length for run in carried))

@@ -247,7 +247,13 @@ class CopyRun:
                 self.note(f"{doubt}; some records may now be there twice")
         runs = {partition: part.runs for partition, part in parts.items() if part.runs}
         positions = {partition: found[-1].source + found[-1].length for partition, found in runs.items()}
-        return CopyCheckpoint(positions, runs, announcement.epochs)
+        # The carried records behind the new positions will be found again.
+        carried = {
+            partition: [run for run in left_out if run.source < positions.get(partition, 0)]
+            for partition, left_out in announcement.carried.items()
+        }
+        passed = {partition: left_out for partition, left_out in carried.items() if left_out}
+        return CopyCheckpoint(positions, runs, announcement.epochs, carried=passed)
 
     async def _complete_portion(self, copy: TopicCopy, announcement: CopyCheckpoint) -> dict[int, StoredPart]:
         """Find the stored records of an announcement, and write the others in the interrupted run's name.

@@ -178,7 +178,9 @@ class WayBackWriter(CopyWriter):
             sequences = {partition: self._sent[partition] & MAX_SEQUENCE for partition in announced}
             identity = producer.producer_id, producer.epoch
             self._window.reopen()
-            await self.store(CopyCheckpoint({}, {}, epochs or {}, announced, identity, sequences))
+            await self.store(
+                CopyCheckpoint({}, {}, epochs or {}, announced, identity, sequences, carried or {})
+            )
             for partition, runs in announced.items():
                 self._sent[partition] += sum(run.length for run in runs)
             for matches, codecs in self._waiting:
