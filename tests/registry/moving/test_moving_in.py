@@ -165,7 +165,8 @@ async def test_a_mirror_follows_deletes_that_respell_a_schema_and_prune_deletes_
     await shows(ours, "/subjects?deleted=true", ["own"])
 
 
-async def test_a_mirror_names_an_unparsed_schema_and_follows_a_compacted_deletion(old, new):
+@pytest.mark.parametrize("standstill", ["paused mirror", "frozen node"])
+async def test_a_mirror_names_an_unparsed_schema_and_follows_a_compacted_deletion(old, new, standstill):
     async def records_left():
         return sorted(await old.values("_schemas"))
 
@@ -178,7 +179,12 @@ async def test_a_mirror_names_an_unparsed_schema_and_follows_a_compacted_deletio
     await write(old, schema("broken", 1, 30, "{ nonsense"), schema("gone", 1, 31))
     await new.kraft(f"mirrors create old x --source {old.bootstrap} --schemas --execute {PATIENTLY}")
     await until(lambda: new.json("mirrors describe old"), lambda seen: seen["schema_versions"] == 2)
-    await new.kraft(f"mirrors pause old {PATIENTLY}")
+    nodes = new.nodes.processes.values()
+    if standstill == "paused mirror":
+        await new.kraft(f"mirrors pause old {PATIENTLY}")
+    else:  # the mirror keeps what it has read, as in an outage of the network
+        for node in nodes:
+            node.pause()
     key, _ = schema("gone", 1, 31)  # compaction compares the bytes of keys
     await write(old, (key, None))
 
@@ -187,7 +193,11 @@ async def test_a_mirror_names_an_unparsed_schema_and_follows_a_compacted_deletio
         return {1, 2}.isdisjoint(await records_left())
 
     await until(compacted)
-    await new.kraft(f"mirrors resume old {PATIENTLY}")
+    if standstill == "paused mirror":
+        await new.kraft(f"mirrors resume old {PATIENTLY}")
+    else:
+        for node in nodes:
+            node.resume()
     await shows(ours, "/subjects?deleted=true", ["broken", "own"])
     for verb in ("describe", "verify"):
         await until(

@@ -94,6 +94,7 @@ class SourceRegistry:
     def __init__(self, base: BrokerBase, source: SourceCluster, log: RegistryLog | None) -> None:
         self.log = log
         self.reads = 0
+        self._first_end = 0
         self._base = base
         self._topic = log.topic if log else ""
         self._reader = _OwnTopic() if self._topic == SCHEMAS else SchemasTopic()
@@ -109,6 +110,14 @@ class SourceRegistry:
         """See `SourceLog`."""
         return self._records.has_all_records
 
+    @property
+    def may_lack_tombstones(self) -> bool:
+        """Whether compaction has removed records between two reads, as during a long outage.
+
+        The snapshot may then keep a version that the source has deleted. Only a new reader can tell.
+        """
+        return self.reads > 0 and self._records.last_gap_end > self._first_end
+
     def problem(self) -> str:
         """See `SchemasTopic.problem`."""
         reason = self._reader.problem()
@@ -123,6 +132,8 @@ class SourceRegistry:
             raise
         except KafkaError as error:
             raise SourceError(ProblemKind.SCHEMAS, f"{self._topic} cannot be read: {error.message}") from None
+        if not self.reads:
+            self._first_end = self.offset
         self.reads += 1
 
     def _take(self, offset: int, key: bytes | None, value: bytes | None) -> None:

@@ -148,7 +148,7 @@ class SchemaSync:
 
     async def _read(self, settings: MirrorSettings) -> SourceRegistry:
         log = await find_registry_log(self._source, settings.schemas_topic)
-        if self._theirs is None or self._theirs.log != log:
+        if self._theirs is None or self._theirs.log != log or self._theirs.may_lack_tombstones:
             self._theirs, self._equal_at = SourceRegistry(self._context.base, self._source, log), None
             self._flaws, self._has_parsed_all = {}, False
         await self._theirs.catch_up()

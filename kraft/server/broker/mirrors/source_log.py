@@ -30,6 +30,8 @@ class SourceLog:
         self.offset = -1
         self.has_all_records = True
         """False if the source has deleted records before they were read. Compaction does not count."""
+        self.last_gap_end = -1
+        """The offset behind the last record that compaction had removed before it was read."""
         self._base = base
         self._source = source
         self._topic = topic
@@ -62,7 +64,13 @@ class SourceLog:
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batch at {header.base_offset} is damaged")
             for record in () if header.is_control else records(batches, at, limit=MAX_BATCH_BYTES):
                 if record.offset >= self.offset:
+                    self._skip_to(record.offset)
                     self._take(record.offset, record.key, record.value)
                     self.offset = record.offset + 1
                 yield
+            self._skip_to(header.base_offset if header.is_control else header.next_offset)
             self.offset = max(self.offset, header.next_offset)
+
+    def _skip_to(self, offset: int) -> None:
+        if offset > self.offset:
+            self.offset = self.last_gap_end = offset
