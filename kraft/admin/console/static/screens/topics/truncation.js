@@ -40,10 +40,17 @@ export function openTruncation({ name }) {
         before: extent === "time" ? asTime(typed.trim()) : typed,
         partition: partitionList(partitions),
       });
-      const truncations = plan.partitions.filter((truncation) => truncation.new_start_offset !== truncation.start_offset);
+      const truncations = plan.partitions.filter(
+        (truncation) => truncation.new_start_offset !== truncation.start_offset,
+      );
       const view = () => [
         figures(["Records", recordCount(plan.records)], ["Partitions", count(truncations.length)]),
-        table(truncations, { label: "Partitions to truncate", prefix: "preview_", columns: COLUMNS, key: (row) => row.partition }),
+        table(truncations, {
+          label: "Partitions to truncate",
+          prefix: "preview_",
+          columns: COLUMNS,
+          key: (row) => row.partition,
+        }),
         truncations.length
           ? notice("warn", "The records cannot be restored. Groups that have not read them will miss them.")
           : notice("plain", "No record lies before this position."),
