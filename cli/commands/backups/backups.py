@@ -182,7 +182,10 @@ async def keep(
     task="release the restore point {name!r}",
     changes=True,
     previews=True,
-    examples=["kraft backups release before-upgrade --execute  # needs a bucket"],
+    examples=[
+        "kraft backups keep before-upgrade --execute  # needs a bucket",
+        "kraft backups release before-upgrade --execute",
+    ],
 )
 async def release(session: Invocation, name: options.KeptName) -> None:
     """Stop keeping a restore point. Shows a preview without --execute.
