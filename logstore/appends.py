@@ -37,7 +37,8 @@ class LogAppendInfo(msgspec.Struct, frozen=True, gc=False):
 class QueuedAppend:
     """An append that the log has accepted, and that takes place in the queue. Do not repeat the append.
 
-    Wait for `busy`, and then ask for the `result`. The records' buffer must not change until `busy` is over.
+    Wait for `busy`, and then ask for the `result`. The records' buffer may be used again only after a result
+    without an error: the failure or the deletion of the log ends the wait, but cannot stop the thread.
     """
 
     def __init__(self, content: LogContent, appending: Generator[Job, None, LogAppendInfo], kind: ChangeKind):

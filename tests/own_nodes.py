@@ -39,6 +39,8 @@ class StallingDisk(LocalStorage):
     def __init__(self, clock: ShiftedClock) -> None:
         self.clock = clock
         self.stall = 0.0
+        self.before_write: Callable[[str], None] = lambda _path: None
+        """Called with the path, in the thread that writes. It may wait, or raise StorageError."""
 
     def open(self, path: str, *, create: bool = False) -> LocalFile:
         file = super().open(path, create=create)
@@ -51,6 +53,7 @@ class _StallingFile(LocalFile):
         self._disk = disk
 
     def write_at(self, position: int, data: Buffer) -> None:
+        self._disk.before_write(self.path)
         super().write_at(position, data)
         if self.path.endswith(".log"):
             self._disk.clock.ahead += self._disk.stall

@@ -65,6 +65,12 @@ class BatchInWriting:
         self.queued = queued
         self.codec = codec
 
+    def result(self) -> LogAppendInfo:
+        """The result of the write, or of the end of the leadership. Raises KafkaError, StorageError."""
+        if self.replica.role is not self.role:  # the records may or may not stay
+            raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        return self.queued.result()
+
 
 Unfinished = BatchInWriting | LongPreparation | Busy
 """The reasons why a batch has no result yet."""
@@ -249,14 +255,14 @@ class BatchAppender:
         replica = batch.replica
         if replica.role is batch.role:
             await until_ready(batch.queued.busy, replica)
-        if replica.role is not batch.role:  # as for any uncommitted batch, the records may or may not stay
-            request.connection.keep_lent_frame()
-            return self._refuse(request, produce, part, KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER))
         try:
-            appended = batch.queued.result()
-        except KafkaError as error:
-            return self._refuse(request, produce, part, error)
-        except StorageError as error:
+            appended = batch.result()
+        except (KafkaError, StorageError) as error:
+            # Only a success proves that the thread has ended. A write may still hang in a log that has
+            # failed, and would then store whatever the connection has received into the buffer since.
+            request.connection.keep_lent_frame()
+            if isinstance(error, KafkaError):
+                return self._refuse(request, produce, part, error)
             return self._unwritten(request, produce, part, error)
         return self._accept(request, produce, part, batch.codec, replica, appended, uncommitted)
 
