@@ -512,6 +512,7 @@ class ReplicaFetcher:
         self, partition: LocalReplica, fetched: FetchedPartition, error: Exception, now: float
     ) -> None:
         """Back off from a partition whose log has not taken the records. Raises a failed log's error."""
+        self._changed.pop(partition.key, None)  # the end of a queued append has called `follow`
         if not isinstance(error, StorageFullError):
             # The batches are corrupt or do not continue the log. Only this partition retries.
             # The retry is the report: the leader verifies the batches that it sends again.

@@ -1,0 +1,33 @@
+"""A follower backs off from a batch that its log's thread has refused, as from any refused batch."""
+
+from __future__ import annotations
+
+import pytest
+
+from logstore.log import Busy
+from replication.fetches.fetcher import FIRST_RETRY_AFTER
+from tests.replication.conftest import Bench
+from tests.served_logs import finish_changes, serve
+
+LARGE = 500
+
+
+@pytest.mark.parametrize("cause", ["full disk", "wrong checksum"])
+def test_a_refused_large_batch_is_not_fetched_again_at_once(bench: Bench, cause: str) -> None:
+    broker, follower = bench.brokers[2], bench.partition(2)
+    serve(follower.log, LARGE)
+    bench.produce(1, bytes(LARGE))
+    exchange = bench.ask(2, 1)
+    content = bytearray(exchange.content)
+    if cause == "full disk":
+        broker.host.storage.capacity = broker.host.storage.used
+    else:
+        content[-2] ^= 1
+    for step in broker.replicas.fetchers[1].apply_steps(exchange.reply, memoryview(content), bench.now):
+        if isinstance(step, Busy):
+            finish_changes(follower.log)
+            broker.replicas.resume_after_change(follower)
+    assert follower.log.end_offset == 0
+    assert not bench.ask(2, 1).request.changed
+    bench.now += FIRST_RETRY_AFTER
+    assert [asked.offset for asked in bench.ask(2, 1).request.changed] == [0]
