@@ -106,6 +106,7 @@ class LeaderRole:
         "reserve_taken",
         "retry_isr_at",
         "start_offset",
+        "tenure",
     )
 
     def __init__(
@@ -114,6 +115,8 @@ class LeaderRole:
         self.local_id = local_id
         self.epoch = epoch
         self.start_offset = start_offset
+        self.tenure = object()
+        """Shared by the roles of a replica that leads through several epochs without stepping down."""
         self.followers: dict[int, FollowerProgress] = {}
         self.isr = isr
         self.broker_epochs = broker_epochs

@@ -123,6 +123,13 @@ class LocalReplica:
             return self.role
         raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
+    def has_led_since(self, earlier: ReplicaRole) -> bool:
+        """Whether this replica has led ever since it had that role, and so still has the role's batches."""
+        role = self.role
+        if not isinstance(role, LeaderRole) or not isinstance(earlier, LeaderRole):
+            return False
+        return role.tenure is earlier.tenure
+
     def check_epoch(self, claimed: int) -> None:
         """Raise FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH unless the epoch is current or -1 (KIP-320). Call
         this before checking the role: a client with a newer epoch may be at the right broker."""
@@ -166,12 +173,14 @@ class LocalReplica:
         """Take the role that the metadata gives this replica. A stale image changes nothing."""
         if image.partition_epoch < self.partition_epoch or image.leader_epoch < self.role.epoch:
             return
-        # While the role waits, the replica is offline in the new epoch. It neither leads nor fetches.
+        # While the role waits, the replica is usually offline in the new epoch: it neither leads nor fetches.
         is_held = any(hold.delays_role(self, image) for hold in self.holds.all)
         waits = is_held or self._must_wait_to_lead(image)
         self.postponed_image = image if waits else None
         if image.leader == self.local_id and not waits:
             self._lead(image, broker_epochs, now)
+        elif waits and not is_held and self._may_wait_as_leader():
+            pass  # the old role stays until the postponed one is taken
         elif image.leader < 0 or waits:
             self._step_down(OfflineRole(image.leader_epoch))
         else:
@@ -193,6 +202,17 @@ class LocalReplica:
             return False
         is_start_rising = self.log.requested_start > self.log.start_offset
         return self.log.changes.blocks_appends or is_start_rising
+
+    def _may_wait_as_leader(self) -> bool:
+        """Whether a leader that is elected again keeps its old epoch until a queued change has ended.
+
+        The end of a reassignment raises the epoch, often while a thread writes a batch. If the leader stepped
+        down meanwhile, it would refuse batches that stay in its log, and a producer without idempotence would
+        send them again. Waiting is as safe as late metadata, and the busy log takes no further batch in the
+        old epoch. The leader of a read-only topic steps down: its new epoch may begin with a truncation.
+        """
+        is_leader = isinstance(self.role, LeaderRole)
+        return is_leader and self.log.changes.blocks_appends and not self.settings.takes_copies
 
     def configure(self, settings: ReplicationSettings) -> None:
         """Apply new settings.
@@ -226,9 +246,12 @@ class LocalReplica:
                 role.adopt_isr(committed, now)
         else:
             self.log.assign_epoch(image.leader_epoch)
+            earlier = role
             role = LeaderRole(
                 self.local_id, image.leader_epoch, self.log.end_offset, committed, broker_epochs
             )
+            if isinstance(earlier, LeaderRole):
+                role.tenure = earlier.tenure
             for hold in self.holds.all:
                 hold.began_to_lead(self, role)
             role.lacks_producers = self.log.producers.incomplete and self.log.config.keeps_manifest

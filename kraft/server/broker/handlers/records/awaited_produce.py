@@ -74,10 +74,10 @@ class AwaitedProduce:
     def wait_for(self, partition: LocalReplica, next_offset: int, role: ReplicaRole) -> None:
         """Wait until the records below `next_offset` are committed.
 
-        `role` is the leader role that appended the batch; under a later role, other records may have replaced
-        the batch.
+        `role` is the leader role that appended the batch. If the replica has stepped down since, other
+        records may have replaced the batch.
         """
-        if partition.role is not role:
+        if partition.role is not role and not partition.has_led_since(role):
             self._refuse(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
             return
         is_committed = partition.await_commit(next_offset, self._deadline, self)

@@ -67,7 +67,7 @@ class BatchInWriting:
 
     def result(self) -> LogAppendInfo:
         """The result of the write, or of the end of the leadership. Raises KafkaError, StorageError."""
-        if self.replica.role is not self.role:  # the records may or may not stay
+        if not self.replica.has_led_since(self.role):  # the records may or may not stay
             raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         return self.queued.result()
 

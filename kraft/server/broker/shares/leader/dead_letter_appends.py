@@ -99,7 +99,7 @@ async def _append(
         appended = replica.append(batch, _ACKS_ALL, now, now_ms, origin, is_urgent=bool(shortage))
         if isinstance(appended, QueuedAppend):
             await until_ready(appended.busy, replica)
-            if replica.role is not leader:
+            if not replica.has_led_since(leader):
                 raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
             appended = appended.result()
     except StorageFullError as error:
