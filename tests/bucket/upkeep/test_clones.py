@@ -61,3 +61,23 @@ def test_deletion_goes_on_after_a_restart_but_not_across_an_outage_of_the_store(
     cluster.world.run_for(3)
     assert sum(name.startswith("alive/") for name in cluster.store.objects) <= 3
     assert problems(cluster) == ""
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+@forked
+def test_a_full_bucket_that_takes_no_sign_of_life_still_has_a_remedy(is_restarted):
+    cluster = scripted_cluster(SHORT | {BACKUP_RETENTION: "8000"}, brokers=1)
+    create(cluster, (1,))
+    keep_busy(cluster, 3)
+    objects, count = cluster.store.objects, len(points(cluster))
+    cluster.world.stores.capacity = 0
+    if is_restarted:
+        restart(cluster, 1)
+    cluster.world.run_for(20)
+    if is_restarted:
+        assert len(points(cluster)) == count
+        assert "If no clone runs, delete the objects in alive/" in problems(cluster)
+        for name in [name for name in objects if name.startswith("alive/")]:
+            del objects[name]
+        cluster.world.run_for(3)
+    assert (len(points(cluster)), "clone" in problems(cluster)) == (1, False)

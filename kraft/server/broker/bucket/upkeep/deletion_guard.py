@@ -11,7 +11,7 @@ from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.part import Part, Stage
 from kraft.server.object_store.store import ObjectStore
 from kraft.server.stepping.backoff import Backoff
-from logstore.remote.extents import BucketError
+from logstore.remote.extents import BucketError, StoreFullError
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION
 from metadata.levels import Level, allows
 from replication.backups.signs import SIGNS, ForeignSigns, Sign, sign_period_ms
@@ -67,14 +67,18 @@ class DeletionGuard(Part):
             if url != watched_url:
                 self._foreign, watched_url = ForeignSigns(self._broker_id), url
             pause = period_ms / 1000 if url else None
+            is_full = False
             try:
                 if url:
                     await self._sign(self._foreign.own_patience_ms(period_ms, retention_ms))
                 backoff.reset()
-            except BucketError:  # the rounds and the checks report a store that fails
+            except BucketError as error:  # the rounds and the checks report a store that fails
                 self._foreign.store_failed()
+                is_full = isinstance(error, StoreFullError)
+                if is_full:
+                    await self._list_without_sign()
                 pause = min(backoff.next(), period_ms / 1000)
-            self._note_problem(url)
+            self._note_problem(url, is_full=is_full)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     while self._duty() == duty:
@@ -84,7 +88,11 @@ class DeletionGuard(Part):
         store = await self._access.store()
         sign = Sign(self._broker_id, patience_ms, self._access.token())
         self._own.append(sign)  # first, since a put that fails may take effect later
-        await store.put(str(sign), b"")
+        try:
+            await store.put(str(sign), b"")
+        except StoreFullError:
+            self._own.pop()  # or the refused signs would push the stored ones out of the memory
+            raise
         own = await self._list(store)
         outdated = own[:-KEPT_SIGNS]
         if self._foreign.are_silent(self._now()):
@@ -92,6 +100,16 @@ class DeletionGuard(Part):
         if outdated:
             with contextlib.suppress(BucketError):  # the next sign tries again
                 await store.delete([str(sign) for sign in outdated])
+
+    async def _list_without_sign(self) -> None:
+        """Let deletion go on in a full store, if no other writer's sign is there.
+
+        A full store may refuse even an empty object, and only deletion makes room. Silence then proves
+        nothing, so the wait for a foreign sign starts again with each refusal. But a writer that has ever
+        signed leaves its last signs, until somebody has outwaited that writer.
+        """
+        with contextlib.suppress(BucketError):
+            await self._list(await self._access.store())
 
     async def _list(self, store: ObjectStore) -> list[Sign]:
         """Note the foreign signs, and return the own signs that the store has, the oldest first."""
@@ -101,11 +119,16 @@ class DeletionGuard(Part):
             foreign.listed(signs.difference(self._own), self._now())
         return [sign for sign in self._own if sign in signs]
 
-    def _note_problem(self, url: str) -> None:
+    def _note_problem(self, url: str, *, is_full: bool) -> None:
         problem = None
         if self._foreign.show_living_writer:
             problem = (
                 f"two copies of this cluster write to {url}, so nothing is deleted there. Stop the clone. "
                 f"Deletion goes on after {BACKUP_RETENTION}, or when you delete the objects in {SIGNS}/"
+            )
+        elif is_full and self._foreign.present:
+            problem = (
+                f"{url} is too full for a sign of life, so nothing is deleted there. "
+                f"If no clone runs, delete the objects in {SIGNS}/"
             )
         self._access.note_problem(_SUBJECT, problem, delays_backup=False)
