@@ -5,6 +5,7 @@ import pytest
 from chaos.mirrors.operators import call
 from kafkawire.private.backups import RESTORE_TOPIC, RestoreTopic
 from metadata.configs.bucket_keys import STORE_URL
+from tests.bucket.checks.test_known_damage import flip_a_bit, lose, uploaded
 from tests.bucket.rounds.scripts import back_up, forked, order, problems, restart, setting
 from tests.bucket.tiers.scenes import TOPIC, Scene
 
@@ -45,3 +46,19 @@ def test_an_untiered_restore_brings_all_records_to_each_disk():
     for replica in cluster.replicas(("back", 0)):
         assert (replica.log.local_start_offset, replica.log.config.remote_storage_enable) == (0, False)
         assert replica.log.end_offset >= 6
+
+
+@pytest.mark.parametrize("harm", [lose, flip_a_bit])
+@forked
+def test_a_move_ends_once_the_records_of_a_bad_object_are_given_up(harm):
+    scene = uploaded(1, {}, local_retention_ms=1)
+    cluster = scene.cluster
+    scene.until_all_logs_have(start=0, local_start=6, end=6)
+    harm(scene, 1)
+    order(cluster, setting(STORE_URL, "s3://logs/new"))
+    scene.world.run_for(5)
+    assert "tiered still needs" in problems(cluster)
+    scene.delete_records(2)
+    scene.world.until("the old bucket is needed", lambda: not cluster.image.topics.get(TOPIC).restored, 40)
+    cluster.store.objects.clear()
+    assert scene.read(2) == [*range(2, 6)]

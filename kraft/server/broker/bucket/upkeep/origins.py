@@ -17,6 +17,7 @@ from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.object_store.reaching import reached_extents
 from kraft.server.object_store.reading import read_catalog, read_extent
 from kraft.server.object_store.store import ObjectStore
+from kraft.server.object_store.verification import BAD_OBJECT
 from logstore.remote.extents import BucketError, Extent, MissingObjectError
 from logstore.remote.remote_log import RemoteLog
 from metadata.controller.commands.bucket_commands import FinishObjectCopy
@@ -25,6 +26,8 @@ from replication.backups.catalog import CatalogTopic
 from replication.backups.names import DATA, data_number
 
 COPIES_AT_ONCE: Final = 4
+
+_Errors = tuple[type[BucketError], ...]
 
 
 async def copy_from_origins(access: BucketAccess, calls: Calls) -> None:
@@ -63,31 +66,33 @@ class _Copy:
 
     async def topic(self, restored: RestoredTopicRecord, entry: CatalogTopic) -> None:
         await self._logs(entry.partitions)
-        # Earlier restore points also need what retention has dropped since. A living origin may lack that.
-        with contextlib.suppress(MissingObjectError):
+        # Earlier restore points also need the records that were removed or uploaded again since. A bad
+        # object among those must not keep the topic in its origin: no remedy would end that.
+        with contextlib.suppress(*BAD_OBJECT):
             source = await read_catalog(self._origins[0], restored.catalog)
             saved = source.topics.get(restored.source_topic_id.bytes)  # a moved topic may be newer
-            await self._logs(saved.partitions if saved is not None else ())
+            await self._logs(saved.partitions if saved is not None else (), skipped_errors=BAD_OBJECT)
 
-    async def _logs(self, logs: Iterable[RemoteLog]) -> None:
+    async def _logs(self, logs: Iterable[RemoteLog], skipped_errors: _Errors = ()) -> None:
         extents = reached_extents(partial(read_extent, [self._own, *self._origins]), logs, set())
         absent = {
             extent.object_name: extent async for extent in extents if extent.object_name not in self._present
         }
         queue = (absent[name] for name in sorted(absent))  # a living origin deletes the oldest first
-        workers = (self._objects(queue) for _ in range(COPIES_AT_ONCE))
+        workers = (self._objects(queue, skipped_errors) for _ in range(COPIES_AT_ONCE))
         for failure in await asyncio.gather(*workers, return_exceptions=True):
             if failure is not None:
                 raise failure
 
-    async def _objects(self, queue: Iterable[Extent]) -> None:
+    async def _objects(self, queue: Iterable[Extent], skipped_errors: _Errors) -> None:
         for extent in queue:
             if data_number(extent.object_name) is None:  # a catalog also names the origins, even `file://`
                 raise BucketError(f"{extent.object_name[:100]!r} is not the name of a data object")
-            data = await self._get(extent.object_name)
-            extent.verify(data[extent.position : extent.position + extent.size])
-            await self._own.put(extent.object_name, data)
-            self._present.add(extent.object_name)
+            with contextlib.suppress(*skipped_errors):
+                data = await self._get(extent.object_name)
+                extent.verify(data[extent.position : extent.position + extent.size])
+                await self._own.put(extent.object_name, data)
+                self._present.add(extent.object_name)
 
     async def _get(self, name: str) -> memoryview:
         for store in self._origins[:-1]:
