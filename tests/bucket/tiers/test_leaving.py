@@ -2,11 +2,13 @@
 
 import pytest
 
+from chaos.bucket.stores import _NodeStore
 from chaos.mirrors.operators import call
+from chaos.simulation.planting import replaced
 from kafkawire.private.backups import RESTORE_TOPIC, RestoreTopic
 from metadata.configs.bucket_keys import STORE_URL
-from tests.bucket.checks.test_known_damage import flip_a_bit, lose, uploaded
-from tests.bucket.rounds.scripts import back_up, forked, order, problems, restart, setting
+from tests.bucket.checks.test_known_damage import ON_REQUEST, flip_a_bit, lose, uploaded
+from tests.bucket.rounds.scripts import ask, back_up, forked, order, problems, restart, setting
 from tests.bucket.tiers.scenes import TOPIC, Scene
 
 pytestmark = pytest.mark.cluster
@@ -62,3 +64,24 @@ def test_a_move_ends_once_the_records_of_a_bad_object_are_given_up(harm):
     scene.world.until("the old bucket is needed", lambda: not cluster.image.topics.get(TOPIC).restored, 40)
     cluster.store.objects.clear()
     assert scene.read(2) == [*range(2, 6)]
+
+
+@forked
+def test_a_round_that_began_while_a_topic_was_left_out_does_not_drop_its_tiered_records():
+    scene = uploaded(1, ON_REQUEST, remote_storage_enable="false")
+    scene.configure(backup_enable="false")
+    put = _NodeStore.put
+    may_go_on = []
+
+    async def slow_put(store, name, data):
+        while name.startswith("catalogs/") and not may_go_on:
+            await store.get(scene.cluster.image.bucket.catalog)
+        await put(store, name, data)
+
+    with replaced([(_NodeStore, "put", slow_put)]):
+        assert ask(scene.cluster).restore_point is None
+        scene.configure(backup_enable="true", remote_storage_enable="true", local_retention_ms=1)
+        scene.until_all_logs_have(start=0, local_start=6, end=6)
+        may_go_on.append(True)
+        back_up(scene.cluster)
+    assert (scene.remote.start_offset, scene.read(0)) == (0, [*range(6)])

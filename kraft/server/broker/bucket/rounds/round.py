@@ -19,6 +19,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.aliases import TopicIdPartition
+from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.authority import authority_to_save
@@ -48,6 +49,7 @@ from metadata.configs.bucket_keys import SECRETS_KEY
 from metadata.controller.bucket.bucket import check_commit
 from metadata.controller.bucket.urls import dependent_topic
 from metadata.controller.commands.bucket_commands import CommitCatalog, ConfirmMetadata
+from metadata.controller.settings.tiering import is_tiered
 from metadata.image import MetadataImage
 from metadata.levels import Level, allows
 from replication.backups import rounds
@@ -334,9 +336,12 @@ class RoundRunner:
         )
         # A restore may choose any stored catalog, committed or not. So check before the put that the commit
         # can still succeed: if another round has won, the objects of `before` may be about to expire.
-        check_commit(await self._calls.command(ConfirmMetadata()), commit)
+        confirmed = await self._calls.command(ConfirmMetadata())
+        check_commit(confirmed, commit)
+        _check_left_out(confirmed, topics)
         async with self._room.storing(catalog):
             await access.late_puts.put_catalog(store, name, data)
+        _check_left_out(access.image, topics)
         self._room.stored(name)
         access.offer(catalog)
         self._saved = name, key, rounds.restorable(image)
@@ -351,6 +356,16 @@ class RoundRunner:
         old_base = None if before is None else before.base
         new_base_name = data_name(catalog.name.number, self._access.token())
         return await encode_with_base(await self._access.store(), catalog, old_base, new_base_name)
+
+
+def _check_left_out(image: MetadataImage, topics: Mapping[bytes, CatalogTopic]) -> None:
+    """Raise KafkaError if the catalog would leave out a topic that has become tiered during the round.
+
+    The replicas may already have offloaded the records that the committed catalog has of that topic.
+    """
+    for topic in topics.values():
+        if topic.left_out_ends is not None and is_tiered(image.configs.topic(topic.name)):
+            raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "a topic has become tiered during the round")
 
 
 def restores_alike(catalog: Catalog, image: MetadataImage, key: str | None) -> bool:
