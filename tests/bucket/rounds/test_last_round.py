@@ -14,6 +14,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest
 from kraft.admin.operations.doctor import backup_rules
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, LAST_ROUND_TIMEOUT, STORE_URL
+from tests.bucket.checks.test_known_damage import lose, uploaded, verify
 from tests.bucket.restore.scripts import restored
 from tests.bucket.rounds.scripts import (
     append,
@@ -27,6 +28,7 @@ from tests.bucket.rounds.scripts import (
     setting,
     status,
 )
+from tests.bucket.tiers.scenes import TOPIC
 
 pytestmark = pytest.mark.cluster
 
@@ -180,3 +182,40 @@ def test_a_cluster_that_had_a_backup_and_has_none_is_a_finding():
         assert findings(cluster) == wanted
     change_url(cluster, None)
     assert findings(cluster) == [("backup-ended", "warning")]
+
+
+@pytest.mark.parametrize("is_store_away", [False, True])
+@forked
+def test_a_deletion_mends_known_damage_first_or_names_it(is_store_away):
+    scene = uploaded(1, RARE_ROUNDS)
+    lost = lose(scene, 2)
+    verify(scene, 1)
+    scene.set_store(Trouble.AWAY if is_store_away else None)
+    message, seconds = delete(scene.cluster, TOPIC)
+    if is_store_away:
+        assert message == "the backup has known damage in partition 0"
+    else:
+        last = [point for point in points(scene.cluster) if ends(point, TOPIC)][-1]
+        needed = {span.content.object_name for log in last.remote_logs() for span in log.spans}
+        assert (message, needed & lost.keys(), seconds < 2) == (None, set(), True)
+
+
+@forked
+def test_a_stop_mends_known_damage_first():
+    scene = uploaded(1, RARE_ROUNDS)
+    lose(scene, 2)
+    verify(scene, 1)
+    warnings = watch_warnings("backup.incomplete")
+    stop(scene.cluster, 1)
+    needed = {
+        span.content.object_name for log in points(scene.cluster)[-1].remote_logs() for span in log.spans
+    }
+    assert (needed - scene.cluster.store.objects.keys(), warnings()) == (set(), [])
+
+
+@forked
+def test_a_topic_that_has_just_rejoined_the_backup_gets_its_last_round():
+    scene = uploaded(1, RARE_ROUNDS, remote_storage_enable="false", backup_enable="false")
+    scene.configure(backup_enable="true")
+    assert delete(scene.cluster, TOPIC)[0] is None
+    assert max(ends(point, TOPIC) for point in points(scene.cluster)) == [6]

@@ -4,6 +4,7 @@
 2. The backup coordinator is asked for a round at once, as by `kraft backups create`.
 3. The wait ends when a catalog has those records. The catalog need not be whole, so a partition of another
    topic delays nothing. At the latest, the wait ends after `backup.last.round.timeout.ms`.
+   Known damage counts as missing, since a disk may have the last good copy.
 4. The log event `backup.incomplete` names the records that are still missing. The end itself never fails.
 
 A broker that stops cannot know whether the entire cluster stops. It waits for the partitions of all brokers,
@@ -27,8 +28,11 @@ from kraft.server.broker.bucket.rounds.calls import CREATE, POLL, Calls, Poll, s
 from kraft.server.broker.bucket.rounds.round import restores_alike
 from kraft.server.broker.part import Part
 from logstore.remote.extents import BucketError
+from metadata.bucket_damage import ALL_TOPICS
 from metadata.configs.bucket_keys import LAST_ROUND_TIMEOUT
+from metadata.controller.settings.tiering import is_left_out
 from metadata.image import TopicImage
+from metadata.records import BucketDamage
 from replication.backups.catalog import Catalog
 from replication.backups.moments import Obstacle, judge
 from replication.backups.partition_snapshots import PartitionSnapshot
@@ -73,7 +77,7 @@ class LastRounds(Part):
         has_no_new_catalog = self._access.image.bucket.next_number == self._stalled_number
         is_store_stalled = has_no_new_catalog and now < self._stalled_at + NO_WAIT_FOR
         if not is_store_stalled:
-            await self._wait_for_catalog(has_all, deadline)
+            await self._wait_for_catalog(has_all, topics, deadline)
         lines = {}
         for topic in topics:
             if line := self._describe_missing(topic, committed):
@@ -84,7 +88,8 @@ class LastRounds(Part):
     async def before_stop(self) -> None:
         """Wait for the records and the metadata of the entire cluster."""
         deadline = self._deadline(inf)
-        committed = await self._ask_leaders(list(self._access.image.topics))
+        topics = list(self._access.image.topics)
+        committed = await self._ask_leaders(topics)
 
         async def has_all(catalog: Catalog | None) -> bool:
             if catalog is None or any(
@@ -96,11 +101,15 @@ class LastRounds(Part):
                 return False
             return await asyncio.to_thread(restores_alike, catalog, access.image, access.secrets_key)
 
-        if not await self._wait_for_catalog(has_all, deadline):
+        if not await self._wait_for_catalog(has_all, topics, deadline):
             self._events.warning(
                 "backup.incomplete",
                 reason=f"the last changes did not reach the bucket within {LAST_ROUND_TIMEOUT}",
                 advice="Brokers that go on upload them. Otherwise the next start does.",
+            )
+        if self._damage_of(topics):
+            self._events.warning(
+                "backup.incomplete", reason="the backup has known damage", advice="Keep the disks."
             )
 
     async def close(self) -> None:
@@ -153,13 +162,19 @@ class LastRounds(Part):
 
     def _missing(self, key: TopicIdPartition, snapshot: PartitionSnapshot) -> int:
         """The committed offsets of a partition that the loaded catalog lacks."""
-        catalog = self._access.catalog
-        saved_topic = None if catalog is None else catalog.topics.get(key[0])
-        if saved_topic is not None and saved_topic.left_out_ends is not None:
-            return 0  # the operator has left the topic out of the backup
+        image = self._access.image
+        topic = image.topics.find(key[0])
+        if topic is not None and is_left_out(image.configs.topic(topic.name)):
+            return 0
         remote = self._access.remote_log(key)
         uploaded_end = 0 if remote is None else remote.end_offset
         return max(0, snapshot.end_offset - max(uploaded_end, snapshot.start_offset))
+
+    def _damage_of(self, topics: Collection[TopicImage]) -> list[BucketDamage]:
+        """The known damage to the topics' records."""
+        entries = [entry for entry in self._access.damage.entries if entry.start_offset < entry.end_offset]
+        topic_ids = {ALL_TOPICS, *(topic.topic_id for topic in topics)} if entries else set()
+        return [entry for entry in entries if entry.topic_id in topic_ids]
 
     def _describe_missing(self, topic: TopicImage, committed: _Committed) -> str:
         keys = [(topic.topic_id.bytes, index) for index in range(len(topic.partitions))]
@@ -172,15 +187,30 @@ class LastRounds(Part):
             partitions = _listed(str(index) for _, index in unknown)
             reason = committed.unknown[unknown[0]]
             lines.append(f"the backup may lack the last records of partition {partitions}: {reason}")
+        if damage := self._damage_of([topic]):
+            indexes = sorted({entry.partition for entry in damage if entry.topic_id != ALL_TOPICS})
+            place = f" in partition {_listed(map(str, indexes))}" if indexes else ""
+            lines.append(f"the backup has known damage{place}")
         return "; ".join(lines)
 
     async def _wait_for_catalog(
-        self, has_all: Callable[[Catalog | None], Awaitable[bool]], deadline: float
+        self,
+        has_all: Callable[[Catalog | None], Awaitable[bool]],
+        topics: Collection[TopicImage],
+        deadline: float,
     ) -> bool:
-        """Ask for rounds until a catalog `has_all`. Returns False if the deadline comes first."""
+        """Ask for rounds until a catalog `has_all`, and the leaders have mended the topics' known damage.
+
+        Returns whether a catalog `has_all` by the deadline.
+        """
         access, now = self._access, self._base.clock.monotonic
+
+        def awaits_repair() -> bool:
+            return any(entry.end_offset > entry.leader_start for entry in self._damage_of(topics))
+
         checked = access.catalog
-        if await has_all(checked):
+        is_saved = await has_all(checked)
+        if is_saved and not awaits_repair():
             return True
         first_number = access.image.bucket.next_number
         request = asyncio.create_task(self._request_restore_point())
@@ -190,14 +220,19 @@ class LastRounds(Part):
                     await asyncio.sleep(CHECK_INTERVAL)
                     catalog = await self._current_catalog()
                     if catalog is not None and request.done() and catalog.name.number >= request.result():
-                        break
-                    if catalog is not checked and await has_all(catalog):
-                        break
+                        is_saved = True
+                    elif not is_saved and catalog is not checked:
+                        is_saved = await has_all(catalog)
                     checked = catalog
+                    if is_saved and not awaits_repair():
+                        break
+                    if is_saved and request.done():  # that round may have begun before the leader's repair
+                        await asyncio.sleep(RETRY_PAUSE)
+                        request = asyncio.create_task(self._request_restore_point())
         except TimeoutError:
             if access.image.bucket.next_number == first_number:
                 self._stalled_number, self._stalled_at = first_number, now()
-            return False
+            return is_saved
         finally:
             request.cancel()
         return True
