@@ -208,3 +208,14 @@ def test_a_decision_of_another_moment_commits_no_open_transaction(late_topic):
     reply, _ = restore(cluster, "orders", number=number)
     assert committed_values(leader(cluster, ("back", 1)).log) == []
     assert reply.may_split_transactions
+
+
+@forked
+def test_the_restore_of_a_cluster_names_the_topics_that_were_left_out():
+    old_cluster = scripted_cluster(brokers=1)
+    order(old_cluster, new_topic("cache", (1,), configs={"backup.enable": "false"}))
+    back_up(old_cluster)
+    logging.getLogger("kraft.restore").addHandler(log := BufferingHandler(1000))
+    restored(old_cluster)
+    (warning,) = [line.kraft_fields for line in log.buffer if line.getMessage() == "restore.leaves_out"]
+    assert (warning["topic"], "backup.enable=false" in warning["reason"]) == ("cache", True)

@@ -18,6 +18,7 @@ from kraft.server.object_store.restore_point import OpenedPoint, open_point
 from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError
 from metadata.configs.restore_keys import RESTORE_BROKERS, RESTORE_POINT, RESTORE_URL, WITHOUT_SECRETS
+from metadata.configs.topic_keys import BACKUP_ENABLE
 from metadata.controller.commands.bucket_commands import BucketReply
 from metadata.controller.commands.restore_commands import CompleteRestore, RestoreCommand
 from metadata.replay import replay
@@ -109,6 +110,13 @@ class ClusterRestore:
                     topic=topic.name,
                     reason="the topic was itself being restored at this point",
                     advice="Choose an earlier or a later point to get the topic's records.",
+                )
+            if topic.left_out_ends is not None:
+                self._events.warning(
+                    "restore.leaves_out",
+                    topic=topic.name,
+                    reason=f"the topic had {BACKUP_ENABLE}=false, so it comes back empty",
+                    advice="A point from before that change may have the topic's records.",
                 )
 
     async def _open(self) -> tuple[str, OpenedPoint]:
