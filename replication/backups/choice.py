@@ -37,7 +37,8 @@ def choose_catalog(
 ) -> CatalogName:
     """The catalog `number`, or else the newest whole catalog up to `at_ms`. Raises BucketError.
 
-    Of several attempts at one number, the last whole attempt counts.
+    A kept point's name stands for its number. So a number chooses the kept copy, whose objects differ from
+    those of the original. Otherwise the last whole attempt at that number counts.
     """
     if not names:
         raise _no_backup(url)
@@ -47,7 +48,7 @@ def choose_catalog(
             raise BucketError(
                 f"{url} has no restore point {number}: choose from {min(names).number} to {max(names).number}"
             )
-        return max(attempts, key=lambda name: (name.is_whole, name))
+        return max(attempts, key=lambda name: (bool(name.kept_as), name.is_whole, name))
     whole = [name for name in names if name.is_whole]
     if not whole:
         raise BucketError(
@@ -57,7 +58,10 @@ def choose_catalog(
 
 
 def newest_up_to(url: str, names: Sequence[CatalogName], at_ms: int | None) -> CatalogName:
-    """The newest catalog up to `at_ms`, whole or partial. Raises BucketError."""
+    """The newest catalog up to `at_ms`, whole or partial, and rather an original than its kept copy.
+
+    Raises BucketError.
+    """
     if not names:
         raise _no_backup(url)
     early_enough = [name for name in names if at_ms is None or name.time_ms <= at_ms]
@@ -67,11 +71,11 @@ def newest_up_to(url: str, names: Sequence[CatalogName], at_ms: int | None) -> C
             f"{url} does not reach back so far: "
             f"the oldest restore point is {oldest.number}, of {time_of(oldest)}"
         )
-    return max(early_enough)
+    return max(early_enough, key=lambda name: (name.number, name.time_ms, not name.kept_as, name))
 
 
 def attempts_at(names: Sequence[CatalogName], number: int) -> list[CatalogName]:
-    """The catalogs with this number. The committed one is first, if a successor shows which that is.
+    """The catalogs with this number: a kept copy first, and then the committed one if a successor shows it.
 
     A coordinator that fails between its put and its commit leaves a catalog, and the number is used again.
     """
@@ -82,7 +86,7 @@ def attempts_at(names: Sequence[CatalogName], number: int) -> list[CatalogName]:
         return any(token.startswith(mark) for token in successors)
 
     attempts = [name for name in names if name.number == number]
-    return sorted(attempts, key=lambda name: (has_successor(name), name), reverse=True)
+    return sorted(attempts, key=lambda name: (bool(name.kept_as), has_successor(name), name), reverse=True)
 
 
 def _no_backup(url: str) -> BucketError:

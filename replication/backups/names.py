@@ -37,6 +37,11 @@ class CatalogName(NamedTuple):
         """The name of the kept point whose catalog this is, or empty."""
         return self.token.partition(KEPT_MARK)[2]
 
+    def is_same_point(self, other: CatalogName) -> bool:
+        """Whether both names stand for one restore point. Either may be a kept copy."""
+        has_copy = bool(self.kept_as or other.kept_as)
+        return self == other or (has_copy and self._replace(token=other.token) == other)
+
     def kept_copy(self, token: str, name: str) -> CatalogName:
         """The name for a copy of this catalog, which is kept as `name`. `token` must be new."""
         return self._replace(token=f"{token}{KEPT_MARK}{name}")

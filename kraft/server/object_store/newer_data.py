@@ -33,7 +33,7 @@ async def find_newer_data(
     meanwhile has its last records in another catalog, which the newest catalog names. The count is a lower
     bound if one of these catalogs cannot be read, or if they are too many.
     """
-    later = [name for name in names if name > chosen.name]
+    later = [name for name in names if name > chosen.name and not name.is_same_point(chosen.name)]
     if not later:
         return None
     # A listing does not show which attempt at the newest number was committed.
@@ -54,7 +54,7 @@ async def find_newer_data(
         wanted += [last for last in reversed(later) if last.number in last_numbers and last not in wanted]
     is_lower_bound |= read_count < len(wanted)
     newest = later[-1]
-    has_own_number = choose_catalog(store.url, names, number=newest.number) == newest
+    has_own_number = choose_catalog(store.url, names, number=newest.number).is_same_point(newest)
     records = sum(records_by_topic.values())
     return NewerData(point_of(newest), records, is_lower_bound, None if has_own_number else str(newest))
 

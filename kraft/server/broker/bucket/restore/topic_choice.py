@@ -126,7 +126,10 @@ class TopicSearch:
             latest = await self._read(newest_up_to(self._store.url, self._names, asked.at_ms))
         numbers = self._last_numbers(latest)
         if not numbers:
-            raise self._lacks_topic(latest.name)
+            # The list of deleted topics ends with the retention time, and kept points are older.
+            has_kept_points = any(name.kept_as for name in self._names)
+            advice = ". Kept points may have the topic: see `kraft backups list`" if has_kept_points else ""
+            raise BucketError(f"{self._lacks_topic(latest.name)}{advice}")
         for number in numbers[:MAX_SEARCHED_TOPICS]:
             found = (
                 self._topic_in(latest) if number == latest.name.number else await self._read_number(number)
