@@ -62,7 +62,12 @@ def first_command(url: str, catalog: Catalog, newest: MetadataImage, now_ms: int
     known = newest.leader_epochs_end
     floor = max(known, min(known + EPOCH_MARGIN + elapsed, MAX_EPOCH_FLOOR))
     records = [*id_records(catalog, newest, now_ms), LeaderEpochFloorRecord(floor, is_for_mirror=True)]
-    return BeginRestore(source_of(url, catalog), tuple(map(encode_record, records)))
+    source = source_of(url, catalog)
+    if catalog.name.kept_as:
+        # The new catalogs are numbered beyond `source.number`, and must pass the numbers of all old objects.
+        # A kept point's repacked objects have the number of the time at which the point was kept.
+        source = replace(source, number=max(source.number, newest.bucket.next_number))
+    return BeginRestore(source, tuple(map(encode_record, records)))
 
 
 def import_commands(source: BackupSource, image: MetadataImage) -> Iterator[ImportMetadata]:
