@@ -7,7 +7,7 @@ kept, and metadata that go back to an older state cannot release a point.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
@@ -84,20 +84,31 @@ def scheduled_name(period: str, time_ms: int) -> str:
     return f"{period}-{moment.strftime(_PERIOD_FORMATS[period])}"
 
 
-def plan_schedule(names: Sequence[CatalogName], counts: Mapping[str, int]) -> SchedulePlan:
+def plan_schedule(
+    names: Sequence[CatalogName], counts: Mapping[str, int], damaged: Container[CatalogName] = ()
+) -> SchedulePlan:
     """Keep the first whole point of each of the last `counts[period]` periods that have a point.
 
     `names` are the catalogs that can be restored, sorted. As in restic, a period without a point does not
     count. So a cluster that was idle or down for a month loses none of its daily points. A count of 0
     releases nothing either, since a coordinator that merely lacks the key must not delete a year of points.
+
+    Neighbouring points share their objects, and so their damage. If a period's first point is `damaged`, its
+    last point takes the place, since a repair may have come in between.
     """
     whole_points = [name for name in names if name.is_whole and not name.kept_as]
     kept = [name for name in names if is_scheduled(name.kept_as) and counts[name.kept_as.partition("-")[0]]]
     wanted: dict[str, CatalogName] = {}
     for period, count in counts.items():
-        firsts = {scheduled_name(period, point.time_ms): point for point in reversed(whole_points)}
-        firsts |= {point.kept_as: point for point in kept if point.kept_as.startswith(period)}
-        wanted.update(sorted(firsts.items(), reverse=True)[:count])
+        by_period: dict[str, list[CatalogName]] = {}
+        for point in whole_points if count else ():
+            by_period.setdefault(scheduled_name(period, point.time_ms), []).append(point)
+        chosen = {
+            name: points[-1] if points[0] in damaged else points[0] for name, points in by_period.items()
+        }
+        chosen = {name: point for name, point in chosen.items() if point not in damaged}
+        chosen |= {point.kept_as: point for point in kept if point.kept_as.startswith(period)}
+        wanted.update(sorted(chosen.items(), reverse=True)[:count])
     return SchedulePlan(
         {name: point for name, point in sorted(wanted.items()) if not point.kept_as},
         [point for point in kept if wanted.get(point.kept_as) != point],

@@ -47,7 +47,6 @@ class Survey(NamedTuple):
     mixed_objects: Set[str]
     offsets: Mapping[TopicIdPartition, Sequence[int]]
     """For each partition with work, the last offset of each span that must move, ascending."""
-    missing_objects: Set[str] = frozenset()
 
 
 class _Use(NamedTuple):
@@ -79,7 +78,7 @@ async def survey(store: ObjectStore, read: ReadExtent, catalog: Catalog) -> Surv
             mixed.add(name)
             for use in of_object:
                 offsets.setdefault(use.key, []).extend(() if use.last_offset is None else (use.last_offset,))
-    return Survey(mixed, {key: sorted(found) for key, found in sorted(offsets.items())}, set(uses))
+    return Survey(mixed, {key: sorted(found) for key, found in sorted(offsets.items())})
 
 
 async def _uses_of(read: ReadExtent, key: TopicIdPartition, log: RemoteLog) -> list[_Use]:

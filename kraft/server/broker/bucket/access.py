@@ -12,7 +12,7 @@ from kafkawire.aliases import Buffer, TopicIdPartition
 from kraft.process.events import Events
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.checks.known_damage import KnownDamage
-from kraft.server.broker.bucket.dropped_points import DroppedPoints
+from kraft.server.broker.bucket.kept_list import KeptList
 from kraft.server.broker.bucket.late_puts import LatePuts
 from kraft.server.broker.bucket.store.catalogs import CatalogFollower
 from kraft.server.broker.bucket.store.pages import PageCache
@@ -56,7 +56,7 @@ class BucketAccess(Part):
         self.damaged: dict[TopicIdPartition, int] = {}
         """The offsets from which the next round uploads remote logs again."""
         self.damage = KnownDamage(self._keep_damaged_records)
-        self.dropped_points = DroppedPoints(self.note_problem)
+        self.kept_list = KeptList(self.note_problem)
         self.late_puts = LatePuts(base.clock.monotonic)
         self._stores = OpenStores(open_store, base.directories.paths, base.clock.monotonic)
         self._stores.configure(base.configuration.store_settings(self.image))

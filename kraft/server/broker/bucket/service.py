@@ -5,6 +5,7 @@ from __future__ import annotations
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.admin.inspector import Inspector
+from kraft.server.broker.bucket.checks.kept_checks import KeptChecks
 from kraft.server.broker.bucket.checks.mender import Mender
 from kraft.server.broker.bucket.checks.scrubber import Scrubber
 from kraft.server.broker.bucket.reads.remote_reads import RemoteReads
@@ -49,7 +50,8 @@ class BucketService:
         self.last_rounds = LastRounds(access, calls)
         self._mender = Mender(access, calls)
         repacking = Repacking(access)
-        self.keeping = Keeping(access, calls, repacking, guard)
+        kept_checks = KeptChecks(access)
+        self.keeping = Keeping(access, calls, repacking, guard, kept_checks)
         self.parts: tuple[Part, ...] = (
             access,  # first, so that the other parts find the new image there
             self.reads,
@@ -68,6 +70,7 @@ class BucketService:
             Candidates(access, calls),
             LogBuilds(access),
             BuildReports(base),
+            kept_checks,
         )
 
     def _catalog_changed(self) -> None:

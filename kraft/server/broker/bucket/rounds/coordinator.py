@@ -139,7 +139,7 @@ class Tenure:
                     await self._rest(began, backoff.next())
         finally:
             self._note({}, {})
-            self._access.dropped_points.clear()
+            self._access.kept_list.clear()
 
     async def _serve(self, began: float) -> Result:
         is_asked = self._is_asked

@@ -75,4 +75,4 @@ async def _keep(access: BucketAccess, before: Catalog) -> None:
         await access.late_puts.put_catalog(store, copy.name, await asyncio.to_thread(encode_catalog, copy))
         catalogs.append(copy.name)
         Events("broker").info("backup.kept", name=name, point=before.name.number)
-    access.dropped_points.add(catalogs)
+    access.kept_list.add(catalogs)

@@ -22,7 +22,7 @@ async def adopt_newer_catalog(access: BucketAccess, calls: Calls) -> int:
     bucket = access.image.bucket
     names = await list_catalogs(await access.store(), with_kept=True)
     if access.coordinated_url:  # another broker would not learn of a release
-        access.dropped_points.add(names)
+        access.kept_list.add(names)
     newer = [name for name in names if name.number >= bucket.next_number and not name.kept_as]
     if not newer:
         return 0

@@ -15,7 +15,7 @@ So either expiry finds the copy and spares its objects, or keeping notices the e
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -25,14 +25,16 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.restore_points import KeepPoint, KeptReply, ReleasePoint
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.checks.kept_checks import KeptChecks
 from kraft.server.broker.bucket.rounds.calls import KEEP, RELEASE_KEPT, Calls
 from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
 from kraft.server.broker.bucket.upkeep.repacking import Repacking
 from kraft.server.broker.part import Part
 from kraft.server.object_store.reading import list_catalogs, read_catalog, read_extent
-from kraft.server.object_store.repacking import RepackStep, survey
+from kraft.server.object_store.repacking import RepackStep, Survey, survey
 from kraft.server.object_store.store import ObjectStore
-from logstore.remote.extents import BucketError
+from kraft.server.object_store.verification import BAD_OBJECT
+from logstore.remote.extents import BucketError, DamagedObjectError
 from metadata.configs.bucket_keys import KEEP_PERIODS, keep_key
 from metadata.controller.commands.bucket_commands import ConfirmMetadata
 from metadata.levels import Level, allows, require
@@ -40,7 +42,7 @@ from replication.backups import kept_points
 from replication.backups.catalog import Catalog, encode_catalog
 from replication.backups.choice import attempts_at, choose_catalog
 from replication.backups.names import CatalogName, data_name
-from replication.backups.rounds import coordinator_of
+from replication.backups.rounds import coordinator_of, origins
 
 CALL_WAIT: Final = 3.0
 """Seconds for which a call waits for its work. The caller then asks again."""
@@ -53,7 +55,12 @@ class Keeping(Part):
     """Serves requests one by one. Expiry has `lock` while it runs, and resets `has_released`."""
 
     def __init__(
-        self, access: BucketAccess, calls: Calls, repacking: Repacking, guard: DeletionGuard
+        self,
+        access: BucketAccess,
+        calls: Calls,
+        repacking: Repacking,
+        guard: DeletionGuard,
+        checks: KeptChecks,
     ) -> None:
         self.lock = asyncio.Lock()
         self.has_released = False
@@ -61,11 +68,16 @@ class Keeping(Part):
         self._calls = calls
         self._repacking = repacking
         self._guard = guard
+        self._checks = checks
         self._queue: asyncio.Queue[_Request] = asyncio.Queue()
         self._outcomes: dict[_Request, asyncio.Future[KafkaError | None]] = {}
         """The waiting requests. The result of each is its error, if any."""
         self._followed: object = None
         """The schedule and the current periods, as they were when the schedule was last applied."""
+        self._has_due_releases = False
+        """Whether the schedule has points to release, once no clone can be running."""
+        self._damaged: set[CatalogName] = set()
+        """The points that the schedule has failed to keep because of their damage."""
         self._events = Events("broker")
         calls.serve(KEEP, self._answer)
         calls.serve(RELEASE_KEPT, self._answer)
@@ -114,7 +126,9 @@ class Keeping(Part):
         namesakes = [name for name in names if name.kept_as and name.kept_as == request.name]
         if isinstance(request, ReleasePoint):
             await self._release(store, namesakes)
-            self._access.dropped_points.remove(request.name)  # also if an earlier delete has lost its reply
+            # An earlier delete may have lost its reply. The listing then lacks the point.
+            kept_list = self._access.kept_list
+            kept_list.remove([point for point in kept_list.points if point.kept_as == request.name])
             return
         kept_points.check_new_name(request.name)
         if namesakes and namesakes[0].number != request.number:
@@ -136,16 +150,43 @@ class Keeping(Part):
             return
         counts = {name: access.base.configuration.current(image, keep_key(name)) for name in KEEP_PERIODS}
         periods = [kept_points.scheduled_name(name, newest.time_ms) for name in counts if counts[name]]
-        if not periods or self._followed == (image.bucket.url, counts, periods):
+        if not periods:
+            return
+        is_followed = self._followed == (image.bucket.url, counts, periods)
+        if is_followed and not (self._has_due_releases and await self._guard.may_delete()):
             return
         async with self.lock:
             store = await access.store()
-            names = await self._restorable(store)
-            plan = kept_points.plan_schedule(names, counts)
-            for name, point in plan.keep.items():
-                names.append(await self._keep(store, names, point.number, name))
-            await self._release(store, plan.release)
+            plan, damage = await self._keep_scheduled(store, counts, newest)
+            self._has_due_releases = bool(plan.release) and not await self._guard.may_delete()
+            if not self._has_due_releases:
+                await self._release(store, plan.release)
+                access.kept_list.remove(plan.release)
+        if damage is not None:
+            raise BucketError(damage)
         self._followed = image.bucket.url, counts, periods
+
+    async def _keep_scheduled(
+        self, store: ObjectStore, counts: Mapping[str, int], newest: CatalogName
+    ) -> tuple[kept_points.SchedulePlan, str | None]:
+        """Keep points until the plan has only releases left. One period's damage stops no other period.
+
+        Also returns the damage of the `newest` whole point, if the present period lacks its point for that
+        reason. The schedule then tries again, since a repair may follow.
+        """
+        names = await self._restorable(store)
+        self._damaged = self._damaged.intersection(names) - {newest}
+        damage = None
+        while (plan := kept_points.plan_schedule(names, counts, self._damaged)).keep:
+            name, point = min(plan.keep.items())
+            try:
+                names.append(await self._keep(store, names, point.number, name))
+            except BAD_OBJECT as error:
+                self._damaged.add(point)
+                self._events.warning("backup.not_kept", name=name, point=point.number, reason=str(error))
+                if point.number >= newest.number:
+                    damage = str(error)
+        return plan, damage
 
     async def _restorable(self, store: ObjectStore) -> list[CatalogName]:
         bucket = self._access.image.bucket
@@ -159,9 +200,11 @@ class Keeping(Part):
     async def _keep(
         self, store: ObjectStore, names: Sequence[CatalogName], number: int, name: str
     ) -> CatalogName:
-        """Store a copy of the catalog `number`. An earlier copy is preferred, as that needs no repacking."""
-        attempts = attempts_at(names, number)
-        source = next((attempt for attempt in attempts if attempt.kept_as), attempts[0])
+        """Store a copy of the catalog `number`. Damage raises an error of `BAD_OBJECT`."""
+        attempts, bucket = attempts_at(names, number), self._access.image.bucket
+        # The newest catalog has no successor that would tell it from a failed attempt, or from a clone's.
+        committed = (attempt for attempt in attempts if str(attempt) == bucket.catalog)
+        source = attempts[0] if attempts[0].kept_as else next(committed, attempts[0])
         object_number = self._repacking.used_number = self._access.image.bucket.next_number
         catalog = await self._repacked(store, await read_catalog(store, str(source)), object_number)
         copy = replace(catalog, name=source.kept_copy(self._access.token(), name))
@@ -173,6 +216,8 @@ class Keeping(Part):
         except (BucketError, KafkaError):
             await store.delete([str(copy.name)])
             raise
+        if self._access.coordinated_url == store.url:
+            self._access.kept_list.add([copy.name])
         self._events.info("backup.kept", name=name, point=number)
         return copy.name
 
@@ -182,14 +227,16 @@ class Keeping(Part):
             for topic_id, topic in catalog.topics.items()
         }
         read = partial(read_extent, [store])
-        work = await survey(store, read, catalog)
-        damage = f"{min(work.missing_objects)} is missing" if work.missing_objects else None
+        damage = await self._checks.fault_of(store, replace(catalog, topics=topics))
+        if damage is not None and (needed := origins(self._access.image)):
+            raise BucketError(f"no point can be kept until the tiered topics are copied from {needed[0]}")
+        work = await survey(store, read, catalog) if damage is None else Survey(frozenset(), {})
         while work.offsets and damage is None:
             step = RepackStep(store, read, lambda: data_name(object_number, self._access.token()))
             topics, work = await step.run(work, topics)
             damage = step.damage
         if damage is not None:
-            raise BucketError(f"restore point {catalog.name.number} cannot be kept: {damage}")
+            raise DamagedObjectError(f"restore point {catalog.name.number} cannot be kept: {damage}")
         return replace(catalog, topics=topics, origins=())
 
     async def _check_unexpired(self, store: ObjectStore, source: CatalogName, object_number: int) -> None:
