@@ -5,7 +5,7 @@ from __future__ import annotations
 from chaos.bucket.conditions import EVENTS, LAST_ROUND
 from chaos.bucket.judged_cluster import JudgedCluster
 from chaos.bucket.readers import Auditor
-from chaos.bucket.stores import StoreFault, Trouble
+from chaos.bucket.stores import SLOW_LATENCY, StoreFault, Trouble
 from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.machines.nodes import LEAVE_TIMEOUT
 from kraft.client.cluster import ClusterClient
@@ -36,6 +36,8 @@ class ColdReader(Auditor):
                 if (count := stores.count_reads(span.aborted for span in spans if span.aborted)) > MAX_READS:
                     raise ViolationError(f"the read of one batch takes {count} indexes of aborts")
             stores.faults.clear()
+            # The next trial times a scan, so the slow requests must have ended.
+            await self.sleep_until(self.now + 2 * max(SLOW_LATENCY))
             own.world.exercised["cold reads counted"] += 1
         self.stopping.set()
 
