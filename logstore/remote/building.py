@@ -119,6 +119,11 @@ class LogBuilder:
         """Sync and close the log. Returns its checkpoints by file name; the manifest has the log start.
 
         With `committed`, the log ends its open transactions, and commits those of these producers.
+
+        No part of the log counts as clean. An upload reads the leader's log between cleanings, so the copy
+        may have an old value beside a tombstone that a later cleaning has already handled. A cleaner that
+        skipped this range would purge the tombstone, and the deleted key would come back. The log's
+        `purged_to` says instead how far compaction may have left gaps.
         """
         content, remote = self._content, self._remote
         self._fill(remote.end_offset)
@@ -126,7 +131,7 @@ class LogBuilder:
             self._end_transactions(committed)
         content.request_start(remote.start_offset)
         if remote.compacted_to:
-            content.store_purge(min(remote.purged_to, remote.end_offset))
+            content.store_purge(min(remote.compacted_to, remote.end_offset))
             if content.segments.active.size:  # a recovery takes a gap before the last batch for damage
                 roll(content)
         if content.end_offset:
@@ -134,8 +139,8 @@ class LogBuilder:
         if content.lacks_manifest:
             raise StorageFullError(content.directory, "no space is left for the manifest")
         self._log.close()
-        end, cleaned_to = content.end_offset, min(remote.compacted_to, remote.end_offset)
-        return {RECOVERY_POINTS: end, HIGH_WATERMARKS: end, LOG_STARTS: 0, CLEANED_OFFSETS: cleaned_to}
+        end = content.end_offset
+        return {RECOVERY_POINTS: end, HIGH_WATERMARKS: end, LOG_STARTS: 0, CLEANED_OFFSETS: 0}
 
     def abandon(self) -> None:
         """Close the files."""

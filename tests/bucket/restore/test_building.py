@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from kafkawire.records import ControlType, build_batch, build_control_batch, stamp
+from kafkawire.records import ControlType, build_batch, build_control_batch, headers, records, stamp
 from logstore.checkpoints import CLEANED_OFFSETS, HIGH_WATERMARKS
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
@@ -18,6 +18,7 @@ from logstore.remote import building
 from logstore.remote.extents import Extent
 from logstore.remote.remote_log import RemoteLog
 from logstore.remote.spans import Span
+from logstore.steps import run
 from tests.bucket.restore.scripts import committed_values, stored
 
 NOW = 1_700_000_000_000
@@ -58,15 +59,30 @@ def test_a_compacted_log_keeps_its_start_gaps_epochs_purges_and_old_producers(ha
     storage, builder = begun(remote, [old])
     builder.add(remote.spans[0], data + batch(21, 4, b"after the point"))
     checkpoints = builder.finish()
-    assert (checkpoints[HIGH_WATERMARKS], checkpoints[CLEANED_OFFSETS]) == (21, 21)
+    assert (checkpoints[HIGH_WATERMARKS], checkpoints[CLEANED_OFFSETS]) == (21, 0)
 
     log = Log.open(
         storage, "log", CONFIG, now_ms=NOW, clean=has_checkpoints, recovery_point=21 * has_checkpoints
     )
     assert (log.start_offset, log.end_offset, log.recovered, stored(log)) == (11, 21, None, data)
     assert [log.epoch_at(offset) for offset in (11, 14, 15)] == [2, 2, 4]
-    assert log.compaction.purged_to == 14
+    assert log.compaction.purged_to == 21
     assert log.producers.get(9).last_sequence == 41
+
+
+def test_a_deleted_key_stays_deleted_if_the_copy_has_parts_of_two_cleanings():
+    """The value was uploaded first. The next cleaning removed it from the disk, but not from the copy."""
+    remote = RemoteLog(0, 6, (span(0, 6),), (EpochStart(0, 0),), compacted_to=6)
+    storage, builder = begun(remote)
+    builder.add(remote.spans[0], batch(0, 0, b"deleted") + batch(5, 0, None))
+    checkpoints = builder.finish()
+    log = Log.open(storage, "log", LogConfig(cleanup_policy="compact", keeps_manifest=True), now_ms=NOW)
+    log.compaction.cleaned_to = checkpoints[CLEANED_OFFSETS]
+    log.files_to_sync()
+    log.synced_to(6)
+    run(log.compaction.clean(6, NOW, memory=10**5))
+    data = stored(log)
+    assert [record.value for start, _ in headers(data) for record in records(data, start)] == [None]
 
 
 def test_an_emptied_log_begins_at_its_end():
