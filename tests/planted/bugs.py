@@ -20,6 +20,14 @@ BUGS = {
         "bucket/upkeep/test_unchanged_state.py",
         "test_catalogs_do_not_repeat_idle_partitions_and_get_over_a_lost_base",
     ),
+    # A stale leader destroys the only copy.
+    "dropped-records-expire": PlantedEdit(
+        "kraft.server.broker.bucket.rounds.dropped_records:keep_dropped_records",
+        "await _keep(access, before)",
+        "pass",
+        "bucket/tiers/test_stale_leaders.py",
+        "test_the_preview_says_what_waiting_saves_and_the_dropped_records_stay_until_their_release",
+    ),
     # A request or a flipped bit ends a node.
     "configs-repeated-in-reply": PlantedEdit(
         "metadata.controller.topics.topics:_ShownConfigs.of",

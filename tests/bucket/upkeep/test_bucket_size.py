@@ -50,5 +50,5 @@ def test_the_bucket_is_at_most_twice_the_data_that_its_points_need(retention_tim
                 await next_round.wait()
 
         cluster.do(load, timeout=2 * retention_times * ROUNDS_PER_RETENTION * INTERVAL)
-        print(f"ratio: {ratio(cluster):.2f} with {len(points(cluster))} points")
+        print(f"ratio: {ratio(cluster):.4f} with {len(points(cluster))} points")
         assert ratio(cluster) <= 2
