@@ -18,6 +18,7 @@ import sysconfig
 import tempfile
 import time
 import venv
+from collections.abc import Iterator
 from pathlib import Path
 
 CHECKOUT = Path(__file__).resolve().parents[1]
@@ -64,28 +65,20 @@ class Environment:
         return done.stdout
 
 
-def build(work: Path) -> list[Path]:
-    """The sdist, the plain wheel and the compiled wheel."""
+def build(work: Path) -> Iterator[Path]:
+    """The sdist, the plain wheel and the compiled wheel, one by one. The last takes minutes."""
     builder, files = Environment(work / "builder"), work / "dist"
     builder.run("python", "-m", "pip", "install", "build")
     builder.run("python", "-m", "build", "--sdist", "--outdir", str(files), str(CHECKOUT))
     (sdist,) = files.iterdir()
-    wheel = (
-        "python",
-        "-m",
-        "pip",
-        "wheel",
-        "--no-deps",
-        "--no-cache-dir",
-        "--wheel-dir",
-        str(files),
-        str(sdist),
-    )
-    builder.run(*wheel)
+    yield sdist
+    pip_wheel = ("python", "-m", "pip", "wheel", "--no-deps", "--no-cache-dir", "--wheel-dir", str(files))
+    builder.run(*pip_wheel, str(sdist))
     (plain,) = files.glob("*.whl")
-    builder.run(*wheel, HATCH_BUILD_HOOKS_ENABLE="1")
+    yield plain
+    builder.run(*pip_wheel, str(sdist), HATCH_BUILD_HOOKS_ENABLE="1")
     (compiled,) = set(files.glob("*.whl")) - {plain}
-    return [sdist, plain, compiled]
+    yield compiled
 
 
 def first_example() -> list[list[str]]:
@@ -134,12 +127,12 @@ def main() -> None:
     shutil.rmtree(CHECKOUT / "dist", ignore_errors=True)
     with tempfile.TemporaryDirectory(prefix="kraft-release-", ignore_cleanup_errors=True) as temporary:
         work = Path(temporary)
-        files = build(work)
-        for number, file in enumerate(files):
+        for number, file in enumerate(build(work)):
             environment = Environment(work / f"user-{number}")
             environment.run("python", "-m", "pip", "install", "--no-compile", str(file))
             version = environment.run("kraft", "--version").strip()
-            if version.endswith("(compiled)") != (file == files[-1]):
+            is_for_one_platform = file.suffix == ".whl" and not file.name.endswith("-none-any.whl")
+            if version.endswith("(compiled)") != is_for_one_platform:
                 sys.exit(f"error: {file.name} reports {version}")
             try_example(environment)
             print(f"{file.name}: {version} has run the README's first example", flush=True)
