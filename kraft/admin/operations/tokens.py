@@ -22,6 +22,7 @@ from kraft.client.security.options import TokenFunction, TokenResult
 from kraft.client.setting_files import read_setting_file
 from kraft.sdk.settings.dialects import parse_extensions
 from kraft.system.children import split_command
+from kraft.system.files import path_in_url
 from kraft.system.loops import with_subprocesses
 
 ENDPOINT: Final = "sasl.oauthbearer.token.endpoint.url"
@@ -139,7 +140,8 @@ def _function(own: Mapping[str, str], jaas: Mapping[str, str], timeout: float) -
     except ValueError:
         is_valid = False
     if own[ENDPOINT].startswith("file:/"):
-        return partial(_from_file, unquote(re.sub(r"^file:(//(localhost)?)?", "", own[ENDPOINT])))
+        path = unquote(re.sub(r"^file:(//(localhost)?)?", "", own[ENDPOINT]))
+        return partial(_from_file, path_in_url(path))
     if not is_valid:
         raise invalid(
             f"{ENDPOINT} is invalid", "Write it like https://login.example.org/token, without a password."
