@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
+import json
 import re
 import shlex
 import subprocess
 import sys
+import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -14,16 +17,18 @@ import psutil
 import pytest
 
 import kraft
+from kraft.launch.children import reserve_pair
 from tests.waiting import PATIENCE, equal_to, eventually
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 BOOTSTRAP = re.compile(r"^bootstrap: (\S+)\s", re.MULTILINE)
+REGISTRY = re.compile(r"^schema registry: (\S+)", re.MULTILINE)
 QUICK = ("log.retention.check.interval.ms=200", "log.cleaner.backoff.ms=200")
 
 
 def readme_commands(*starts: str) -> list[list[str]]:
-    lines = [line.strip() for line in README.splitlines() if line.startswith("    ")]
+    lines = re.findall(r"(?m)^    (?:\w\$ )?(.*)", README)
     commands = [shlex.split(line, comments=True) for line in lines if line.startswith(starts)]
     assert commands
     return commands
@@ -37,38 +42,45 @@ def output_of(command: list[str]) -> str:
     return ran.stdout
 
 
-class DevCluster(NamedTuple):
-    bootstrap: str
-    data: Path
-
-
-@pytest.fixture(scope="module")
-def dev(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
-    """The README's cluster, which the commands then use. No node may outlive the kill of its parent.
-
-    Under Wine, the connections of an earlier test can keep a port busy. So no test expects a fixed port.
-    """
-    data, screen = tmp_path_factory.mktemp("data"), tmp_path_factory.mktemp("screen") / "output"
-    command = readme_commands("kraft-node dev --brokers")[0]
-    command += ["--registry-port", "0", "--data-dir", str(data), *(f"--set={setting}" for setting in QUICK)]
+@contextlib.contextmanager
+def running(command: list[str], screen: Path, ready: str) -> Iterator[str]:
+    """Start a program, and wait for the text `ready` in its output. The program is killed at the end."""
     with screen.open("wb") as output:
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
     try:
         printed = eventually(
             lambda: screen.read_text(encoding="utf-8", errors="replace"),
-            lambda text: BOOTSTRAP.search(text) or process.poll() is not None,
+            lambda text: ready in text or process.poll() is not None,
         )
         assert process.poll() is None, printed
+        yield printed
+    finally:
+        process.kill()
+        process.wait(PATIENCE)
+
+
+class DevCluster(NamedTuple):
+    bootstrap: str
+    registry: str
+    data: Path
+
+
+@pytest.fixture(scope="module")
+def dev(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
+    """The README's cluster, which the commands then use. No node may outlive the kill of its parent."""
+    data, screen = tmp_path_factory.mktemp("data"), tmp_path_factory.mktemp("screen") / "output"
+    command = readme_commands("kraft-node dev --brokers")[0]
+    command += ["--port", "0", "--registry-port", "0", "--data-dir", str(data)]
+    command += [f"--set={setting}" for setting in QUICK]
+    with running(command, screen, ready="bootstrap: ") as printed:
         (bootstrap,) = BOOTSTRAP.findall(printed)
         nodes = [psutil.Process(int(pid)) for pid in re.findall(r"pid (\d+)", printed)]
         assert len(nodes) >= 3, printed
         with pytest.MonkeyPatch.context() as environment:
             environment.setenv("KRAFT_BOOTSTRAP", bootstrap)
-            yield DevCluster(bootstrap, data)
+            environment.setenv("KRAFT_TIMEOUT", f"{PATIENCE:g}s")
+            yield DevCluster(bootstrap, REGISTRY.findall(printed)[0], data)
         assert [node for node in nodes if not node.is_running()] == []
-    finally:
-        process.kill()
-        process.wait(PATIENCE)
     assert psutil.wait_procs(nodes, timeout=PATIENCE)[1] == []
     for log in data.glob("*.log"):
         assert "Traceback" not in log.read_text(encoding="utf-8")
@@ -77,6 +89,25 @@ def dev(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
 def test_the_first_example_of_the_readme(dev: DevCluster) -> None:
     commands = readme_commands("kraft topics create orders", "kraft produce orders", "kraft consume orders")
     assert sorted([output_of(each) for each in commands][-1].split()) == ["milk", "tea"]
+
+
+def test_a_cluster_of_several_machines_mirrors_a_topic(dev: DevCluster, tmp_path: Path) -> None:
+    """The README's machines differ in their ports and folders here."""
+    with kraft.sync.connect(dev.bootstrap) as client:
+        client.topic("moving").create(partitions=1)
+        client.topic("moving").send(b"tea")
+    token, ports = tmp_path / "node-0/join-token", []
+    with contextlib.ExitStack() as nodes:
+        for number, command in enumerate(readme_commands("kraft-node run")):
+            ports.append(reserve_pair(1))
+            own = {"/var/lib/kraft": str(tmp_path / f"node-{number}"), "join-token": str(token)}
+            words = [*(own.get(word, word) for word in command), "--host=127.0.0.1", f"--port={ports[-1]}"]
+            nodes.enter_context(running(words, tmp_path / f"node-{number}.log", ready="node.ready"))
+        at_copy = ["--bootstrap-server", f"127.0.0.1:{ports[0]}"]
+        for command in readme_commands("kraft mirrors"):
+            output_of([*(word.replace("kafka-1:9092", dev.bootstrap) for word in command), *at_copy])
+        output_of(["kraft", "produce", "moving", "milk", *at_copy])
+        assert output_of(["kraft", "consume", "moving", "--exit", *at_copy]).split() == ["tea", "milk"]
 
 
 POLICIES = {
@@ -140,7 +171,13 @@ def test_the_schemas_of_the_readme(dev: DevCluster, tmp_path: Path) -> None:
     schema = tmp_path / "order.proto"
     schema.write_text('syntax = "proto3"; message Order { string item = 1; }')
     output_of(["kraft", "schemas", "register", "tea-value", str(schema)])
-    assert "tea-value" in output_of(["kraft", "schemas", "list"])
+    without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+    def subjects() -> list[str]:
+        with without_proxy.open(f"{dev.registry}/subjects", timeout=PATIENCE) as response:
+            return json.load(response)
+
+    eventually(subjects, equal_to(["tea-value"]))
 
 
 def test_the_backup_of_the_readme(dev: DevCluster, tmp_path: Path) -> None:
