@@ -4,9 +4,9 @@ An offset checkpoint has a version line (0), a count line, and a line `topic par
 `leader-epoch-checkpoint` has `epoch start-offset` instead. No reader sees half a change: an unreadable
 checkpoint counts as missing, since its content can be rebuilt from the logs.
 
-A wrong digit in an offset would delete records or vouch for the wrong records. So the last entry of an offset
-checkpoint is `#crc32c <checksum> 0`, with 31 bits of the CRC-32C of the other entries' lines. A reader that
-knows no checksum sees a partition that does not exist.
+A wrong digit in an offset would delete records, or let unsynced records pass for synced. So the last entry of
+an offset checkpoint is `#crc32c <checksum> 0`, with 31 bits of the CRC-32C of the other entries' lines. A
+reader that knows no checksum sees a partition that does not exist.
 """
 
 from __future__ import annotations
@@ -128,7 +128,8 @@ def read_epochs(storage: Storage, directory: str) -> list[EpochStart] | None:
     except CorruptCheckpointError:
         return None
     ascending = all(
-        one.epoch < two.epoch and one.start_offset < two.start_offset for one, two in pairwise(entries)
+        earlier.epoch < later.epoch and earlier.start_offset < later.start_offset
+        for earlier, later in pairwise(entries)
     )
     return entries if ascending else None
 
@@ -166,7 +167,9 @@ def _extend(storage: Storage, path: str, data: bytes) -> bool:
         return False
     try:
         old = file.read_at(0, len(data) + 1)
-        gains = len(old) <= len(data) and data.split(b"\n", 2)[-1].startswith(old.split(b"\n", 2)[-1])
+        old_entries = old.split(b"\n", 2)[-1]  # behind the lines of the version and the count
+        new_entries = data.split(b"\n", 2)[-1]
+        gains = len(old) <= len(data) and new_entries.startswith(old_entries)
         if gains:
             file.write_at(0, data)
         return gains

@@ -68,16 +68,19 @@ class EpochCache:
     def assign_copied(self, epoch: int, end: int, base_offset: int, starts: Sequence[EpochStart]) -> bool:
         """Start the newer epoch of a copied batch at `base_offset`, whose predecessor ends at `end`.
 
-        Compaction keeps the last batch of each epoch, so the next epoch begins at `end`. Releases before
-        0.6.0 have removed such batches. Only the leader's `starts` show that, and the result is then True.
+        Compaction keeps the last batch of each epoch, so the next epoch usually begins at `end`. Releases
+        before 0.6.0 have removed such batches. For example, epoch 1 ended at 20, but its last remaining batch
+        ends at 10, and the next batch has epoch 2 and offset 25. Only the leader's `starts` show that epoch 2
+        begins at 20. The result is True if such a start was taken.
         """
-        in_gap = [each for each in starts if end <= each.start_offset <= base_offset]
-        if not (in_gap and in_gap[-1].epoch == epoch and in_gap[-1].start_offset > end):
+        in_gap = [start for start in starts if end <= start.start_offset <= base_offset]
+        begins_inside_gap = bool(in_gap) and in_gap[-1].epoch == epoch and in_gap[-1].start_offset > end
+        if not begins_inside_gap:
             self.assign(epoch, end)
             return False
-        for each in in_gap:
-            if self.latest < each.epoch <= epoch:
-                self.assign(each.epoch, each.start_offset)
+        for start in in_gap:
+            if self.latest < start.epoch <= epoch:
+                self.assign(start.epoch, start.start_offset)
         return True
 
     def end_offset_for(self, epoch: int, log_end: int) -> EpochEnd:

@@ -1,4 +1,4 @@
-"""The manifest records what a log consists of. Whatever is absent without a record is damage.
+"""The manifest lists a log's segments. A listed segment that is missing was lost, and not deleted.
 
 The file `log-manifest` has the CRC-32C of its second line in hexadecimal, and then a `Listing` in JSON.
 
@@ -8,7 +8,7 @@ The file `log-manifest` has the CRC-32C of its second line in hexadecimal, and t
   directory's changes, so the manifest is then true or unreadable. An unreadable manifest counts as missing.
 - A log of one segment that starts at offset 0 has no manifest.
 - An empty file `<offset>.first` names the first segment, unless that is at 0. A name survives a power loss
-  and a full disk, so the mark tells a removal from a loss when the manifest is gone.
+  and a full disk, so this *mark* tells a deletion from a loss when the manifest is gone.
 
 A release before 0.6.0 would leave the file stale. So a log begins its manifest only with
 `LogConfig.keeps_manifest`.
@@ -64,9 +64,12 @@ class Listing(msgspec.Struct, frozen=True, omit_defaults=True):
         """The listing of a log with these segments."""
         closed = tuple(
             ListedSegment(
-                each.base_offset, each.next_offset, _SHORT if each.hole else each.size, bool(each.aborted)
+                segment.base_offset,
+                segment.next_offset,
+                _SHORT if segment.hole else segment.size,
+                bool(segment.aborted),
             )
-            for each in segments[:-1]
+            for segment in segments[:-1]
         )
         return cls(
             start, closed, segments[-1].base_offset, purged_to, whole_start if whole_start < start else None
@@ -141,7 +144,7 @@ def read_manifest(storage: Storage, directory: str) -> Listing | None:
 def write_manifest(storage: Storage, directory: str, listing: Listing, *, durable: bool) -> bool:
     """Replace the manifest. Raises StorageError.
 
-    On a full disk the file is removed, and the result is False. A missing manifest vouches for nothing.
+    On a full disk the file is removed, and the result is False. No manifest is safer than a stale one.
     """
     path = f"{directory}/{MANIFEST}"
     if listing == NEW_LOG:

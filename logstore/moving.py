@@ -45,7 +45,7 @@ class _Copied(msgspec.Struct):
     size: int = 0
     is_synced: bool = False
     small_files_version: tuple[int, ...] | None = None
-    """The log's `_changes` when the small files of the closed segment were copied."""
+    """The `_small_files_version` when the small files of the closed segment were copied."""
 
 
 class LogCopy:
@@ -64,22 +64,26 @@ class LogCopy:
     @property
     def size(self) -> int:
         """Bytes of the copied batches."""
-        return sum(each.size for each in self._segments.values() if self._is_current(each))
+        return sum(copied.size for copied in self._segments.values() if self._is_current(copied))
 
     @property
     def offset_lag(self) -> int:
         """The number of offsets that the copy lacks, estimated from the bytes."""
-        return sum(
-            -((each.base_offset - each.next_offset) * (each.size - self._size_of(each)) // each.size)
-            for each in self._content.segments.all
-            if each.size
-        )
+        lag = 0
+        for segment in self._content.segments.all:
+            if segment.size:
+                offsets = segment.next_offset - segment.base_offset
+                missing_bytes = segment.size - self._size_of(segment)
+                lag += (offsets * missing_bytes + segment.size - 1) // segment.size  # rounded up
+        return lag
 
     @property
     def work_left(self) -> int:
         """The bytes that the next round would copy, with an allowance for small files."""
         segments = self._content.segments
-        outdated = sum(not self._has_current_small_files(each.base_offset) for each in segments.all[:-1])
+        outdated = sum(
+            not self._has_current_small_files(segment.base_offset) for segment in segments.all[:-1]
+        )
         return segments.size - self.size + outdated * _SMALL_FILES_COST
 
     @property
@@ -91,9 +95,9 @@ class LogCopy:
     def history(self) -> tuple[int | None, ...]:
         """A value that stays the same while the log only grows."""
         content, segments = self._content, self._content.segments
-        edits = sum(each.file.edits for each in segments.all)
+        edits = sum(segment.file.edits for segment in segments.all)
         starts = content.log_start, content.local_start, segments.first_offset
-        return *self._changes(), *starts, content.purges.end, edits
+        return *self._small_files_version(), *starts, content.purges.end, edits
 
     def _size_of(self, segment: Segment) -> int:
         known = self._segments.get(segment.base_offset)
@@ -104,14 +108,18 @@ class LogCopy:
         is_in_log = segments.all[segments.holding(segment.base_offset)] is segment
         return is_in_log and segment.file.edits == copied.edits
 
-    def _changes(self) -> tuple[int, ...]:
+    def _small_files_version(self) -> tuple[int, ...]:
         """A value that changes whenever the small files of closed segments may have changed."""
         content = self._content
         return content.rewrites, content.snapshots.rewrites, content.truncations
 
     def _has_current_small_files(self, base_offset: int) -> bool:
         known = self._segments.get(base_offset)
-        return known is not None and known.small_files_version == self._changes() and self._is_current(known)
+        return (
+            known is not None
+            and known.small_files_version == self._small_files_version()
+            and self._is_current(known)
+        )
 
     def steps(self, chunk: int = CHUNK) -> LogSteps[None]:
         """One round. The log must not be closed or fail between steps.
@@ -174,8 +182,8 @@ class LogCopy:
         copied.is_synced = durable
 
     def _copy_small_files(self, *, durable: bool) -> LogSteps[None]:
-        content, changes = self._content, self._changes()
-        closed = [self._segments.get(each.base_offset) for each in content.segments.all[:-1]]
+        content, version = self._content, self._small_files_version()
+        closed = [self._segments.get(segment.base_offset) for segment in content.segments.all[:-1]]
         names = [
             name
             for name, offset in _log_files(self._storage, content.directory).items()
@@ -192,11 +200,11 @@ class LogCopy:
             else:
                 content.durability.unsynced.append(source)
         for copied in filter(None, closed):
-            copied.small_files_version = changes if durable else None
+            copied.small_files_version = version if durable else None
 
     def _remove_others(self) -> LogSteps[None]:
         """Remove the files that the log has no more."""
-        self._segments = {base: each for base, each in self._segments.items() if self._is_current(each)}
+        self._segments = {base: copied for base, copied in self._segments.items() if self._is_current(copied)}
         wanted = _log_files(self._storage, self._content.directory)
         for name, offset in _log_files(self._storage, self.directory).items():
             if name not in wanted or (name.endswith(LOG) and offset not in self._segments):
@@ -226,7 +234,9 @@ def _copy_file(storage: Storage, source: str, target: str, *, is_synced: bool, d
     data = read_whole(storage, source)
     if data is None or (is_synced and data == read_whole(storage, target)):
         return True
-    if not durable:  # a new name keeps its place among the directory's changes, unlike new bytes
+    if not durable:
+        # A power loss may undo an overwrite, and bring the old bytes back. A removal stays in order with the
+        # directory's later changes.
         storage.remove(target)
     write_whole(storage, target, data, durable=durable)
     return durable

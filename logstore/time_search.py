@@ -1,7 +1,8 @@
 """Finds offsets by timestamp, in steps (see `logstore.steps`).
 
 A search decodes records, and scans a whole segment if its time index is empty. An intact batch whose
-records cannot be decoded counts as a whole, with its header's timestamp: a reader from there misses nothing.
+records cannot be decoded matches by its header's timestamp. The answer is then the batch's first offset, so a
+consumer that starts there misses no record.
 
 Source: `UnifiedLog.fetchOffsetByTimestamp`, `LogSegment.findOffsetByTimestamp`.
 """
@@ -110,7 +111,8 @@ def first_in_batch(header: BatchHeader, batch: bytes, timestamp: int, start: int
 
     def matches(record: RawRecord) -> bool:
         nonlocal found
-        if (own := _timestamp_of(header, record)) >= timestamp and record.offset >= start:
+        own = _timestamp_of(header, record)
+        if own >= timestamp and record.offset >= start:
             found = TimestampOffset(own, record.offset, header.partition_leader_epoch)
         return found is not None
 

@@ -53,7 +53,7 @@ class Timers(Generic[K]):
 
     def _push(self, key: K, deadline: float) -> None:
         if len(self._heap) > 2 * len(self._deadlines) + _SLACK:
-            self._heap = [(at, n, each) for n, (each, at) in enumerate(self._deadlines.items())]
+            self._heap = [(at, number, known) for number, (known, at) in enumerate(self._deadlines.items())]
             heapify(self._heap)
             self._count = len(self._heap)
         else:

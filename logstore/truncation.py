@@ -122,7 +122,9 @@ def preparing_start_inside_batch(content: LogContent, base_offset: int) -> Chang
     """The part of a BARRIER change that must precede `begin_inside_batch`."""
     try:
         has_remains = content.epochs.latest != NO_EPOCH or content.segments.size > 0
-        if has_remains:  # a power loss could bring the remains back. The purges belong to the coming batches
+        if has_remains:
+            # The old batches and epochs must go durably, or a power loss could bring them back. The purge
+            # offset stays, because the leader has sent it for the coming batches.
             _drop_all(content, content.local_start, keeps_purges=True)
             yield from _syncing_empty_log(content)
         # Only the manifest will know the log start. Without it, a crash would revive the deleted records.

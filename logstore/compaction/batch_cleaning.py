@@ -135,9 +135,10 @@ class BatchCleaner:
         return CleanedBatch((yield from self._rebuild(header, kept, needs_horizon)))
 
     def _needs_delete_horizon(self, header: BatchHeader) -> bool:
-        """Whether the retention of the batch's tombstones starts now.
+        """Whether `delete.retention.ms` begins now for the batch's tombstones.
 
-        Retention does not start if their keys did not fit into the key map, since older records then remain.
+        The *delete horizon* is the end of that time, and is stored in the batch. The time does not begin if
+        the tombstones' keys did not fit into the key map, since older records of those keys then remain.
         """
         return not header.has_delete_horizon and header.next_offset <= self._keys.end
 
@@ -146,7 +147,8 @@ class BatchCleaner:
             return True
         if record.key is None or record.offset < self._keys.newest(record.key):
             return False
-        return not (record.is_tombstone and self.undecodable is None and self._purges(header))
+        may_be_purged = record.is_tombstone and self.undecodable is None
+        return not (may_be_purged and self._purges(header))
 
     def _purges(self, header: BatchHeader) -> bool:
         """Decide whether the batch loses its tombstones or its marker now, and note a purge."""
@@ -159,12 +161,13 @@ class BatchCleaner:
     def _clean_marker(
         self, header: BatchHeader, data: bytes, keep_reason: KeepReason
     ) -> LogSteps[CleanedBatch]:
-        stale, aborted = self.transactions.pass_marker(header, control_of(data, 0, header))
-        if not stale:
+        is_unneeded, aborted = self.transactions.pass_marker(header, control_of(data, 0, header))
+        if not is_unneeded:
             return CleanedBatch(data, aborted)
-        if keep_reason is not KeepReason.PRODUCER and (not header.record_count or self._purges(header)):
+        is_emptied = not header.record_count
+        if keep_reason is not KeepReason.PRODUCER and (is_emptied or self._purges(header)):
             return CleanedBatch(_remainder(header, keep_reason))
-        if not header.record_count or header.has_delete_horizon:
+        if is_emptied or header.has_delete_horizon:
             return CleanedBatch(data)
         kept = _KeptRecords()
         yield from visit_records(header, data, kept.add)

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from kafkawire.records import BATCH_OVERHEAD
 from logstore.config import LogConfig
 from logstore.segments.index import OFFSET_ENTRY, TIME_ENTRY
 from logstore.segments.scan import MAX_SPAN
@@ -80,13 +81,9 @@ def groups(segments: Sequence[Segment], config: LogConfig) -> list[list[Segment]
     for segment in segments:
         group = grouped[-1] if grouped else []
         size += segment.size
-        if (
-            group
-            and len(group) < _MAX_MERGED_SEGMENTS
-            and size <= config.segment_bytes
-            and _index_bytes(size, config) <= config.segment_index_bytes
-            and segment.next_offset - group[0].base_offset <= MAX_SPAN
-        ):
+        has_room = 0 < len(group) < _MAX_MERGED_SEGMENTS
+        bytes_fit = size <= config.segment_bytes and _index_bytes(size, config) <= config.segment_index_bytes
+        if has_room and bytes_fit and segment.next_offset - group[0].base_offset <= MAX_SPAN:
             group.append(segment)
         else:
             grouped.append([segment])
@@ -96,4 +93,4 @@ def groups(segments: Sequence[Segment], config: LogConfig) -> list[list[Segment]
 
 def _index_bytes(size: int, config: LogConfig) -> int:
     """Upper bound of the index size for this many bytes of batches."""
-    return max(OFFSET_ENTRY, TIME_ENTRY) * (size // max(config.index_interval_bytes, 61) + 2)
+    return max(OFFSET_ENTRY, TIME_ENTRY) * (size // max(config.index_interval_bytes, BATCH_OVERHEAD) + 2)

@@ -62,9 +62,9 @@ class BatchReader:
         start = self.position
         size = min(size, self._segment.size - start)
         yield from self._segment.at_hand(self._segment.file.open_at_hand)
-        aside = BlockingRead(partial(self._segment.file.reader(), start, size), size)
-        yield aside
-        self._start, self._data = start, aside.result
+        reading = BlockingRead(partial(self._segment.file.reader(), start, size), size)
+        yield reading
+        self._start, self._data = start, reading.result
 
 
 class CleanedSegment:

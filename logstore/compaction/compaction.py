@@ -162,11 +162,9 @@ class _Cleaning:
     def check(self) -> None:
         """Raise CleaningAborted if anything but retention has changed the log's existing data."""
         content = self._content
-        if (
-            content.failure is not None
-            or content.truncations != self._truncations
-            or content.replacements != self._replacements
-        ):
+        was_truncated = content.truncations != self._truncations
+        was_repaired = content.replacements != self._replacements
+        if content.failure is not None or was_truncated or was_repaired:
             raise CleaningAborted
 
     def steps(self, memory: int) -> LogSteps[None]:
@@ -189,16 +187,18 @@ class _Cleaning:
 
     def _groups(self, keys: KeyOffsets) -> list[list[Segment]]:
         segments = self._content.segments.all
-        return groups([each for each in segments if each.base_offset < keys.end], self._content.config)
+        return groups(
+            [segment for segment in segments if segment.base_offset < keys.end], self._content.config
+        )
 
     def _cleaner(self, keys: KeyOffsets, start: int) -> BatchCleaner:
         retention_ms = self._content.config.delete_retention_ms
         return BatchCleaner(keys, self._transactions(start), self._now_ms, retention_ms, self._purge_below)
 
     def _until_deleted(self, segment: Segment, steps: LogSteps[object]) -> LogSteps[bool | None]:
-        """Take steps that start at `segment`.
+        """Take steps that read from `segment` on, and return their result as a bool.
 
-        Returns None once retention has deleted the segment, whose file may then be closed.
+        Returns None instead once retention has deleted the segment, whose file may then be closed.
         """
         done = yield from take_while(steps, lambda: not self._content.segments.has_deleted(segment))
         return None if done is None else bool(done.result)
@@ -231,7 +231,11 @@ class _Cleaning:
     # Collecting keys.
 
     def _collect_decodable(self, keys: KeyOffsets) -> LogSteps[None]:
-        """Collect keys, and again without malformed batches: their records must not replace any record."""
+        """Collect the keys of all batches that can be decoded.
+
+        A batch may turn out to be malformed after its first keys are in the map. Consumers cannot read that
+        batch, so its records must not replace older records. The collection then starts again without it.
+        """
         while True:
             known = len(self._malformed)
             yield from self._collect(keys)
@@ -266,10 +270,10 @@ class _Cleaning:
             if header.is_control:
                 transactions.pass_marker(header, control_of(data, 0, header))
                 self._last_batches.pass_marker(header)
-            elif not transactions.pass_data(header) and not (
-                yield from self._collect_batch(keys, header, data)
-            ):
-                return False
+            else:
+                is_aborted = transactions.pass_data(header)
+                if not is_aborted and not (yield from self._collect_batch(keys, header, data)):
+                    return False
             keys.end = max(keys.end, header.next_offset)
             yield None
         self._check_whole(segment, keys.end)
@@ -328,7 +332,8 @@ class _Cleaning:
             yield from cleaned.finish()  # also syncs the name that `note_purge` has changed
             yield from content.until_idle()
             content.swap(group)
-            content.purges.count += purged_to > 0
+            if purged_to > 0:
+                content.purges.count += 1
             self._replacements = content.replacements
         return True
 
@@ -340,7 +345,10 @@ class _Cleaning:
     ) -> LogSteps[None]:
         """Remove the open transactions without earlier batches from the snapshot at `base_offset`.
 
-        A later cleaning may drop their markers. Recovery from the snapshot would then never end them.
+        Suppose that a transaction has its batches at offset 90 and its marker at 110, so the snapshot at 100
+        lists the transaction as open. One cleaning removes the batches, and a later cleaning drops the
+        marker. A recovery from that snapshot would never end the transaction, and the last stable offset
+        would hang.
         """
         content = self._content
         offset, states = content.snapshots.load(at_most=base_offset)

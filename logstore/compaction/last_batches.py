@@ -36,8 +36,6 @@ class LastBatches:
             return False
         if not header.is_control:
             return header.last_offset == state.last_offset
-        return (
-            state.last_offset < 0
-            and header.producer_epoch == state.epoch
-            and header.base_offset >= self._markers.get(header.producer_id, -1)
-        )
+        has_no_data_batch = state.last_offset < 0
+        is_last_marker = header.base_offset >= self._markers.get(header.producer_id, -1)
+        return has_no_data_batch and header.producer_epoch == state.epoch and is_last_marker

@@ -43,8 +43,8 @@ class ProducerExpiry(NamedTuple):
     def is_far_ahead(self, date_ms: int) -> bool:
         """Whether a date comes from a record of the far future.
 
-        No leader accepts a timestamp beyond the allowed lead. Such a date shows that this broker's clock is
-        behind, and the date is right.
+        Such a date would keep its producer for too long. But no leader accepts a timestamp beyond the allowed
+        lead. So a date beyond that lead is right, and it is this broker's clock that is behind.
         """
         return MAX_LEAD_MS < date_ms - self.now_ms <= self.allowed_lead_ms
 

@@ -265,7 +265,8 @@ class ProducerStates:
         producer_id = header.producer_id
         self.verifications.forget(producer_id)
         if producer_id == RESET_PRODUCER_ID:
-            # The leader has aborted each transaction with records. An older replica may know deleted ones.
+            # The leader has aborted each open transaction that has records. This replica may also know
+            # transactions whose records the leader had deleted. They get no marker, and end here.
             self._states, self._open, self._spared = {}, {}, {}
             self._changed, self._dates = set(), Timers()
         self._changed.add(producer_id)
@@ -288,13 +289,17 @@ class ProducerStates:
         return AbortedTransaction(producer_id, start, offset, stable)
 
     def date_by_timestamp(self, header: BatchHeader, expiry: ProducerExpiry) -> None:
-        """Correct the date that `record` or `finish` has just given to a batch from an unknown time."""
+        """Date a producer by its batch's timestamp, after `record` or `finish` has dated it by the clock.
+
+        This is for a batch that was written at an unknown time; see `logstore.producers.expiry`.
+        """
         state = self._states.get(header.producer_id)
         if state is None or state.last_timestamp is None:
             return
         timestamp = state.active_ms = state.last_timestamp
         self._spared.pop(state.producer_id, None)
-        if timestamp >= expiry.spared_date_ms and not expiry.is_far_ahead(timestamp):
+        is_doubtful = timestamp < expiry.spared_date_ms or expiry.is_far_ahead(timestamp)
+        if not is_doubtful:
             return
         if not header.is_control:  # a marker has the time of its coordinator
             state.active_ms = expiry.spared_date_ms
@@ -303,7 +308,11 @@ class ProducerStates:
             self._stop_sparing(next(iter(self._spared)), expiry)
 
     def _stop_sparing(self, producer_id: int, expiry: ProducerExpiry) -> None:
-        """Drop an expired producer at once, so that a long copy never holds all producers of the log."""
+        """Let a spared producer's timestamp count again.
+
+        If that expires the producer, it goes at once. A new replica would otherwise collect all producers
+        that the log has ever had.
+        """
         spared_offset, state = self._spared.pop(producer_id), self._states[producer_id]
         has_written_since = state.last_offset != spared_offset
         timestamp = state.last_timestamp
@@ -349,7 +358,7 @@ class ProducerStates:
         self.gap = ReplayGap(min(known.start, start), max(known.end, end))
 
     def forget_deleted_gap(self, first_offset: int) -> bool:
-        """Forget a gap before the first segment; return whether that has closed a transaction.
+        """Forget a replay gap that retention has deleted; return whether that has closed a transaction.
 
         A transaction without batches after the gap is closed, since its marker may never come.
         """
@@ -391,7 +400,10 @@ class ProducerStates:
             self._finished = [done for done in self._finished if done.last_offset >= high_watermark]
 
     def depends_on(self, offset: int) -> bool:
-        """Whether any state may come from batches at or after `offset`."""
+        """Whether any state may come from batches at or after `offset`.
+
+        A snapshot does not keep the offsets of markers, so any producer with a transaction counts.
+        """
         return bool(self._finished or self.gap) or any(
             state.last_offset >= offset
             or state.transaction_start is not None

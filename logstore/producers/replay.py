@@ -119,10 +119,12 @@ def replay_segment(
         states.note_gap(max(start, segment.base_offset), int(min(end, segment.next_offset)))
 
     try:
-        resume_at, done = (yield from segment.at_hand(partial(segment.locate, start))), 0
+        resume_at = yield from segment.at_hand(partial(segment.locate, start))
+        replayed = 0
         yield None
         while resume_at < segment.size:
-            if not (batches := (yield from segment.next_headers(resume_at))):  # a corrupt length
+            batches = yield from segment.next_headers(resume_at)
+            if not batches:  # a corrupt length
                 note_gap()
                 break
             for position, header in batches:
@@ -130,16 +132,15 @@ def replay_segment(
                     return aborted
                 note = partial(_note_unverified, states, segment, position, header, expiry)
                 try:
-                    if (
-                        transaction := (yield from segment.at_hand(note))
-                        if header.is_transactional
-                        else note()
-                    ):
+                    # Only a transactional batch may need more of the file than its header.
+                    transaction = (yield from segment.at_hand(note)) if header.is_transactional else note()
+                    if transaction is not None:
                         aborted.append(transaction)
                 except KafkaError:
                     note_gap()
-                resume_at, done = position + header.size, done + 1
-                if done % _BATCHES_PER_STEP == 0:
+                resume_at = position + header.size
+                replayed += 1
+                if replayed % _BATCHES_PER_STEP == 0:
                     yield None
         if segment.hole is not None and segment.hole.offset < end:
             states.note_gap(max(start, segment.hole.offset), int(min(end, segment.next_offset)))
@@ -166,7 +167,7 @@ def _note_unverified(
 def _remember_earlier(states: ProducerStates, segments: Sequence[Segment], start: int) -> None:
     # A snapshot has one batch per producer, but a retry may repeat any of the last five. The batches just
     # before the snapshot most likely include them.
-    segment = next((one for one in reversed(segments) if one.base_offset < start), None)
+    segment = next((earlier for earlier in reversed(segments) if earlier.base_offset < start), None)
     if segment is None:
         return
     with contextlib.suppress(KafkaError):  # corrupt: fall back to each producer's last batch

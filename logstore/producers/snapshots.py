@@ -4,8 +4,11 @@
     int16, last sequence int32, last offset int64, offset delta int32, timestamp int64, coordinator epoch
     int32, first offset of the open transaction int64 (-1 without one)
 
-If a snapshot is unreadable, the state is rebuilt from an earlier snapshot or from the log. Source: Kafka's
-`ProducerStateManager` (`ProducerSnapshot.json`).
+If a snapshot is unreadable, the state is rebuilt from an earlier snapshot or from the log. Two further files
+belong here. `<offset>.head` is a *second copy* of the snapshot at the local start of a tiered log.
+`<offset>.incomplete` is a *mark*: the snapshots from that offset on have a replay gap.
+
+Source: Kafka's `ProducerStateManager` (`ProducerSnapshot.json`).
 """
 
 from __future__ import annotations
@@ -215,7 +218,11 @@ class SnapshotFiles:
         return None, ProducerStates()
 
     def _mark(self, offset: int, gap: ReplayGap) -> None:
-        """A power loss before the sync leaves a mark without a range, and never the old range."""
+        """Write the mark of a replay gap. A power loss before the sync may leave the mark empty.
+
+        An empty mark stands for a gap over all earlier offsets, which is safe. The range of an older mark
+        could be too small, so the file is replaced, and not overwritten.
+        """
         path = path_of(self._directory, offset, INCOMPLETE_SNAPSHOTS)
         self._sync_soon(self._storage, [self._replace(path, _GAP.pack(*gap))])
 
@@ -225,7 +232,8 @@ class SnapshotFiles:
         if mark is None:
             return None
         data = read_whole(self._storage, path_of(self._directory, mark, INCOMPLETE_SNAPSHOTS)) or b""
-        return ReplayGap(*_GAP.unpack(data)) if len(data) == _GAP.size and any(data) else ReplayGap(0, mark)
+        has_range = len(data) == _GAP.size and any(data)  # a power loss may leave zeros
+        return ReplayGap(*_GAP.unpack(data)) if has_range else ReplayGap(0, mark)
 
     def remove_stale_marks(self, first_offset: int) -> None:
         """Remove the marks of deleted gaps, unless a snapshot has a transaction that a gap left open."""
@@ -257,13 +265,16 @@ class SnapshotFiles:
         """Remove the snapshots that belong to no segment, except the latest of them.
 
         A few older snapshots of the active segment stay, so that a deep truncation replays no more offsets
-        than it removes.
+        than it removes. So the distances between the kept snapshots shrink towards the log end.
         """
         bases = set(segment_bases)
-        strays = [found for found in self.offsets() if found not in bases]
+        extras = [found for found in self.offsets() if found not in bases]
         kept = max(bases)
-        for offset, following in list(pairwise(strays))[: 1 - _KEPT_EXTRA]:
-            if offset > kept and following - kept > strays[-1] - following:
+        for offset, following in list(pairwise(extras))[: 1 - _KEPT_EXTRA]:
+            # Without this snapshot, a truncation just below `following` would replay from `kept`.
+            replayed = following - kept
+            removed = extras[-1] - following
+            if offset > kept and replayed > removed:
                 kept = offset
             else:
                 self.remove(offset)

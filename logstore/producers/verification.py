@@ -25,7 +25,7 @@ class Verification:
         self.epoch = epoch
 
 
-class _First:
+class _LowestSequence:
     """The lowest sequence requested in a producer epoch. `seen_ms` is when `expire` first saw it."""
 
     __slots__ = ("epoch", "seen_ms", "sequence")
@@ -44,7 +44,7 @@ class Verifications:
     def __init__(self) -> None:
         self._asked: dict[int, Verification] = {}
         self._granted: dict[int, int] = {}
-        self._first: dict[int, _First] = {}
+        self._first: dict[int, _LowestSequence] = {}
 
     def __len__(self) -> int:
         return len(self._asked) + len(self._granted) + len(self._first)
@@ -56,8 +56,8 @@ class Verifications:
         """
         if sequence != NO_SEQUENCE:
             first = self._first.get(producer_id)
-            if first is None or (first.epoch, -first.sequence) < (epoch, -sequence):
-                self._first[producer_id] = _First(epoch, sequence)
+            if first is None or first.epoch < epoch or (first.epoch == epoch and sequence < first.sequence):
+                self._first[producer_id] = _LowestSequence(epoch, sequence)
         known = self._asked.get(producer_id)
         if known is not None and known.epoch == epoch:
             return known

@@ -1,7 +1,9 @@
 """Resolves conflicts between the batches' leader epochs and the epoch checkpoint.
 
-No checksum covers either, so either may be corrupt. Epochs never decrease along a log, so neighbouring
-batches decide: two batches that contradict the checkpoint are right, and a single batch is wrong.
+No checksum covers a batch's epoch or the checkpoint, so either may be corrupt. Epochs never decrease along a
+log, so neighbouring batches decide. Suppose that the checkpoint has epoch 3 for three batches in a row. If
+the batches say 3, 7, 3, then the middle batch is corrupt, and its epoch is corrected. If they say 3, 7, 7,
+then two batches agree against the checkpoint, and the epochs are rebuilt from the batches.
 """
 
 from __future__ import annotations
@@ -41,9 +43,12 @@ class EpochEvidence:
         self.refutes_known = False
         self._known = known
         self._contradicted = False
+        """Whether the last batch has contradicted the known epochs."""
         self._epochs = EpochCache()
-        self._before = NO_EPOCH
+        self._epoch_before = NO_EPOCH
+        """The epoch of the batch before the last batch."""
         self._last: tuple[int, int] | None = None
+        """The start offset and the epoch of the last batch, which counts once its successor is known."""
         self._end = 0
 
     def observe(self, header: BatchHeader, base_offset: int = 0) -> None:
@@ -59,10 +64,10 @@ class EpochEvidence:
     def _count_last(self, following: int) -> None:
         if self._last is not None:
             start, own = self._last
-            epoch = sorted((self._before, own, following))[1]
+            _, epoch, _ = sorted((self._epoch_before, own, following))  # the median
             if epoch > self._epochs.latest:
                 self._epochs.assign(epoch, start)
-            self._before = own
+            self._epoch_before = own
 
     def best_epochs(self) -> EpochCache:
         """The known epochs, or the batches' epochs if the batches contradict the known epochs."""
@@ -127,7 +132,7 @@ def correct_epoch(segment: Segment, position: int, header: BatchHeader, epoch: i
 def neighbours(
     segments: Sequence[Segment], number: int, position: int, header: BatchHeader
 ) -> tuple[BatchHeader | None, BatchHeader | None]:
-    """The valid batches before and after `position`, or None for each. Raises StorageError."""
+    """The valid batches before and after `position`, None for a missing one. Raises StorageError."""
     segment = segments[number]
     before = None
     try:

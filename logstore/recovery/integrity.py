@@ -2,7 +2,7 @@
 
 The disk may change a batch at any time, so every read verifies what it returns. Only *fresh* batches are
 trusted: those that were just verified and appended to the active segment. A follower that refuses a fresh
-batch asks for the batch again, and that read verifies. A background scan verifies the rest:
+batch asks for the batch again, and that read verifies. A background scan, `scrub`, verifies the rest: the
 batches of an earlier process, and each file whose reader has called `SegmentFile.report_damage`.
 
 The checksum does not cover a batch's base offset and leader epoch. These must fit the neighbouring batches,
@@ -46,8 +46,9 @@ _WINDOW_OF_SMALL_BATCHES = 1 << 20
 class UnverifiedRange(msgspec.Struct):
     """The unverified bytes `start` to `end` of a segment, starting at a batch, and below `end_offset`.
 
-    The preceding batch spans `previous` to `next_offset`. `truncations` is the log's truncation count at that
-    time. With `is_retry` the segment counts as damaged, and is verified all the same.
+    The last verified batch has the offsets from `previous` to before `next_offset`. `truncations` is the
+    log's count of truncations when the verification began. `is_retry` marks a segment that counts as damaged
+    already. It is verified again, because the damage may only have been a failed read.
     """
 
     segment: Segment
@@ -101,12 +102,15 @@ class Integrity:
         self._content.segments.files.is_repairable = True
 
     def age(self) -> None:
-        """End the freshness of the batches that were in the log at the previous call."""
+        """End the freshness of the batches that were in the log at the previous call.
+
+        The caller calls at regular intervals, so a batch stays fresh for one to two intervals.
+        """
         self.fresh_from = max(self.fresh_from, self._end_when_aged)
         self._end_when_aged = self._content.end_offset
 
     def end_freshness(self) -> None:
-        """Have reads verify all batches so far, because a reader may have refused one."""
+        """Have reads verify all batches so far, because a reader may have refused a fresh batch."""
         self._distrust(self._content.segments.active)
 
     def is_fresh(self, offset: int) -> bool:
@@ -118,12 +122,15 @@ class Integrity:
 
     def _take_suspects(self) -> None:
         """Have the reported files verified before all others."""
-        for segment in self._content.segments.all if self._suspects else ():
+        if not self._suspects:
+            return
+        for segment in self._content.segments.all:
             if segment.file in self._suspects:
                 self._distrust(segment)
                 if segment.base_offset not in self.damaged:
                     self.unverified.pop(segment.file, None)
-                    waiting, self.unverified = self.unverified, {}
+                    waiting = self.unverified
+                    self.unverified = {}  # so that this segment comes first
                     self._mark_unverified((segment,))
                     self.unverified |= waiting
         self._suspects.clear()
@@ -142,12 +149,19 @@ class Integrity:
         self.end_freshness()
 
     def retry_failed_reads(self) -> None:
-        """Have the damaged segments verified again if reads have failed. A whole segment is then intact."""
+        """Have the damaged segments verified again, if failed reads have counted as damage.
+
+        A read may fail only for a while, as on a network disk. A segment that passes the new verification is
+        intact, and needs no repair.
+        """
         segments = self._content.segments
-        for base_offset, offset in self.damaged.items() if segments.files.has_failed_reads else ():
+        if not segments.files.has_failed_reads:
+            return
+        for base_offset, offset in self.damaged.items():
             segment = segments.all[segments.holding(base_offset)]
             span = self.unverified.get(segment.file)
-            if span is None or not (span.is_retry or span.next_offset == offset):
+            can_resume = span is not None and (span.is_retry or span.next_offset == offset)
+            if not can_resume:
                 self._mark_unverified((segment,))
             if segment.hole is None and segment.file in self.unverified:
                 self.unverified[segment.file].is_retry = True
@@ -222,29 +236,36 @@ class Integrity:
         return not contradicts(self._content.epochs, header)
 
     def _resolve_epoch_conflict(self, header: BatchHeader, segment: Segment, position: int) -> bool:
-        """Whether only a leader epoch is wrong, in the batch or in the checkpoint."""
+        """Whether only a leader epoch is wrong, in the batch or in the checkpoint; see `epoch_evidence`.
+
+        A corrupt base offset shows as a wrong epoch too, if it moves the batch into another epoch's range. So
+        the batch's epoch is corrected only if a neighbouring batch confirms the batch's offsets.
+        """
         content = self._content
         number = content.segments.holding(segment.base_offset)
         before, successor = neighbours(content.segments.all, number, position, header)
-        if any(each is not None and contradicts(content.epochs, each) for each in (before, successor)):
+        adjacent = [neighbour for neighbour in (before, successor) if neighbour is not None]
+        if any(contradicts(content.epochs, neighbour) for neighbour in adjacent):
             self._epochs_refuted = True
             return True
         end = header.base_offset if before is None else before.next_offset
         start = header.next_offset if successor is None else successor.base_offset
         in_order = end <= header.base_offset and header.next_offset <= start
-        adjoins = (before is not None and end == header.base_offset) or (
-            successor is not None and start == header.next_offset
-        )
-        if in_order and adjoins:
+        adjoins_predecessor = before is not None and end == header.base_offset
+        adjoins_successor = successor is not None and start == header.next_offset
+        has_right_offsets = in_order and (adjoins_predecessor or adjoins_successor)
+        if has_right_offsets:
             correct_epoch(segment, position, header, content.epochs.epoch_at(header.base_offset))
-        return in_order and adjoins
+        return has_right_offsets
 
     # Reading.
 
     def read_on(self, offset: int, max_bytes: int, up_to: int) -> LogSlice | None:
-        """A verified read from the end of an earlier read. The verification finds the last batch's end.
+        """A verified read that begins where an earlier read has ended.
 
-        None in any doubt, which an exact read and `confirm` then resolve. Raises StorageError.
+        An exact read scans headers to find its last batch, and `confirm` then goes over the same bytes. This
+        read only estimates its size, and lets the verification find the last batch. Returns None in any
+        doubt, and the caller then reads exactly. Raises StorageError.
         """
         segments = self._content.segments
         segment = segments.all[segments.holding(offset)]
@@ -287,23 +308,29 @@ class Integrity:
         size = min(found.size + BATCH_OVERHEAD, segment.size - found.position)
         segment.file.expect(found.position, size)
         run, epochs = segment.file.take_run(found.position, size), self._content.epochs
-        if (
-            run is None
-            or run.base_offsets[0] < segment.base_offset
-            or run.epoch != epochs.epoch_at(run.base_offsets[0])
-        ):
+        if run is None:
+            return None
+        first_offset = run.base_offsets[0]
+        if first_offset < segment.base_offset or run.epoch != epochs.epoch_at(first_offset):
             return None
         limit = min(segment.next_offset, epochs.end_offset_for(run.epoch, segment.next_offset).end_offset)
         for end, next_offset in reversed(run.ends):
             if end <= found.size and next_offset <= limit:
-                return end, next_offset, run.base_offsets[0]
+                return end, next_offset, first_offset
         return None
 
     def _valid_prefix(self, found: LogSlice, segment: Segment) -> tuple[int, int, int]:
-        """The bytes of valid batches, their end offset, and the first base offset."""
+        """Verify the batches of `found`, up to the first corrupt batch.
+
+        Returns the size of the valid batches, their end offset, and the first batch's base offset. One more
+        header is read behind the slice, because only a successor shows that a base offset is too high.
+        """
         size = found.size if found.size <= _WINDOW_OF_SMALL_BATCHES else _window(found)
-        data, base_offset = found.file.read_at(found.position, size + BATCH_OVERHEAD), -1
-        ends, view, epochs = [(0, -1)], memoryview(data)[:size], self._content.epochs
+        data = found.file.read_at(found.position, size + BATCH_OVERHEAD)
+        view = memoryview(data)[:size]
+        epochs = self._content.epochs
+        base_offset = -1
+        ends = [(0, -1)]  # the end position and the end offset of each valid batch, after this first entry
         while len(data) - (position := ends[-1][0]) >= BATCH_OVERHEAD:
             try:
                 header = read_header(data, position)
@@ -314,12 +341,10 @@ class Integrity:
             elif header.base_offset < ends[-1][1]:
                 ends.pop()  # this batch or its predecessor has a wrong offset
                 break
-            if (
-                position == size
-                or len(ends) > MAX_VERIFIED_BATCHES
-                or not check_crc(view, position, header)
-                or not self.fits(header, segment, found.position + position)
-            ):
+            is_at_limit = position == size or len(ends) > MAX_VERIFIED_BATCHES
+            if is_at_limit or not check_crc(view, position, header):
+                break
+            if not self.fits(header, segment, found.position + position):
                 break
             ends.append((position + header.size, header.next_offset))
             if ends[-1][0] < size:
@@ -344,16 +369,21 @@ class Integrity:
 
     def _holds_next_batch(self, segment: Segment, offset: int, found: LogSlice) -> bool:
         """Whether the batch after `offset` is in this segment; raises KafkaError if it is corrupt."""
-        here = segment.file is found.file
-        end = found.position if here else segment.size if found.size else segment.locate(offset)
+        has_found_batch = segment.file is found.file
+        if has_found_batch:
+            end = found.position
+        elif found.size:  # the read has passed this whole segment
+            end = segment.size
+        else:
+            end = segment.locate(offset)
         if end:
             self._confirm_before(segment, offset, end)
-        if not here and end == segment.size and self._needs_whole_end(segment):
+        if not has_found_batch and end == segment.size and self._needs_whole_end(segment):
             raise _damaged(offset)
         if not found.size and end < segment.size:
             self._confirm_unread(segment, offset, end)
             return True
-        return here
+        return has_found_batch
 
     def _needs_whole_end(self, segment: Segment) -> bool:
         """Whether a segment's batches must reach the next segment. Compaction keeps the last batch."""
@@ -364,10 +394,8 @@ class Integrity:
         """Check that no batch before position `end` contains `offset`."""
         reached, after = segment.position_before(offset), segment.base_offset
         for position, header in scan_valid(segment.file, reached, end):
-            if (
-                not self.fits(header, segment, position)
-                or not after <= header.base_offset <= header.last_offset < offset
-            ):
+            is_in_order = after <= header.base_offset <= header.last_offset < offset
+            if not self.fits(header, segment, position) or not is_in_order:
                 break
             reached, after = position + header.size, header.next_offset
         if reached < end:
@@ -381,8 +409,9 @@ class Integrity:
 
     def _mark_damaged(self, segment: Segment, offset: int) -> None:
         known = self.damaged.get(segment.base_offset, offset)
-        is_deleted = known < self._content.local_start <= offset
-        self.damaged[segment.base_offset] = offset if is_deleted else min(known, offset)
+        # Damage below the log start needs no repair, and must not hide later damage in its segment.
+        is_known_deleted = known < self._content.local_start <= offset
+        self.damaged[segment.base_offset] = offset if is_known_deleted else min(known, offset)
         self._distrust(segment)
 
     def unreadable(self, offset: int) -> KafkaError:
@@ -392,11 +421,14 @@ class Integrity:
         return _damaged(offset)
 
     def refuse_transactions(self, start: int, end: int) -> None:
-        """Raise KafkaError(CORRUPT_MESSAGE) if [start, end) has transactional records; StorageError."""
-        while (
-            start < end
-            and (found := self._content.segments.read_closed(start, MAX_VERIFIED_BYTES, end, True)).size
-        ):
+        """Raise KafkaError(CORRUPT_MESSAGE) if [start, end) has transactional records; StorageError.
+
+        The caller knows that damage may hide their abort marker, so they must not pass for committed.
+        """
+        while start < end:
+            found = self._content.segments.read_closed(start, MAX_VERIFIED_BYTES, end, True)
+            if not found.size:
+                break
             for _, header in scan_headers(found.file, found.position, found.position + found.size):
                 if header.is_transactional and not header.is_control:
                     raise _unknown_outcome(header.base_offset)
@@ -420,7 +452,8 @@ class Integrity:
         if stamp is None and file.keep_removed():
             self._removed.append(segment)
             return True
-        if (stamp is None or stamp[1] < segment.size) and file.size() < segment.size:
+        looks_short = stamp is None or stamp[1] < segment.size  # a stamp's second item is the size
+        if looks_short and file.size() < segment.size:
             self._mark_damaged(segment, segment.next_offset - 1)
         return False
 
@@ -440,16 +473,16 @@ class Integrity:
         self.unverified = {file: span for file, span in self.unverified.items() if file in files}
         for span in self.unverified.values():
             if self._is_due(span):
-                changes = self._changes
+                layout = self._layout
                 with contextlib.closing(self._scrub_range(span, chunk)) as steps:
                     for step in steps:
                         yield step
-                        if self._changes != changes or self._content.segments.has_deleted(span.segment):
+                        if self._layout != layout or self._content.segments.has_deleted(span.segment):
                             return  # the file may be closed; the next scan continues
                 return
 
     @property
-    def _changes(self) -> tuple[int, int, str | None]:
+    def _layout(self) -> tuple[int, int, str | None]:
         """A value that changes when segments are truncated or replaced."""
         content = self._content
         return content.truncations, content.replacements, content.failure
@@ -459,7 +492,7 @@ class Integrity:
         content = self._content
 
         def state() -> object:
-            return self._changes, content.segments.first_offset, content.epochs.entries
+            return self._layout, content.segments.first_offset, content.epochs.entries
 
         before = state()
         observing = observe_in_steps(content.segments.all, content.epochs)
@@ -488,11 +521,9 @@ class Integrity:
                 self._end_scrub(span, span.previous)  # this batch or its predecessor has a wrong offset
                 span.restart()  # so that readers verify the predecessor
                 return
-            span.previous, span.next_offset, span.start = (
-                span.next_offset,
-                header.next_offset,
-                reader.position,
-            )
+            span.previous = span.next_offset
+            span.next_offset = header.next_offset
+            span.start = reader.position
             yield None
         is_short = reader.position >= segment.size and span.next_offset < segment.next_offset
         if is_short and self._needs_whole_end(segment):
@@ -550,11 +581,13 @@ class Integrity:
 
         Raises KafkaError(CORRUPT_MESSAGE) if a corrupt batch may hide a transaction's start.
         """
-        found = [each for each in self._content.segments.aborted_from(start) if each.last_offset < end]
+        found = [
+            aborted for aborted in self._content.segments.aborted_from(start) if aborted.last_offset < end
+        ]
         if gap := self._content.producers.gap:
-            for each in found:
-                if each.first_offset < gap.end and each.last_offset >= gap.start:
-                    raise _unknown_outcome(each.first_offset)
+            for aborted in found:
+                if aborted.first_offset < gap.end and aborted.last_offset >= gap.start:
+                    raise _unknown_outcome(aborted.first_offset)
         return found
 
 

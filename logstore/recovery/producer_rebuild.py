@@ -66,7 +66,7 @@ class ProducerRebuild:
         content, states = self._content, self.states
         start, old_end = self._end, content.end_offset
         self._keep_old_gap()
-        while later := [each for each in content.segments.all if each.base_offset >= start]:
+        while later := [segment for segment in content.segments.all if segment.base_offset >= start]:
             for segment in later:
                 base_offset = segment.base_offset
                 yield from content.snapshots.rewrite(base_offset, states)
@@ -91,21 +91,24 @@ class ProducerRebuild:
             start = segment.next_offset
             yield from content.until_idle()
             if start < segment.next_offset:
-                for each in (
-                    yield from replay_segment(states, segment, start, math.inf, content.producer_expiry)
-                ):
-                    aborted.append(each)
+                later = yield from replay_segment(states, segment, start, math.inf, content.producer_expiry)
+                for transaction in later:
+                    aborted.append(transaction)
         return aborted
 
     def _save_aborted(self, segment: Segment) -> LogSteps[None]:
-        """The active segment takes no step, so no append is missed. A recovery would rebuild its index."""
+        """Write a segment's transaction index, and sync the index of a closed segment.
+
+        The active segment's index is not synced: a batch could be appended during that wait, and the replay
+        would miss the batch. A recovery rebuilds that index anyway.
+        """
         files = self._content.segments.files
         paths = segment.aborted.save(files.storage, files.directory, segment.base_offset, durable=False)
         if segment is not self._content.segments.active:
             yield from in_thread(partial(sync_files, files.storage, paths))
 
     def _keep_old_gap(self) -> None:
-        """Add the log's gap to an incomplete state, which cannot correct the transaction indexes."""
+        """Keep the log's replay gap if the new state is incomplete too, and so cannot correct the indexes."""
         if self.states.incomplete and (gap := self._content.producers.gap):
             self.states.note_gap(*gap)
 

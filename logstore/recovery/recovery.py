@@ -5,8 +5,10 @@ that is torn, fails its checksum, or goes back in offset or leader epoch. Indexe
 aborted transactions are rebuilt.
 
 A bad batch below the recovery point is bit rot, and causes no truncation. `logstore.recovery.integrity` hides
-it from readers until it is repaired from another replica. So it is with batches that are missing there (see
-`logstore.recovery.absence`).
+the batch from readers until it is repaired from another replica. The same holds for batches that are missing
+below the recovery point (see `logstore.recovery.absence`). For example, a log ends at 900, and its recovery
+point is 500. A bad batch at 700 is a torn write, and the log ends at 700 afterwards. A bad batch at 300 was
+once synced and perhaps acknowledged, so the log keeps its end, and that batch awaits its repair.
 
 A log that promises syncs is rewritten from its recovery point. After a failed sync the page cache looks
 intact, but no later sync would write it (Rebello et al., ATC'20). Source: Kafka's `LogLoader` and
@@ -105,7 +107,7 @@ class LogLoader:
         """Whether the batches have confirmed or corrected the epochs."""
         self._corrupt: list[Segment] = []
         self._expiry = expiry_at(now_ms, config)
-        self._noted = 0
+        self._batches_since_snapshot = 0
         self._may_have_gaps = config.compacts
         """Whether the log is compacted, or its recovered batches show that it once was."""
         self._purged_to: int | None = None
@@ -125,7 +127,9 @@ class LogLoader:
         removed_to = log_start if start_is_exact and not may_be_tiered else self._removed_to(known)
         self._expected = Expected(self._listing, log_start, removed_to)
         lost_start_to = self._open_segments()
-        if not clean:  # no power loss takes a whole file, so the segments after a missing start stay
+        if not clean:
+            # A power loss never removes the first segment. Its absence is damage, and no torn write, so it
+            # counts as synced, and the later segments stay.
             recovery_point = max(recovery_point, lost_start_to)
         self._known_epochs = EpochCache(known or ())
         self._recovery_point = recovery_point
@@ -143,7 +147,9 @@ class LogLoader:
             epochs = observe_all(self._segments, EpochCache()).epochs()
         self._note_missing_end(clean)
         changed = epochs.truncate_end(self._segments[-1].next_offset)
-        is_stale = changed or (known or []) != epochs.entries or (self._promises_syncs and not clean)
+        differs_from_file = changed or (known or []) != epochs.entries
+        may_have_failed_to_sync = self._promises_syncs and not clean
+        is_stale = differs_from_file or may_have_failed_to_sync
         epochs_unsaved = is_stale and not self._save_epochs(epochs)
         self._snapshots.prune(segment.base_offset for segment in self._segments)
         if first_offset := self._segments[0].base_offset:
@@ -164,14 +170,21 @@ class LogLoader:
         )
 
     def _removed_to(self, epochs: list[EpochStart] | None) -> int | None:
-        """Where the log begins by its mark. The epochs show the removals from before the log had a mark."""
+        """The offset up to which retention has removed segments, if the log has lost its manifest.
+
+        The file `<offset>.first` has that offset. The first leader epoch shows the removals from the time
+        before the log had such a file.
+        """
         if self._listing is not None or not self._config.keeps_manifest:
             return None
         marked = marked_first(self._storage.list(self._directory))
         return max(marked, epochs[0].start_offset if epochs else 0)
 
     def _open_segments(self) -> int:
-        """Open the segments, with an empty one for a missing start. Returns the end of that one, else 0."""
+        """Open the segments. If the first segments are missing, an empty segment takes their place.
+
+        Returns the end of the missing first segments, or 0.
+        """
         expected, bases = self._expected, self._remove_leftovers()
         if self._purged_to is None and expected.purged_to is not None:
             self._purged_to = expected.purged_to
@@ -180,8 +193,8 @@ class LogLoader:
         if missing is not None:
             bases.insert(0, missing)
         self._segments = [self._open(base) for base in bases or [expected.start]]
-        is_missing = missing is not None or (len(bases) > 1 and expected.was_short(bases[0]))
-        return bases[1] if is_missing else 0
+        was_missing_before = len(bases) > 1 and expected.was_short(bases[0])
+        return bases[1] if missing is not None or was_missing_before else 0
 
     def _note_missing_end(self, clean: bool) -> None:
         """Note the loss of the last segments. After a clean stop, the recovery point is the log's end."""
@@ -233,8 +246,8 @@ class LogLoader:
         for number, segment in enumerate(self._segments):
             following = self._segments[number + 1].base_offset if number < last else None
             # A recovery point at a segment's very end does not cover indexes saved after that sync.
-            reached = following is None or following >= recovery_point
-            if reached and not clean:
+            may_be_unsynced = following is None or following >= recovery_point
+            if may_be_unsynced and not clean:
                 return number
             try:
                 if following is not None:
@@ -249,7 +262,10 @@ class LogLoader:
         return len(self._segments)
 
     def _look_for_hole(self, number: int) -> None:
-        """Raises CorruptIndexError, StorageError. Without a manifest, the verification finds the holes."""
+        """Set the `hole` of a closed segment that lacks batches. Raises CorruptIndexError, StorageError.
+
+        In a log that keeps no manifest, only empty files are examined here. The scrubber finds the rest.
+        """
         segment = self._segments[number]
         if self._listing is None and not self._config.keeps_manifest and segment.size:
             return
@@ -314,16 +330,20 @@ class LogLoader:
 
     def _roll_corrupt_segment(self, producers: ProducerStates, epochs: EpochCache) -> None:
         """Roll a corrupt active segment, since only closed segments can be repaired."""
-        rotten = self._segments[-1]
+        corrupt = self._segments[-1]
         self._keep_epochs_of_gap(
-            epochs, rotten.next_offset, self._recovery_point - 1, self._known_epochs.latest
+            epochs, corrupt.next_offset, self._recovery_point - 1, self._known_epochs.latest
         )
-        rotten.next_offset = max(rotten.next_offset, self._recovery_point)
-        self._unsynced.append(self._snapshots.save(rotten.next_offset, producers))
-        self._segments.append(self._open(rotten.next_offset))
+        corrupt.next_offset = max(corrupt.next_offset, self._recovery_point)
+        self._unsynced.append(self._snapshots.save(corrupt.next_offset, producers))
+        self._segments.append(self._open(corrupt.next_offset))
 
     def _recover_segment(self, number: int, producers: ProducerStates, epochs: EpochCache) -> int:
-        """Rebuild a segment's state from its batches; return the number of truncated bytes."""
+        """Rebuild a segment's state from its batches; return the number of truncated bytes.
+
+        A bad batch from the recovery point on ends the segment. A bad batch below the recovery point is
+        skipped: the scan goes on at the next valid batch, and the producers' state gets a replay gap.
+        """
         segment = self._segments[number]
         is_last = number == len(self._segments) - 1
         limit = _NO_LIMIT if is_last else self._segments[number + 1].base_offset
@@ -361,7 +381,7 @@ class LogLoader:
         return file_size - segment.size
 
     def _keep_epochs_of_gap(self, epochs: EpochCache, first: int, last: int, newest: int) -> None:
-        """Take the epochs that begin at offsets `first` to `last` from the checkpoint: a gap shows none."""
+        """Take the epochs that begin at offsets `first` to `last`, where no batch is, from the checkpoint."""
         for epoch, offset in self._known_epochs.entries:
             if first <= offset <= last and epochs.latest < epoch <= newest:
                 epochs.assign(epoch, offset)
@@ -374,14 +394,12 @@ class LogLoader:
         for position, found in scan_valid(segment.file, segment.size, file_size):
             header = self._with_corrected_epoch(segment, position, found, epochs)
             epoch = header.partition_leader_epoch
-            if (
-                header.base_offset < segment.next_offset
-                or header.last_offset_delta < 0
-                or header.last_offset - segment.base_offset >= MAX_SPAN
-                or header.next_offset > limit
-                or epoch < epochs.latest
-                or self._is_misplaced(segment, position, header)
-            ):
+            goes_back = header.base_offset < segment.next_offset or header.last_offset_delta < 0
+            leaves_segment = (
+                header.last_offset - segment.base_offset >= MAX_SPAN or header.next_offset > limit
+            )
+            has_old_epoch = epoch < epochs.latest
+            if goes_back or leaves_segment or has_old_epoch or self._is_misplaced(segment, position, header):
                 break
             try:
                 aborted = note_stored_batch(producers, segment, position, header, self._expiry)
@@ -393,14 +411,18 @@ class LogLoader:
             segment.note(header.size, header.next_offset, header.largest_timestamp)
             if aborted is not None:
                 segment.aborted.append(aborted)
-            self._noted += 1
-            if self._noted >= max(BATCHES_PER_SNAPSHOT, len(producers)):
-                self._noted = 0
-                with contextlib.suppress(StorageError):  # as in `LogContent`
+            self._batches_since_snapshot += 1
+            if self._batches_since_snapshot >= max(BATCHES_PER_SNAPSHOT, len(producers)):
+                self._batches_since_snapshot = 0
+                with contextlib.suppress(StorageError):  # then a truncation takes longer
                     self._snapshots.save(header.next_offset, producers)
 
     def _begin_epoch(self, epochs: EpochCache, header: BatchHeader, end: int) -> None:
-        """Start a batch's epoch. Only the checkpoint knows a start in the gap from `end` to the batch."""
+        """Start a batch's epoch at `end`, the end of the batch before, or where the checkpoint says.
+
+        Compaction may have left a gap between the two batches. Only the checkpoint knows an epoch that begins
+        within that gap.
+        """
         epoch = header.partition_leader_epoch
         if end < header.base_offset and self._known_epochs.epoch_at(header.base_offset) == epoch:
             self._keep_epochs_of_gap(epochs, end, header.base_offset, epoch)
@@ -422,21 +444,29 @@ class LogLoader:
         return correct_epoch(segment, position, header, self._known_epochs.epoch_at(header.base_offset))
 
     def _is_misplaced(self, segment: Segment, position: int, header: BatchHeader) -> bool:
-        """Whether a batch has a wrong offset, or is synced and has a wrong epoch. No checksum covers them."""
-        if header.base_offset >= self._recovery_point and header.base_offset == segment.next_offset:
+        """Whether a batch has a wrong offset, or is synced and has a wrong epoch. No checksum covers them.
+
+        A batch that begins past its predecessor's end follows a gap of compaction, or has a corrupt offset.
+        The next batch decides. Suppose that the predecessor ends at 10, and this batch claims offset 74. If
+        the next batch begins at 11, then 74 is corrupt. If the next batch begins at 75, the gap is real.
+        """
+        was_synced = header.base_offset < self._recovery_point
+        adjoins_predecessor = header.base_offset == segment.next_offset
+        if adjoins_predecessor and not was_synced:
             return False
-        known = self._known_epochs.epoch_at(header.base_offset)
-        if header.base_offset < self._recovery_point and known not in (-1, header.partition_leader_epoch):
+        if was_synced and contradicts(self._known_epochs, header):
             return True
-        if header.base_offset == segment.next_offset:
+        if adjoins_predecessor:
             return False
-        if segment.next_offset < self._recovery_point <= header.base_offset and not self._config.compacts:
-            return True  # a batch ended at the recovery point
+        skips_recovery_point = segment.next_offset < self._recovery_point and not was_synced
+        if skips_recovery_point and not self._config.compacts:
+            return True  # without compaction, some batch ends exactly at the recovery point
         following = next(scan_valid(segment.file, position + header.size, segment.file.size()), None)
         if following is None:  # a wrong offset would lengthen the log, which would then win an election
             is_unsynced_end = segment is self._segments[-1] and segment.next_offset >= self._recovery_point
             return is_unsynced_end and not self._may_have_gaps
-        return segment.next_offset <= following[1].base_offset < header.next_offset
+        _, successor = following
+        return segment.next_offset <= successor.base_offset < header.next_offset
 
     @staticmethod
     def _write_again(segment: Segment, offset: int) -> None:

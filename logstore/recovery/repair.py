@@ -6,6 +6,9 @@ intact. The new segment is swapped in like a compacted segment.
 A compacted log takes all batches from one source. The segments before the damage are replaced too. The source
 may have dropped tombstones, and our older segments would bring the deleted keys back. Later compacted
 segments are also replaced, since the source may have records whose tombstones or markers we have dropped.
+
+For example, our first segment has a=1, and our corrupt second segment has the tombstone of `a`. The source
+has dropped both. If only the second segment were replaced, our log would say a=1 for ever.
 """
 
 from __future__ import annotations
@@ -76,7 +79,7 @@ class Repair:
         if content.producers.incomplete:
             self._rebuild = ProducerRebuild(content, self._end, self.up_to, starts_log=self._starts_log)
         self._first_needed = old[0]
-        """The first segment that retention must not delete."""
+        """The repair is given up if retention deletes this segment."""
 
     @property
     def may_change_source(self) -> bool:
@@ -149,7 +152,8 @@ class Repair:
         batches, aborted = self._verified(records, next_offset), list(aborted)
         self._check_aborted(aborted)
         for position, header in batches:
-            if self._content.epochs.epoch_at(header.last_offset) == NO_EPOCH < header.partition_leader_epoch:
+            is_epoch_unknown = self._content.epochs.epoch_at(header.last_offset) == NO_EPOCH
+            if is_epoch_unknown and header.partition_leader_epoch > NO_EPOCH:
                 self._forgotten.assign(header.partition_leader_epoch, self._end)
             self._end = header.next_offset
             try:
@@ -162,13 +166,10 @@ class Repair:
     def _verified(self, records: Buffer, next_offset: int) -> list[tuple[int, BatchHeader]]:
         batches, end, reached = list(headers(records)), self._end, self.next_offset
         for position, header in batches:
-            if (
-                header.base_offset < end
-                or not reached < header.next_offset <= min(next_offset, self.up_to)
-                or header.last_offset_delta < 0
-                or not self._integrity.has_known_epoch(header)
-                or not check_crc(records, position, header)
-            ):
+            is_in_order = header.base_offset >= end and header.last_offset_delta >= 0
+            is_wanted = reached < header.next_offset <= min(next_offset, self.up_to)
+            fits = is_in_order and is_wanted and self._integrity.has_known_epoch(header)
+            if not fits or not check_crc(records, position, header):
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"no valid batch at {reached}")
             end = reached = header.next_offset
         is_short = sum(header.size for _, header in batches) < len(records)
@@ -179,10 +180,9 @@ class Repair:
     def _check_aborted(self, transactions: Iterable[AbortedTransaction]) -> None:
         before = self._aborted[-1].last_offset if self._aborted else self._old[0].base_offset - 1
         for transaction in transactions:
-            if (
-                not before < transaction.last_offset < self.up_to
-                or transaction.first_offset >= transaction.last_offset
-            ):
+            is_marker_in_order = before < transaction.last_offset < self.up_to
+            begins_before_marker = transaction.first_offset < transaction.last_offset
+            if not (is_marker_in_order and begins_before_marker):
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"{transaction} follows {before}")
             before = transaction.last_offset
 
@@ -194,7 +194,10 @@ class Repair:
             yield from self._cleaned.add(placeholder_at(self.up_to - 1, epoch))
             self.check()
         rebuild = self._rebuild
-        for transaction in self._aborted if rebuild is None or rebuild.states.incomplete else rebuild.aborted:
+        aborted = self._aborted  # as the other replicas have reported them
+        if rebuild is not None and not rebuild.states.incomplete:
+            aborted = rebuild.aborted
+        for transaction in aborted:
             self._cleaned.note_aborted(transaction)
         if self._compacted:
             self._content.note_purge(self.up_to)  # the source may have purged anything in the range
@@ -230,8 +233,10 @@ def prepare_repair(content: LogContent, integrity: Integrity) -> LogSteps[None]:
 
 
 def _needs_roll(content: LogContent, base_offset: int) -> bool:
+    """Whether the segments to replace include the active segment. Only closed segments can be replaced."""
     active = content.segments.active.base_offset
-    return base_offset == active or active < content.purged_to <= content.end_offset
+    has_purges_in_active = active < content.purged_to <= content.end_offset
+    return base_offset == active or has_purges_in_active
 
 
 @contextlib.contextmanager
@@ -243,7 +248,7 @@ def repairing(content: LogContent, integrity: Integrity, high_watermark: int, ch
     content.check_usable()
     segments = content.segments
     base_offset, offset = min(integrity.damaged.items(), default=(-1, -1))
-    found = [number for number, each in enumerate(segments.all) if each.base_offset == base_offset]
+    found = [number for number, segment in enumerate(segments.all) if segment.base_offset == base_offset]
     if not found or offset >= segments.all[found[0]].next_offset:
         integrity.damaged.pop(base_offset, None)
         raise RepairAborted("the corrupt segment no longer exists")

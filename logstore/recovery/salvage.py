@@ -25,12 +25,13 @@ MAX_RUN = 1024
 def find_anchored_batch(segment: Segment, offset: int) -> int | None:
     """The position of the batch that begins at `offset`, or None. The caller verifies the checksum.
 
-    A checksum does not cover the offset, and a record's value may hold a whole batch. So a run of adjoining
-    batches must connect the batch with an index entry, or with an end of the segment. Raises StorageError,
-    KafkaError.
+    A checksum does not cover the offset, and a record's value may hold a whole batch. So bytes that look like
+    the batch prove nothing. A run of adjoining batches must connect them with an *anchor*, whose position and
+    offset are known: an index entry, or an end of the segment. Raises StorageError, KafkaError.
     """
     file, index = segment.file, segment.indexes.offsets
     before, after = index.floor(offset), index.after(offset)
+    # Walk forwards from the anchor before the batch. That fails if the damage lies in between.
     for position, _, base_offset, next_offset in _run_from(file, before.position):
         anchor = next_offset if position else base_offset
         if position == before.position and anchor != before.last_offset + 1:
@@ -39,6 +40,7 @@ def find_anchored_batch(segment: Segment, offset: int) -> int | None:
             return position
         if next_offset > offset:
             break
+    # Search the bytes for the offset, and walk from each candidate to the anchor behind the batch.
     last = segment.size if after is None else after.position
     data = file.read_at(before.position, min(last - before.position + _FRAME.size, MAX_SEARCHED_BYTES))
     at = len(data)
@@ -46,8 +48,9 @@ def find_anchored_batch(segment: Segment, offset: int) -> int | None:
         if (at := data.rfind(offset.to_bytes(8), 0, at + 7)) < 0:
             break
         for position, end, _, next_offset in _run_from(file, before.position + at):
-            is_last = (next_offset, end) == (segment.next_offset, segment.size)
-            if is_last or (next_offset - 1, position) == after:
+            ends_segment = (next_offset, end) == (segment.next_offset, segment.size)
+            meets_index_entry = (next_offset - 1, position) == after
+            if ends_segment or meets_index_entry:
                 return before.position + at
     return None
 
@@ -59,7 +62,9 @@ def _run_from(file: File, position: int) -> Iterator[tuple[int, int, int, int]]:
         if len(frame := file.read_at(position, _FRAME.size)) < _FRAME.size:
             return
         base_offset, length, delta = _FRAME.unpack(frame)
-        if expected not in (None, base_offset) or LOG_OVERHEAD + length < BATCH_OVERHEAD or delta < 0:
+        adjoins = expected is None or base_offset == expected
+        is_plausible = LOG_OVERHEAD + length >= BATCH_OVERHEAD and delta >= 0
+        if not (adjoins and is_plausible):
             return
         end, expected = position + LOG_OVERHEAD + length, base_offset + delta + 1
         yield position, end, base_offset, expected
@@ -67,9 +72,11 @@ def _run_from(file: File, position: int) -> Iterator[tuple[int, int, int, int]]:
 
 
 def find_successor(file: File, position: int, end: int, *, after: int, limit: int) -> int | None:
-    """Like `find_valid_batch` after a corrupt batch, but not within a batch whose length is confirmed.
+    """The position of the first valid batch behind the corrupt batch at `position`, or None.
 
-    A record's value may hold a whole batch. An adjoining batch confirms a length, and so does the file's end.
+    A record's value may hold a whole batch, which a plain search (`find_valid_batch`) would take for the
+    successor. So the corrupt batch's length is tried first. The length is right if it leads to a batch with
+    the next offset, or to the file's end. The search then skips the corrupt batch's bytes.
     """
     fills_file = False
     for start, stop, base_offset, next_offset in _run_from(file, position):
@@ -78,8 +85,10 @@ def find_successor(file: File, position: int, end: int, *, after: int, limit: in
             return start
         position, fills_file = start, stop == end
     found = find_valid_batch(file, position, end, after=after, limit=limit)
-    if found is not None and fills_file:  # by chance, if the batches from `found` on end there too
-        return found if any(at + each.size == end for at, each in scan_valid(file, found, end)) else None
+    if found is not None and fills_file:
+        # A corrupt length may lead to the file's end by chance. Then the real batches end there too.
+        is_real = any(at + header.size == end for at, header in scan_valid(file, found, end))
+        return found if is_real else None
     return found
 
 
@@ -94,7 +103,7 @@ def find_valid_batch(file: File, position: int, end: int, *, after: int, limit: 
         at = data.find(_MAGIC, _MAGIC_AT)
         while 0 <= at <= len(data) - BATCH_OVERHEAD + _MAGIC_AT:
             candidate = at - _MAGIC_AT
-            if _may_be(data, candidate, after, limit):
+            if _may_be_batch(data, candidate, after, limit):
                 found = next(scan_valid(file, start + candidate, end), None)
                 if found is not None:
                     return found[0]
@@ -103,7 +112,7 @@ def find_valid_batch(file: File, position: int, end: int, *, after: int, limit: 
     return None
 
 
-def _may_be(data: bytes, position: int, after: int, limit: int) -> bool:
+def _may_be_batch(data: bytes, position: int, after: int, limit: int) -> bool:
     try:
         header = read_header(data, position)
     except KafkaError:

@@ -86,21 +86,21 @@ class LogSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return len(self.segments) <= _QUICK_SEGMENTS and self.segments[-1].stamp[1] <= _QUICK_BYTES
 
 
-def _is_plain(content: LogContent) -> bool:
+def _can_be_summarized(content: LogContent) -> bool:
     producers = content.producers
     is_at_rest = content.failure is None and not content.rewriting
     return is_at_rest and producers.gap is None and len(producers) <= MAX_PRODUCERS
 
 
 def prepare(content: LogContent) -> None:
-    """Save what the summary leaves to the files, without a sync. Raises StorageError."""
-    if not _is_plain(content) or content.prepared == content.version:
+    """Write the state that is too large for a summary, without a sync. Raises StorageError."""
+    if not _can_be_summarized(content) or content.prepared == content.version:
         return
     active, durability = content.segments.active, content.durability
     if active.size > SMALL_SEGMENT:
         durability.unsynced += active.save()
         content.snapshots.save(content.end_offset, content.producers)
-        content.snapshots.prune(each.base_offset for each in content.segments.all)
+        content.snapshots.prune(segment.base_offset for segment in content.segments.all)
     elif content.end_offset or content.truncations:
         active.remove_offset_index()
         if active.aborted or content.truncations:
@@ -111,7 +111,7 @@ def prepare(content: LogContent) -> None:
 
 def summarize(content: LogContent) -> LogSummary | None:
     """The summary of a log that is prepared and synced, else None. Raises StorageError."""
-    if not _is_plain(content) or content.prepared != content.version or content.needs_sync:
+    if not _can_be_summarized(content) or content.prepared != content.version or content.needs_sync:
         return None
     storage, active = content.segments.files.storage, content.segments.active
     if content.segments.deleted.was_used and any(
@@ -119,13 +119,15 @@ def summarize(content: LogContent) -> LogSummary | None:
     ):
         return None  # the usual start removes these files
     segments = []
-    for each in content.segments.all:
-        stamp = storage.stamp(each.file.path)
-        if stamp is None or stamp[1] != each.size:
+    for segment in content.segments.all:
+        stamp = storage.stamp(segment.file.path)
+        if stamp is None or stamp[1] != segment.size:
             return None
-        timestamps = each.first_timestamp, each.largest_timestamp
+        timestamps = segment.first_timestamp, segment.largest_timestamp
         segments.append(
-            _SegmentSummary(stamp, each.base_offset, each.next_offset, *timestamps, bool(each.aborted))
+            _SegmentSummary(
+                stamp, segment.base_offset, segment.next_offset, *timestamps, bool(segment.aborted)
+            )
         )
     try:
         checksum, stamp = _last_checksum(content), storage.stamp(content.directory)
@@ -134,7 +136,7 @@ def summarize(content: LogContent) -> LogSummary | None:
     if stamp is None:
         return None
     entries = content.epochs.entries
-    epochs = tuple(each for each in entries if each.start_offset < content.end_offset)
+    epochs = tuple(entry for entry in entries if entry.start_offset < content.end_offset)
     return LogSummary(
         stamp,
         tuple(segments),

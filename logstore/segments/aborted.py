@@ -74,12 +74,12 @@ class AbortedTransactions:
     def save(self, storage: Storage, directory: str, base_offset: int, *, durable: bool = True) -> list[str]:
         """Write the index and its checksum, or remove both if there is no entry. Raises StorageError.
 
-        Only the checksum reveals a missing index, and that is not synced. So the index must be durable before
-        a start can trust the segment. Returns the path that is left to sync, if any.
+        Only the checksum's file reveals a missing index, and that file is not synced. A power loss that took
+        both files would go unnoticed. So the index must be durable before a start can trust the segment.
+        Returns the path that is left to sync, if any.
         """
-        path, checksum_path = (
-            path_of(directory, base_offset, each) for each in (ABORTED_INDEX, ABORTED_CHECKSUM)
-        )
+        path = path_of(directory, base_offset, ABORTED_INDEX)
+        checksum_path = path_of(directory, base_offset, ABORTED_CHECKSUM)
         storage.remove(checksum_path)
         if data := self.encode():
             write_whole(storage, path, data, durable=durable)
@@ -133,7 +133,8 @@ def stored_from(data: Buffer, offset: int) -> Iterator[AbortedTransaction]:
         return AbortedTransaction(*_ENTRY.unpack_from(data, number * _ENTRY.size)[1:])
 
     numbers = range(len(data) // _ENTRY.size)
-    return map(entry, numbers[bisect_left(numbers, offset, key=lambda number: entry(number).last_offset) :])
+    first = bisect_left(numbers, offset, key=lambda number: entry(number).last_offset)
+    return map(entry, numbers[first:])
 
 
 def _save_checksum(storage: Storage, path: str, index: bytes) -> None:

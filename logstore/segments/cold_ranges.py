@@ -3,9 +3,10 @@
 A load brings its range into the page cache, from where `sendfile` sends it. The load keeps the bytes itself
 only if the cache does not hold them, or has lost them once.
 
-A reader that goes on through a cold file leaves a *trail*. Loads on a trail read ahead, and drop the pages
-far behind the reader. A backlog of any size thus takes a few megabytes of the cache. A trail ends where
-the file was cached before, so the tail's pages stay.
+A reader that goes on through a cold file leaves a *trail*: the range that its loads have cached. Loads on a
+trail read ahead, and drop the pages far behind the reader. A backlog of any size thus takes a few megabytes
+of the cache. A trail ends where the file was cached before, so the pages that readers at the log end use
+stay.
 """
 
 from __future__ import annotations
@@ -73,7 +74,11 @@ class _Loaded(NamedTuple):
 
 
 class _RangeLoad(DiskLoad):
-    """Reads a range. Its verification serves one read of each batch: those from `taken_to` on are left."""
+    """Reads a range, and verifies its batches.
+
+    The verification counts for only one read of each batch, since the file may change afterwards. Readers
+    have used it up to the position `taken_to`.
+    """
 
     def __init__(self, ranges: ColdRanges, path: str, wanted: _Range, work: Callable[[], _Loaded]) -> None:
         super().__init__(ranges.loads, path, wanted, work)
@@ -144,9 +149,10 @@ class ColdRanges:
     def ahead(self, source: _Source, position: int, size: int) -> DiskLoad | None:
         """The load that a read on a trail needs, even if the kernel has read ahead by itself."""
         trail, end = self.trail_at(position), position + size
-        if trail is None or self._is_uncached or (size < SMALLEST_LOAD and end <= trail.end):
+        if trail is None or self._is_uncached:
             return None
-        if self._covering(source, position, end):
+        is_small_and_cached = size < SMALLEST_LOAD and end <= trail.end
+        if is_small_and_cached or self._covering(source, position, end):
             return None
         return self._new_load(source, self._widened(source, position, size), keeps=False)
 
@@ -161,7 +167,7 @@ class ColdRanges:
         return None
 
     def is_warm(self, position: int) -> bool:
-        """Whether no load bears on a read at `position`."""
+        """Whether a read at `position` can ignore the loads: none has a result, and no trail is there."""
         return not (self.finished or self._is_uncached) and self.trail_at(position) is None
 
     def trail_at(self, position: int) -> _Trail | None:
@@ -173,7 +179,8 @@ class ColdRanges:
 
     def add_finished(self, load: _RangeLoad, loaded: _Loaded) -> None:
         """Note a finished load, which has also dropped the pages far behind."""
-        self.finished[load], self._is_uncached = loaded, loaded.data is not None
+        self.finished[load] = loaded
+        self._is_uncached = loaded.data is not None
         start, cold_to = load.wanted.start, loaded.cold_to
         if (trail := self.trail_at(start)) is not None:
             trail.start, trail.end = max(trail.start, start - KEPT_BEHIND), max(trail.end, cold_to)
@@ -219,7 +226,9 @@ def _load(cache: PageCache, source: _Source, wanted: _Range, trail: _Trail | Non
         if (behind := start - KEPT_BEHIND) > trail.start:
             first = max(0, trail.start - KEPT_BEHIND)
             cache.drop(file, first, behind - first)
-        is_cold = is_cold or not cache.has(file, max(0, min(start + _BEYOND_READ_AHEAD, file_size - 1)), 1)
+        # The kernel's own read-ahead may have cached this range. Only a byte far ahead shows a cold file.
+        far_ahead = max(0, min(start + _BEYOND_READ_AHEAD, file_size - 1))
+        is_cold = is_cold or not cache.has(file, far_ahead, 1)
     try:
         data = cache.fill(file, start, size, is_sequential=trail is not None)
     except StorageError as error:

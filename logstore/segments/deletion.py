@@ -52,12 +52,13 @@ class DeletedSegments:
         snapshot is kept for a segment that replaces this segment.
         """
         if not self.put_away(segment, keep_snapshot=keep_snapshot):
-            segment.file.unlink()  # a name needs space too, and deleting is the way out of a full disk
+            # The full disk has no room for a new name, and a deletion is the way to get room.
+            segment.file.unlink()
             self._remove_small_files(segment, keep_snapshot)
         self.note(segment)
 
     def put_away(self, segment: Segment, *, keep_snapshot: bool = False) -> bool:
-        """The part of `add` that a thread may do; `note` must follow. False if the new name has no room."""
+        """The part of `add` that a thread may do; `note` must follow. False if the disk is too full to rename."""
         # Readers open the file by its name, and an earlier segment of this offset may still have readers.
         path, number = segment.path(LOG + DELETED), 0
         while self._storage.exists(path):

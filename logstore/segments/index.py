@@ -113,7 +113,7 @@ class OffsetIndex:
         if entries:
             if entries[0] < 0 or entries[1] < 0:
                 raise CorruptIndexError("an entry is negative")
-            if not (_grows(index._offsets) and _grows(index._positions)):
+            if not (_ascends(index._offsets) and _ascends(index._positions)):
                 raise CorruptIndexError("entries are out of order")
             if index.last.position >= log_size:
                 raise CorruptIndexError(f"position {index.last.position} of {log_size} bytes")
@@ -183,14 +183,14 @@ class TimeIndex:
                 timestamps.byteswap()
             if offsets[0] < 0 or timestamps[0] < 0:
                 raise CorruptIndexError("an entry is negative")
-            if not (_grows(index._timestamps) and _grows(index._offsets)):
+            if not (_ascends(index._timestamps) and _ascends(index._offsets)):
                 raise CorruptIndexError("entries are out of order")
             if index.last[1] >= next_offset:
                 raise CorruptIndexError(f"offset {index.last[1]} in a segment that ends at {next_offset}")
         return index
 
 
-def _grows(values: array[int]) -> bool:
-    # In pieces, between which a thread can hand over the GIL.
+def _ascends(values: array[int]) -> bool:
+    """Whether the values ascend strictly. Works in pieces, between which a thread can hand over the GIL."""
     pieces = (values[start : start + _PIECE + 1] for start in range(0, len(values), _PIECE))
     return all(all(map(lt, piece, piece[1:])) for piece in pieces)

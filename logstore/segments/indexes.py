@@ -62,9 +62,11 @@ class Indexes:
 
     def full(self, limit: int) -> bool:
         """Whether the next batch gets an entry that might make a file outgrow `limit` bytes."""
-        return self._since_entry > self._interval and (
-            (len(self.offsets) + 1) * OFFSET_ENTRY > limit or (len(self.times) + 2) * TIME_ENTRY > limit
-        )
+        if self._since_entry <= self._interval:
+            return False
+        offsets_size = (len(self.offsets) + 1) * OFFSET_ENTRY
+        times_size = (len(self.times) + 2) * TIME_ENTRY  # `finish` adds one more entry
+        return offsets_size > limit or times_size > limit
 
     def finish(self) -> None:
         """Add the entry of the largest timestamp, so that `save` changes nothing in memory."""
@@ -144,9 +146,9 @@ def peek_largest_timestamp(
     A closed segment needs nothing more until it is read. Raises CorruptIndexError, StorageError.
     """
     try:
-        with_offsets = storage.open(path_of(directory, base_offset, OFFSET_INDEX))
-        offsets_size = with_offsets.size()
-        with_offsets.close()
+        offsets = storage.open(path_of(directory, base_offset, OFFSET_INDEX))
+        offsets_size = offsets.size()
+        offsets.close()
         times = storage.open(path_of(directory, base_offset, TIME_INDEX))
         times_size = times.size()
         last = times.read_at(max(0, times_size - TIME_ENTRY), TIME_ENTRY)
@@ -158,6 +160,7 @@ def peek_largest_timestamp(
     if not last:
         return NO_TIMESTAMP, base_offset
     timestamp, relative = _LAST_TIME.unpack(last)
-    if timestamp < 0 or not 0 <= relative < next_offset - base_offset or not size:
+    is_in_segment = size > 0 and 0 <= relative < next_offset - base_offset
+    if timestamp < 0 or not is_in_segment:
         raise CorruptIndexError(f"timestamp {timestamp} at relative offset {relative}")
     return timestamp, base_offset + relative

@@ -1,4 +1,4 @@
-"""Lets a read of a log say that it would wait, and for what.
+"""Runs reads of a log that must not wait for the disk. A read that would wait returns a load instead.
 
 1. `Loads.attempt` runs a read. The read ends at the first name, index or bytes that are not at hand.
 2. The attempt returns a `Load` in place of the result: a `DiskLoad`, or a `RemoteLoad` for the bucket.
@@ -6,8 +6,9 @@
 4. The reader attempts again from the start, since the log and its replica's role may have changed.
 
 A load changes nothing in the log. Its result waits among the finished loads until the shell discards the
-result. A read whose loads keep being in vain waits for the disk at last, so every read makes progress.
-Outside an attempt every read waits, as recovery does. But no read ever blocks its thread for the bucket.
+result. Under memory pressure, the loaded bytes may be evicted before each next attempt. After MAX_REPEATS
+equal loads, the attempt therefore waits for the disk, so every read makes progress. Outside an attempt every
+read waits for the disk, as in a recovery. But no read ever blocks its thread for the bucket.
 """
 
 from __future__ import annotations
@@ -104,7 +105,7 @@ class WouldWait(Exception):  # noqa: N818 - nothing is wrong
 class Loads:
     """The loads of one log, by subject. `read` names the read of the present attempt, if there is one."""
 
-    __slots__ = ("_cached", "_spent", "finished", "observers", "read", "running")
+    __slots__ = ("_cached", "_loaded", "finished", "observers", "read", "running")
 
     def __init__(self) -> None:
         self.observers: Sequence[LoadObserver] = ()
@@ -113,7 +114,7 @@ class Loads:
         """A file, and the start and end of a range that the present attempt has found in the page cache."""
         self.running: dict[Hashable, DiskLoad] = {}
         self.finished: dict[Hashable, DiskLoad] = {}
-        self._spent: dict[Hashable, list[Hashable]] = {}
+        self._loaded: dict[Hashable, list[Hashable]] = {}
         """The subjects that were loaded for each unfinished read."""
 
     def attempt(self, name: Hashable, read: Callable[[], T]) -> T | Load:
@@ -121,18 +122,19 @@ class Loads:
 
         `name` is the same in all attempts of one read.
         """
-        spent = self._spent.get(name)
-        is_hopeless = spent and (len(spent) >= MAX_LOADS or spent.count(spent[-1]) >= MAX_REPEATS)
-        outer, self.read = self.read, None if is_hopeless else name
+        loaded = self._loaded.get(name)
+        must_wait = loaded and (len(loaded) >= MAX_LOADS or loaded.count(loaded[-1]) >= MAX_REPEATS)
+        outer = self.read
+        self.read = None if must_wait else name
         try:
             return read()
         except WouldWait as wait:
-            spent = None
+            loaded = None  # the read is unfinished, so its loads still count
             return wait.load
         finally:
             self.read, self._cached = outer, None
-            if spent:
-                self._spent.pop(name, None)
+            if loaded:
+                self._loaded.pop(name, None)
 
     def in_steps(self, read: Callable[[], T]) -> LogSteps[T]:
         """Attempt `read` until it has a result, with a step for each load."""
@@ -146,7 +148,7 @@ class Loads:
                     finished.append(result)
             return result
         finally:
-            self._spent.pop(name, None)
+            self._loaded.pop(name, None)
             for load in finished:
                 load.discard()
 
@@ -170,7 +172,7 @@ class Loads:
 
     def was_loaded(self, subject: Hashable) -> bool:
         """Whether the present read has had this load before."""
-        return subject in self._spent.get(self.read, ())
+        return subject in self._loaded.get(self.read, ())
 
     def add_finished(self, load: DiskLoad) -> None:
         """See `DiskLoad.finish`."""
@@ -178,13 +180,13 @@ class Loads:
             del self.running[load.subject]
         self.finished[load.subject] = load
         for name in load.reads:
-            self._spent.setdefault(name, []).append(load.subject)
-        while len(self._spent) > MAX_READS:
-            del self._spent[next(iter(self._spent))]
+            self._loaded.setdefault(name, []).append(load.subject)
+        while len(self._loaded) > MAX_READS:
+            del self._loaded[next(iter(self._loaded))]
 
 
 StartLoad = Callable[[Load, Callable[[], None]], None]
-"""The shell's part: runs and finishes a load, and calls back."""
+"""A function of the shell that runs and finishes a load, and then calls back."""
 
 
 def load_at_once(load: Load, waiter: Callable[[], None]) -> None:

@@ -79,10 +79,10 @@ def scan_valid(file: File, position: int, end: int) -> Iterator[tuple[int, Batch
         if following - start > len(data) and header.size <= _CHUNK:
             start, data = position, file.read_at(position, min(_CHUNK, end - position))
         if following - start <= len(data):
-            right = check_crc(data, position - start, header)
+            is_valid = check_crc(data, position - start, header)
         else:
-            right = _check_in_pieces(file, position, header)
-        if not right:
+            is_valid = _check_in_pieces(file, position, header)
+        if not is_valid:
             return
         yield position, header
         position = following
@@ -101,13 +101,11 @@ def extend_run(ends: list[tuple[int, int]], data: memoryview, epoch: int, limit:
             return
         base_offset, length, own_epoch, magic, crc, delta = unpack(data, position)
         following = position + LOG_OVERHEAD + length
-        if not (
-            position + BATCH_OVERHEAD <= following <= size
-            and offset <= base_offset <= base_offset + delta < limit
-            and own_epoch == epoch
-            and magic == MAGIC
-            and crc == crc32c(data[position + _AFTER_CRC_AT : following])
-        ):
+        is_whole = position + BATCH_OVERHEAD <= following <= size
+        is_in_order = offset <= base_offset <= base_offset + delta < limit
+        if not (is_whole and is_in_order and own_epoch == epoch and magic == MAGIC):
+            return
+        if crc != crc32c(data[position + _AFTER_CRC_AT : following]):
             return
         position, offset = following, base_offset + delta + 1
         ends.append((position, offset))
@@ -121,9 +119,10 @@ class VerifiedRun(NamedTuple):
     ends: list[tuple[int, int]]
 
     def within(self, start: int, size: int) -> VerifiedRun | None:
-        """The batches in a range that begins with one of them, with positions from `start`."""
+        """The batches in a range that begins at a batch, with positions from `start`."""
         first, stop = bisect_left(self.ends, (start + 1,)), bisect_left(self.ends, (start + size + 1,))
-        if first == stop or start != (self.ends[first - 1][0] if first else 0):
+        first_position = self.ends[first - 1][0] if first else 0
+        if first == stop or start != first_position:
             return None
         ends = [(position - start, offset) for position, offset in self.ends[first:stop]]
         return VerifiedRun(self.base_offsets[first:stop], self.epoch, ends)

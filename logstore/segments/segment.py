@@ -118,6 +118,7 @@ class Segment:
         self.file = SegmentFile(files, self.path(LOG), None) if exists else files.open(self.path(LOG))
         self.opened_ms = self.written_ms = now_ms
         self._resume: dict[int, int] = {}
+        """The positions at which recent reads have ended, by offset. Their readers go on from there."""
         self.may_have_index = True
         """False if the offset index is known to have no file."""
         self.clear()
@@ -149,7 +150,10 @@ class Segment:
         self._start_recent(self.base_offset)
 
     def _start_recent(self, floor: int) -> None:
-        # Every batch that ends past `_floor` has its end in `_nexts` and its position in `_positions`.
+        """Empty the cache of the newest batches.
+
+        Each batch that ends past `_floor` has its end offset in `_nexts`, and its position in `_positions`.
+        """
         self._floor = floor
         self._nexts: list[int] = []
         self._positions: list[int] = []
@@ -198,11 +202,9 @@ class Segment:
     def saving(self) -> Callable[[], list[str]]:
         """As `save` for a roll, as work for a thread. No batch may be added until the work is done."""
         self.may_have_index = True
-        indexes, aborted, place = (
-            self.indexes,
-            self.aborted,
-            (self._storage, self._directory, self.base_offset),
-        )
+        indexes = self.indexes
+        aborted = self.aborted
+        place = self._storage, self._directory, self.base_offset
         indexes.finish()
         return lambda: indexes.save(*place) + aborted.save(*place, durable=False)
 
@@ -218,7 +220,7 @@ class Segment:
         self.size, self.hole = position, None
         indexes.truncate(position, offset)
         self.aborted.truncate(offset)
-        if not self._trusting_index(self.load_tail):
+        if not self._with_valid_index(self.load_tail):
             raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a wrong batch length at offset {self.next_offset}")
 
     # Opening.
@@ -347,7 +349,11 @@ class Segment:
         return self._indexes
 
     def _indexes_from_thread(self) -> Indexes | None:
-        """None if the caller must read the indexes, or find out why they are unreadable. Raises WouldWait."""
+        """The indexes that a load has read. Within an attempt, raises WouldWait to ask for that load.
+
+        None means that the caller reads the files itself: outside an attempt, if the files are at hand, or if
+        the load has failed. In the last case the caller then gets the error.
+        """
         loads, subject = self.file.loads, (self.file.version, OFFSET_INDEX)
         if loads.read is None:
             return None
@@ -448,7 +454,7 @@ class Segment:
             entry = min(offsets.from_end(entries, end), offsets.floor_position(max(0, end - size)))
             return [header for _, header in self._scan_from(entry, end)]
 
-        return self._trusting_index(read)
+        return self._with_valid_index(read)
 
     def locate(self, offset: int) -> int:
         """The position of the first batch that ends after `offset`, else the size.
@@ -459,7 +465,7 @@ class Segment:
             number = bisect_right(self._nexts, offset)
             return self._positions[number] if number < len(self._positions) else self.size
         known = self._resume.get(offset)
-        return self._trusting_index(lambda: self._search(offset)) if known is None else known
+        return self._with_valid_index(lambda: self._search(offset)) if known is None else known
 
     def _search(self, offset: int) -> int:
         for position, header in self._scan_from(self.indexes.offsets.floor(offset), self.size):
@@ -478,7 +484,7 @@ class Segment:
             next(self._scan_from(entry, self.size), None)
             return entry.position
 
-        return self._trusting_index(look)
+        return self._with_valid_index(look)
 
     def _scan_from(self, entry: IndexEntry, end: int) -> Iterator[tuple[int, BatchHeader]]:
         """Scan batches from an index entry; raises CorruptIndexError if the entry is wrong."""
@@ -496,7 +502,8 @@ class Segment:
         if not checked:
             raise CorruptIndexError(f"no batch that ends at {entry.last_offset} is at {entry.position}")
 
-    def _trusting_index(self, look_up: Callable[[], _Found]) -> _Found:
+    def _with_valid_index(self, look_up: Callable[[], _Found]) -> _Found:
+        """Run a lookup. If the lookup finds a wrong index entry, rebuild the indexes and try once more."""
         try:
             return look_up()
         except CorruptIndexError:
@@ -532,7 +539,7 @@ class Segment:
     def _read_older(self, offset: int, max_bytes: int, up_to: int, at_least_one: bool) -> LogSlice:
         start = self.locate(offset)
         self.file.expect(start, min(max_bytes + _LOOKED_PAST, self.size - start))
-        end, next_offset = self._trusting_index(lambda: self._find_end(start, start + max_bytes, up_to))
+        end, next_offset = self._with_valid_index(lambda: self._find_end(start, start + max_bytes, up_to))
         if end <= start:
             found = next(self.scan(start), None)
             if not at_least_one or found is None or found[1].next_offset > up_to:
@@ -548,7 +555,7 @@ class Segment:
         self._resume[offset] = position
 
     def estimate(self, offset: int, max_bytes: int) -> LogSlice | None:
-        """The bytes that hold the result of a read, and may end inside a batch. The file is not read.
+        """A range of bytes that holds the result of a read, and may end inside a batch. The file is not read.
 
         None unless an earlier read has ended at `offset`, and the index is in memory. Raises WouldWait.
         """
@@ -569,8 +576,8 @@ class Segment:
         entry = offsets.floor_position(limit)
         if entry.last_offset >= up_to:
             entry = offsets.floor(up_to - 1)
-        indexed = entry.position >= start
-        batches = self._scan_from(entry, self.size) if indexed else self.scan(start)
+        is_entry_ahead = entry.position >= start
+        batches = self._scan_from(entry, self.size) if is_entry_ahead else self.scan(start)
         next_offset = None
         for position, header in batches:
             if header.next_offset > up_to or position + header.size > limit:

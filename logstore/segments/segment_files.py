@@ -1,11 +1,14 @@
 """Opens the segment files of one log on demand, so that its descriptors do not grow with its segments.
 
-Open are the active segment, the last closed segment until its sync, and the closed segments that were opened
-last. With more logs than descriptors, a log opens even its active segment for each operation, and pins that
-file instead. Only the thread that owns the log opens a `SegmentFile`. Other threads get a `Descriptor`.
+A log keeps these files open: the active segment, the last closed segment until its sync, and the closed
+segments that were opened last. With more logs than descriptors, a log opens even its active segment for each
+operation. The log then *pins* that file with a memory mapping, which needs no descriptor. Without a
+descriptor or a pin, the kernel could forget a failed write before the next sync reports it.
+
+Only the thread that owns the log opens a `SegmentFile`. Other threads get a `Descriptor`.
 
 Other replicas can repair a replica's log. In such a log a missing file counts as empty, and a failed read as
-a short read. Every reader then meets them as it meets a corrupt batch. A failed write still fails the disk.
+a short read. Every reader then treats both like a corrupt batch. A failed write still fails the disk.
 """
 
 from __future__ import annotations
@@ -264,7 +267,7 @@ class SegmentFile:
             return self._failed_read(error)
 
     def expect(self, position: int, size: int) -> None:
-        """Name the whole range of a read, so that one load serves the whole read. See `ColdRanges.expect`."""
+        """Announce the whole range of a read, so that one load is enough. See `ColdRanges.expect`."""
         files = self._files
         if files.loads.read is not None and size > 0:
             held = self.held or self.open_at_hand()
@@ -376,10 +379,11 @@ class SegmentFiles:
         self.is_retired = False
         """Whether the paths may belong to another log by now."""
         self.is_repairable = False
-        """Whether a missing file or a failed read is damage, and no StorageError."""
+        """Whether a missing file or a failed read counts as damage, instead of raising StorageError."""
         self.has_failed_reads = False
         """Whether a failed read has passed as damage. Such bytes may be intact, and readable again later."""
         self.must_read = False
+        """See `insisting_on_reads`."""
         self.suspects: dict[SegmentFile, None] = {}
         """The files in which a reader has met damage, until the log's `Integrity` takes them."""
         self._active: SegmentFile | None = None
@@ -393,9 +397,10 @@ class SegmentFiles:
         return file
 
     def keep_open(self, file: SegmentFile, descriptor: Descriptor) -> None:
-        """Let a file hold its descriptor, unless many logs could then take all that are left."""
+        """Let a file hold its descriptor, unless the process is short of descriptors."""
         if file is self._active:
-            if is_scarce := logs_have_their_share(descriptor):
+            is_scarce = logs_have_their_share(descriptor)
+            if is_scarce:
                 file.pinned = file.pinned or pin(descriptor)
             file.held = None if is_scarce and file.pinned else descriptor
         elif not descriptors_are_scarce(descriptor):
@@ -403,7 +408,7 @@ class SegmentFiles:
             self.note_reading(file)
 
     def note_reading(self, file: SegmentFile) -> None:
-        """Keep a file open in the place of the file that was opened first."""
+        """Keep a file open for readers. Beyond OPEN_FOR_READING files, close the oldest of them."""
         self._reading.append(file)
         if len(self._reading) > OPEN_FOR_READING:
             self._reading.pop(0).held = None

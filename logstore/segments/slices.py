@@ -39,9 +39,9 @@ class LogSlice(NamedTuple):
         )
 
     def kept(self, start: int, size: int) -> builtins.bytes | memoryview | Load | None:
-        """None if a part of the slice is in the page cache. Otherwise the part's bytes, or their load.
+        """The bytes of a part of the slice, if a load has kept them in memory, or the load that they need.
 
-        Raises StorageError.
+        None if the page cache has that part. Raises StorageError.
         """
         file, position = self.file, self.position + start
         if not isinstance(file, SegmentFile):
@@ -91,7 +91,8 @@ class LogSlice(NamedTuple):
         """
         data = self.bytes()
         with contextlib.suppress(KafkaError):
-            if sum(header.size for at, header in headers(data) if check_crc(data, at, header)) == self.size:
+            valid_bytes = sum(header.size for at, header in headers(data) if check_crc(data, at, header))
+            if valid_bytes == self.size:
                 return data
         self._report_damage()
         raise self._damaged()
