@@ -171,8 +171,8 @@ class Replicas:
     def of_topic(self, topic: str) -> list[LocalReplica]:
         """The local replicas of a topic."""
         known = self._image.topics.get(topic)
-        every = range(len(known.partitions)) if known is not None else ()
-        return [self._by_ref[topic, index] for index in every if (topic, index) in self._by_ref]
+        indexes = range(len(known.partitions)) if known is not None else ()
+        return [self._by_ref[topic, index] for index in indexes if (topic, index) in self._by_ref]
 
     def find(self, topic: TopicRef, index: int) -> LocalReplica:
         """The replica for a client's request, after applying its pending change of role, if there is one.
@@ -184,9 +184,7 @@ class Replicas:
         # Changes are pending only just after new metadata. Otherwise the plain lookup saves a call.
         partition = self.get(topic, index) if self._pending_changes else self._by_ref.get((topic, index))
         if partition is not None:
-            may_be_deposed = self.is_disconnected and self.refuses(
-                partition
-            )  # this broker has lost the cluster
+            may_be_deposed = self.is_disconnected and self.refuses(partition)
             if not may_be_deposed:
                 return partition
 

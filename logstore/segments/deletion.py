@@ -58,7 +58,7 @@ class DeletedSegments:
         self.note(segment)
 
     def put_away(self, segment: Segment, *, keep_snapshot: bool = False) -> bool:
-        """The part of `add` that a thread may do; `note` must follow. False if the disk is too full to rename."""
+        """The part of `add` that a thread may do; `note` must follow. False after a full disk."""
         # Readers open the file by its name, and an earlier segment of this offset may still have readers.
         path, number = segment.path(LOG + DELETED), 0
         while self._storage.exists(path):

@@ -65,8 +65,8 @@ class FetchFrom(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
     """A partition that is new or changed since the session's last request.
 
     `last_epoch` is the epoch of the follower's last batch, -1 for an empty log. `log_start` is the follower's
-    log start offset, -1 if not reported. `mode` is a `FetchMode` plus a `ReplicaHealth`: a further field
-    would be sent always, and releases before 0.6.0 would refuse the fetch.
+    log start offset, -1 if not reported. `mode` is a `FetchMode` plus a `ReplicaHealth`: a field of its own
+    would be in every fetch, and releases before 0.6.0 would refuse them all.
     """
 
     topic_id: bytes
@@ -185,7 +185,10 @@ def decode_fetch(data: memoryview) -> StreamFetch:
 
 
 def with_epoch_starts(entry: FetchedPartition, log: Log) -> FetchedPartition:
-    """Add the epochs that begin among an entry's offsets. They need the same level as a log's manifest."""
+    """Add the epochs that begin among an entry's offsets, unless an old follower might refuse them.
+
+    The epochs came with the same feature level as the manifest, so `keeps_manifest` tells that.
+    """
     starts = log.epoch_starts(entry.offset, entry.next_offset, MAX_EPOCH_STARTS)
     if not starts or not log.config.keeps_manifest:
         return entry

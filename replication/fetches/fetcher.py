@@ -534,10 +534,8 @@ class ReplicaFetcher:
 
     def _fetch_when_durable(self, partition: LocalReplica) -> None:
         # The next request acknowledges these records, so it waits for a required sync.
-        if (
-            partition.settings.sync_before_acknowledging
-            and partition.durable_end() < partition.log.end_offset
-        ):
+        must_sync = partition.settings.sync_before_acknowledging
+        if must_sync and partition.durable_end() < partition.log.end_offset:
             self._unsynced[partition.key] = None
             self._changed.pop(partition.key, None)  # an earlier piece of the reply may have been synced
             asked = self._asked.get(partition.key)
