@@ -1,4 +1,4 @@
-"""The two storages and a log on either."""
+"""Fixtures: a storage in memory or on the disk, and a log in memory."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def place(request: pytest.FixtureRequest, tmp_path: Path) -> tuple[Storage, str]
 
 @pytest.fixture
 def open_log(memory: MemoryStorage) -> Callable[..., Log]:
-    """Opens the log `/data/t-0` in `memory`; keywords of `Log.open` and of `LogConfig` alike."""
+    """Opens the log `/data/t-0` in `memory`. Takes the keywords of `Log.open` and of `LogConfig`."""
 
     def open_it(*, config: LogConfig | None = None, **keywords: Any) -> Log:
         keywords.setdefault("now_ms", NOW_MS)
@@ -49,7 +49,7 @@ def open_log(memory: MemoryStorage) -> Callable[..., Log]:
 
 @pytest.fixture(scope="session")
 def do_all() -> Callable[[Iterable[LogStep]], int]:
-    """Runs all steps of an incremental job and counts them."""
+    """Runs all steps of stepped work in this thread, and counts them."""
 
     def do(steps: Iterable[LogStep]) -> int:
         count = 0

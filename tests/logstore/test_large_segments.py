@@ -60,7 +60,7 @@ def storage() -> CountingStorage:
 
 
 @pytest.mark.parametrize("start", [0, 100])
-def test_the_youngest_committed_record_is_found_near_the_end(storage: CountingStorage, start: int) -> None:
+def test_the_max_timestamp_of_committed_records_needs_few_reads(storage: CountingStorage, start: int) -> None:
     log = filled(storage)
     log.request_start(start)
     storage.reads = 0
@@ -70,7 +70,7 @@ def test_the_youngest_committed_record_is_found_near_the_end(storage: CountingSt
     assert storage.reads < FEW
 
 
-def test_a_time_is_found_behind_many_records_of_one_time(storage: CountingStorage) -> None:
+def test_a_search_behind_many_equal_timestamps_needs_few_reads(storage: CountingStorage) -> None:
     log = filled(storage, same_time=True)
     storage.reads = 0
     assert run(log.offset_for_time(NOW_MS + 1, up_to=COUNT)) == TimestampOffset(NOW_MS + 1, COUNT - 10, 1)
@@ -78,9 +78,7 @@ def test_a_time_is_found_behind_many_records_of_one_time(storage: CountingStorag
 
 
 @pytest.mark.parametrize("killed", [False, True])
-def test_a_follower_that_cuts_off_its_end_knows_its_producers_soon(
-    storage: CountingStorage, killed: bool
-) -> None:
+def test_a_truncation_rebuilds_the_producers_with_few_reads(storage: CountingStorage, killed: bool) -> None:
     log = filled(storage)
     if killed:
         storage.kill()
@@ -93,7 +91,7 @@ def test_a_follower_that_cuts_off_its_end_knows_its_producers_soon(
             state = log.producers.get(producer)
             assert state is not None
             numbers = range(producer, end, 3)
-            assert [each.last_offset for each in state.batches] == list(numbers[-5:])
+            assert [batch.last_offset for batch in state.batches] == list(numbers[-5:])
             assert state.last_sequence == len(numbers) - 1
 
 
@@ -103,7 +101,7 @@ def test_there_are_never_many_snapshots(storage: CountingStorage) -> None:
     assert len(names) <= 3
 
 
-def test_a_cut_within_the_last_segment_waits_for_the_disk_once(storage: CountingStorage) -> None:
+def test_a_truncation_within_the_last_segment_syncs_once(storage: CountingStorage) -> None:
     """After a leader dies, a follower truncates many logs in sequence."""
     log = filled(storage)
     log.assign_epoch(2)

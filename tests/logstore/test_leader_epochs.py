@@ -1,4 +1,4 @@
-"""Leader epochs: row by row as Kafka's `LeaderEpochFileCache` answers, and against a naive table."""
+"""Leader epochs: the answers of Kafka's `LeaderEpochFileCache`, and a comparison with a naive table."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def cache(*entries: tuple[int, int]) -> EpochCache:
         (8, (-1, -1)),  # newer than all known epochs: undefined
     ],
 )
-def test_where_an_epoch_ended(asked: int, expected: tuple[int, int]) -> None:
+def test_the_end_offset_of_an_epoch(asked: int, expected: tuple[int, int]) -> None:
     assert cache((2, 10), (4, 20), (7, 25)).end_offset_for(asked, 99) == expected
 
 
@@ -35,13 +35,13 @@ def test_an_empty_cache_knows_nothing() -> None:
     assert cache().latest == -1
 
 
-def test_assigning() -> None:
+def test_assign_drops_the_entries_that_conflict_with_the_new_epoch() -> None:
     epochs = cache((2, 10))
     assert epochs.assign(2, 15) is False, "a later start of the same epoch says nothing new"
     assert epochs.assign(4, 20) is True
     assert epochs.assign(5, 20) is True, "an epoch without records leaves no trace"
     assert epochs.entries == [(2, 10), (5, 20)]
-    assert epochs.assign(3, 15) is True, "what is contradicted goes"
+    assert epochs.assign(3, 15) is True, "a conflicting entry is dropped"
     assert epochs.entries == [(2, 10), (3, 15)]
     assert epochs.assign(3, 12) is True
     assert epochs.entries == [(2, 10), (3, 12)]
@@ -52,12 +52,12 @@ def test_assigning() -> None:
             epochs.assign(*wrong)
 
 
-def test_which_epoch_an_offset_is_of() -> None:
+def test_the_epoch_of_an_offset() -> None:
     epochs = cache((2, 10), (4, 20))
     assert [epochs.epoch_at(offset) for offset in (9, 10, 19, 20, 99)] == [-1, 2, 2, 4, 4]
 
 
-def test_cutting_the_end() -> None:
+def test_truncate_end_drops_the_epochs_from_an_offset_on() -> None:
     epochs = cache((2, 10), (4, 20), (7, 25))
     assert epochs.truncate_end(26) is False
     assert epochs.truncate_end(25) is True
@@ -66,7 +66,7 @@ def test_cutting_the_end() -> None:
     assert (epochs.latest, epochs.entries) == (-1, [])
 
 
-def test_cutting_the_start() -> None:
+def test_truncate_start_moves_the_first_epoch_to_the_log_start() -> None:
     epochs = cache((2, 10), (4, 20), (7, 25))
     assert epochs.truncate_start(10) is False
     assert epochs.truncate_start(5) is False
@@ -92,6 +92,6 @@ def test_against_a_table_of_every_offset(runs: list[tuple[int, int]], asked: int
     if asked > table[-1]:
         assert found == (-1, -1)
     else:
-        ended = [offset for offset, one in enumerate(table) if one > asked]
-        floor = max((one for one in table if one <= asked), default=asked)
+        ended = [offset for offset, written_in in enumerate(table) if written_in > asked]
+        floor = max((known for known in table if known <= asked), default=asked)
         assert found == (floor, ended[0] if ended else len(table))

@@ -118,7 +118,7 @@ def test_an_eviction_after_each_load_costs_no_wait(monkeypatch: pytest.MonkeyPat
     assert cold.waits == 0
 
 
-def test_a_read_whose_loads_are_all_lost_waits_at_last(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_read_waits_for_the_disk_if_all_its_loads_are_discarded(monkeypatch: pytest.MonkeyPatch) -> None:
     assert ColdLog(monkeypatch, 1.0).read(42, after=lambda load: load.discard()).next_offset == 46
 
 
@@ -156,7 +156,9 @@ def test_a_truncation_voids_the_loads_before_it(monkeypatch: pytest.MonkeyPatch)
     assert b"n" * 1000 in cold.read(95).bytes()
 
 
-def test_a_load_that_ended_with_its_file_is_no_short_read_later(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_load_at_the_end_of_a_file_does_not_shorten_a_read_after_an_append(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     cold = ColdLog(monkeypatch, 1.0)
     last = cold.read(BATCHES - 1)
     cold.log.append_as_leader(build_batch([(NOW_MS, b"k", bytes(5000))]), 99, NOW_MS)
@@ -176,7 +178,9 @@ def test_a_load_outlives_its_log(monkeypatch: pytest.MonkeyPatch) -> None:
     assert (woken, cold.storage.exists("t-0")) == ([1, 2], False)
 
 
-def test_a_backlog_leaves_the_cache_and_spares_what_was_cached(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_backlog_is_dropped_from_the_cache_and_the_cached_tail_stays(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     cold = ColdLog(monkeypatch)
     cold.cache.pages[FIRST_SEGMENT] = set(tail := range(70 * BATCH // PAGE, 90 * BATCH // PAGE + 1))
     cold.read_all()
@@ -213,7 +217,7 @@ def test_the_systems_cache_has_written_pages_and_no_others(tmp_path: Path) -> No
 
 @pytest.mark.parametrize("size", [1, PIECE, 2 * PIECE + 1, BUFFER, BUFFER + 1])
 @pytest.mark.parametrize("position", [5, BUFFER])
-def test_a_sequential_fill_reads_what_the_file_has(tmp_path: Path, position: int, size: int) -> None:
+def test_a_sequential_fill_reads_up_to_the_end_of_the_file(tmp_path: Path, position: int, size: int) -> None:
     storage, content = LocalStorage(), random.Random(0).randbytes(BUFFER + PIECE + 7)
     file = storage.open(f"{tmp_path}/file", create=True)
     file.write_at(0, content)

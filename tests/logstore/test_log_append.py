@@ -51,11 +51,11 @@ def test_read_only_batches_are_copied(open_log: OpenLog, kind: Callable[[bytes],
 
 REFUSED = [
     ("wrong checksum", batch()[:-1] + b"?", ErrorCode.CORRUPT_MESSAGE),
-    ("cut off", batch()[:-1], ErrorCode.INVALID_RECORD),
+    ("incomplete", batch()[:-1], ErrorCode.INVALID_RECORD),
     ("shorter than a header", batch()[:60], ErrorCode.INVALID_RECORD),
     ("nothing", b"", ErrorCode.INVALID_RECORD),
     ("two batches", batch() + batch(), ErrorCode.INVALID_RECORD),
-    ("something behind", batch() + b"x", ErrorCode.INVALID_RECORD),
+    ("a trailing byte", batch() + b"x", ErrorCode.INVALID_RECORD),
     ("old format", with_field(batch(), 16, ">b", 1), ErrorCode.INVALID_RECORD),
     ("unknown format", with_field(batch(), 16, ">b", 3), ErrorCode.CORRUPT_MESSAGE),
     ("an offset of its own", batch(base_offset=1), ErrorCode.INVALID_RECORD),
@@ -70,7 +70,7 @@ REFUSED = [
     ("control batch", with_field(batch(), 21, ">h", 0x20), ErrorCode.INVALID_RECORD),
     ("log append time", with_field(batch(), 21, ">h", 0x08), ErrorCode.INVALID_TIMESTAMP),
     ("compression 5", with_field(batch(), 21, ">h", 5), ErrorCode.UNSUPPORTED_COMPRESSION_TYPE),
-    ("transaction of nobody", with_field(batch(), 21, ">h", 0x10), ErrorCode.INVALID_RECORD),
+    ("transaction without a producer", with_field(batch(), 21, ">h", 0x10), ErrorCode.INVALID_RECORD),
     ("no sequence", batch(producer_id=1, producer_epoch=0), ErrorCode.INVALID_RECORD),
     ("no producer epoch", batch(producer_id=1, base_sequence=0), ErrorCode.INVALID_RECORD),
     ("larger than allowed", batch(size=1000), ErrorCode.MESSAGE_TOO_LARGE),
@@ -84,7 +84,7 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("data", "code"), [row[1:] for row in REFUSED], ids=[row[0] for row in REFUSED])
-def test_what_a_leader_refuses_leaves_no_trace(open_log: OpenLog, data: bytes, code: ErrorCode) -> None:
+def test_a_refused_batch_leaves_no_trace(open_log: OpenLog, data: bytes, code: ErrorCode) -> None:
     log = open_log(max_message_bytes=1000, message_timestamp_before_max_ms=1000)
     with pytest.raises(KafkaError) as refused:
         log.append_as_leader(data, 1, NOW_MS)
@@ -93,7 +93,7 @@ def test_what_a_leader_refuses_leaves_no_trace(open_log: OpenLog, data: bytes, c
     assert log.append_as_leader(batch(), 1, NOW_MS).first_offset == 0
 
 
-def test_the_near_side_of_every_limit(open_log: OpenLog) -> None:
+def test_batches_exactly_at_the_limits_are_accepted(open_log: OpenLog) -> None:
     data = batch(size=500)
     log = open_log(max_message_bytes=len(data), segment_bytes=len(data), message_timestamp_before_max_ms=1000)
     log.append_as_leader(data, 1, NOW_MS)
@@ -102,7 +102,7 @@ def test_the_near_side_of_every_limit(open_log: OpenLog) -> None:
     assert log.end_offset == 4
 
 
-def test_a_batch_larger_than_a_segment(open_log: OpenLog) -> None:
+def test_only_a_client_is_refused_a_batch_larger_than_a_segment(open_log: OpenLog) -> None:
     log = open_log(segment_bytes=500)
     with pytest.raises(KafkaError) as refused:
         log.append_as_leader(batch(size=500), 1, NOW_MS)
@@ -161,7 +161,7 @@ def test_jitter_rolls_earlier_but_not_at_once(open_log: OpenLog) -> None:
     assert 1000 < rolled_at < 10_000
 
 
-def test_jitter_larger_than_the_time_of_a_segment_leaves_more_than_one_batch_in_most(
+def test_jitter_above_segment_ms_does_not_roll_at_each_batch(
     open_log: OpenLog,
 ) -> None:
     log = open_log(segment_ms=10_000, segment_jitter_ms=3_600_000)
@@ -197,7 +197,7 @@ def test_a_leader_does_not_write_in_an_older_epoch(open_log: OpenLog) -> None:
     assert (log.end_offset, log.latest_epoch) == (1, 3)
 
 
-def test_a_follower_writes_what_the_leader_stamped(open_log: OpenLog) -> None:
+def test_a_follower_keeps_the_leaders_offsets_and_epochs(open_log: OpenLog) -> None:
     leader, data = open_log(), b""
     for epoch in (1, 1, 4):
         leader.append_as_leader(batch(2, size=100), epoch, NOW_MS)
@@ -210,7 +210,7 @@ def test_a_follower_writes_what_the_leader_stamped(open_log: OpenLog) -> None:
     assert leader.append_as_follower(b"") == LogAppendInfo(6, 5, -1, 0, False)
 
 
-def test_a_follower_takes_nothing_of_a_later_epoch_than_it_asked_under(open_log: OpenLog) -> None:
+def test_a_follower_ignores_batches_of_a_later_epoch_than_its_fetch_had(open_log: OpenLog) -> None:
     """The leader was deposed while sending, and its log was truncated and appended to."""
     log = open_log()
     sent = [batch(base_offset=base, leader_epoch=epoch) for base, epoch in ((0, 1), (1, 3), (2, 1))]

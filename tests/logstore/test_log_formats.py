@@ -116,7 +116,7 @@ def test_time_index_bytes() -> None:
 @pytest.mark.parametrize(
     ("damage", "data"),
     [
-        ("cut", "00000003 000010"),
+        ("incomplete entry", "00000003 000010"),
         ("offsets go back", "00000003 00001000 00000002 00002000"),
         ("offsets repeat", "00000003 00001000 00000003 00002000"),
         ("positions go back", "00000003 00001000 00000004 00000fff"),
@@ -125,7 +125,7 @@ def test_time_index_bytes() -> None:
         ("zeros behind", "00000003 00001000 00000000 00000000"),
     ],
 )
-def test_an_offset_index_that_cannot_be_right(damage: str, data: str) -> None:
+def test_a_corrupt_offset_index_is_refused(damage: str, data: str) -> None:
     with pytest.raises(CorruptIndexError):
         OffsetIndex.decode(100, bytes.fromhex(data), 0x2329)
 
@@ -133,7 +133,7 @@ def test_an_offset_index_that_cannot_be_right(damage: str, data: str) -> None:
 @pytest.mark.parametrize(
     ("damage", "data"),
     [
-        ("cut", "0102030405060708 000000"),
+        ("incomplete entry", "0102030405060708 000000"),
         ("times go back", "0000000000000002 00000001 0000000000000001 00000002"),
         ("offsets go back", "0000000000000001 00000002 0000000000000002 00000001"),
         ("past the end", "0000000000000001 00000008"),
@@ -142,7 +142,7 @@ def test_an_offset_index_that_cannot_be_right(damage: str, data: str) -> None:
         ("zeros behind", "0000000000000001 00000002 0000000000000000 00000000"),
     ],
 )
-def test_a_time_index_that_cannot_be_right(damage: str, data: str) -> None:
+def test_a_corrupt_time_index_is_refused(damage: str, data: str) -> None:
     with pytest.raises(CorruptIndexError):
         TimeIndex.decode(100, bytes.fromhex(data), 108)
 
@@ -258,7 +258,7 @@ def test_half_written_offset_checkpoints_count_as_missing(text: str) -> None:
     assert read_offsets(storage, "/d", HIGH_WATERMARKS) is None
 
 
-def test_every_prefix_of_a_checkpoint_is_recognised() -> None:
+def test_every_incomplete_epoch_checkpoint_counts_as_missing() -> None:
     storage = checkpoint_place()
     write_epochs(storage, "/d", [EpochStart(3, 0), EpochStart(12, 4567)], durable=True)
     whole = storage.read_text("/d/leader-epoch-checkpoint")
@@ -293,7 +293,7 @@ def test_meta_properties() -> None:
         "version=1\nnode.id=x\ncluster.id=c\ndirectory.id=d\n",
     ],
 )
-def test_meta_properties_that_say_nothing(text: str) -> None:
+def test_incomplete_meta_properties_are_refused(text: str) -> None:
     storage = checkpoint_place()
     storage.write_text_atomically("/d/meta.properties", text)
     with pytest.raises(MetaPropertiesError):

@@ -30,7 +30,7 @@ CONFIG = LogConfig(
     file_delete_delay_ms=10,
     message_timestamp_after_max_ms=2**62,
 )
-UNSEEN = 10**9
+FAR_OFFSET = 10**9
 
 
 @dataclass(frozen=True)
@@ -52,7 +52,7 @@ class LogModel(RuleBasedStateMachine):
         self.log = Log.open(self.storage, DIRECTORY, CONFIG, now_ms=START_MS)
         self.batches: list[Stored] = []
         self.gone: list[Stored] = []  # deleted from the start, but still in producer state
-        self.ever: set[bytes] = set()
+        self.ever_written: set[bytes] = set()
         self.start = 0
         self.epoch = 0
         self.durable = 0
@@ -71,7 +71,7 @@ class LogModel(RuleBasedStateMachine):
 
     def remember(self, batch: Stored) -> None:
         self.batches.append(batch)
-        self.ever.add(batch.data)
+        self.ever_written.add(batch.data)
 
     # Growing.
 
@@ -129,8 +129,8 @@ class LogModel(RuleBasedStateMachine):
                 return batch.producer[1], batch.producer[2]
         return -1, -1
 
-    @rule(sizes=st.lists(st.integers(0, 500), min_size=1, max_size=6), cut=st.integers(0, 70))
-    def append_as_follower(self, sizes: list[int], cut: int) -> None:
+    @rule(sizes=st.lists(st.integers(0, 500), min_size=1, max_size=6), partial_size=st.integers(0, 70))
+    def append_as_follower(self, sizes: list[int], partial_size: int) -> None:
         fetched = b""
         end = self.end
         for size in sizes:
@@ -138,7 +138,7 @@ class LogModel(RuleBasedStateMachine):
             self.remember(Stored(end, end + 2, self.epoch, data, self.now))
             fetched += data
             end += 2
-        partial = build_batch([(self.now, None, b"x" * 80)], base_offset=end)[:cut]
+        partial = build_batch([(self.now, None, b"x" * 80)], base_offset=end)[:partial_size]
         done = self.log.append_as_follower(fetched + partial)
         assert done.last_offset == end - 1
 
@@ -230,7 +230,7 @@ class LogModel(RuleBasedStateMachine):
             assert before.epoch <= after.epoch
         durable = [batch for batch in self.visible() if batch.next <= self.durable]
         assert found[: len(durable)] == [replace(batch, producer=None) for batch in durable]
-        assert all(batch.data in self.ever for batch in found)
+        assert all(batch.data in self.ever_written for batch in found)
         self.batches, self.gone = found, []
         self.reset_at = found[0].base if found else self.log.end_offset
         self.relearn_producers()
@@ -300,9 +300,9 @@ class LogModel(RuleBasedStateMachine):
             starts.setdefault(batch.epoch, batch.base)
         for batch in self.visible():
             assert self.log.epoch_at(batch.next - 1) == batch.epoch
-        for epoch, nothing in list(starts.items())[:-1]:
+        for epoch, first_offset in list(starts.items())[:-1]:
             later = min(start for other, start in starts.items() if other > epoch)
-            if later > self.start and nothing >= self.start:
+            if later > self.start and first_offset >= self.start:
                 assert self.log.end_offset_for_epoch(epoch) == (epoch, later)
 
     @invariant()
@@ -348,7 +348,7 @@ class LogModel(RuleBasedStateMachine):
         assert run(self.log.offset_for_time(wanted, up_to=self.start)) is None
 
     @rule()
-    def find_youngest(self) -> None:
+    def find_max_timestamp(self) -> None:
         found = run(self.log.max_timestamp(self.end))
         stamps = [
             record
@@ -366,9 +366,9 @@ class LogModel(RuleBasedStateMachine):
 
     @rule()
     def refuse_outside(self) -> None:
-        for offset in (self.start - 1, self.end + 1, UNSEEN):
+        for offset in (self.start - 1, self.end + 1, FAR_OFFSET):
             with pytest.raises(KafkaError) as refused:
-                self.log.read(offset, 100, up_to=UNSEEN)
+                self.log.read(offset, 100, up_to=FAR_OFFSET)
             assert refused.value.code is ErrorCode.OFFSET_OUT_OF_RANGE
 
 

@@ -26,7 +26,7 @@ def fill(log: Log, count: int, *, records: int = 1, size: int = 33) -> None:
         log.append_as_leader(build_batch([(NOW_MS + step, None, b"x" * size)] * records), 1, NOW_MS)
 
 
-def test_limits(open_log: OpenLog) -> None:
+def test_a_read_obeys_its_limits_of_bytes_and_offsets(open_log: OpenLog) -> None:
     log = open_log()
     fill(log, 5, records=2)
     size = log.size // 5
@@ -47,15 +47,15 @@ def test_limits(open_log: OpenLog) -> None:
         (10, 10_000, 10, True, 0, -1),
         (8, 10_000, 10, False, 1, 10),
     ]
-    for offset, max_bytes, up_to, one, batches, next_offset in rows:
-        found = log.read(offset, max_bytes, up_to=up_to, at_least_one=one)
+    for offset, max_bytes, up_to, at_least_one, batches, next_offset in rows:
+        found = log.read(offset, max_bytes, up_to=up_to, at_least_one=at_least_one)
         assert (found.size, found.next_offset) == (batches * size, next_offset), (offset, max_bytes, up_to)
     assert log.read(10, 10_000, up_to=10) is EMPTY_SLICE
     assert EMPTY_SLICE.bytes() == b""
 
 
 @pytest.mark.parametrize("offset", [-1, 1, 5])
-def test_outside(open_log: OpenLog, offset: int) -> None:
+def test_a_read_outside_the_log_is_out_of_range(open_log: OpenLog, offset: int) -> None:
     log = open_log(log_start=2)
     fill(log, 2)
     with pytest.raises(KafkaError) as refused:
@@ -158,7 +158,7 @@ def test_an_empty_log(open_log: OpenLog) -> None:
     assert log.epoch_at(4) == -1
 
 
-def test_a_slice_knows_whether_it_is_still_right(open_log: OpenLog, memory: MemoryStorage) -> None:
+def test_verify_notices_a_flipped_bit_within_the_slice(open_log: OpenLog, memory: MemoryStorage) -> None:
     log = open_log()
     fill(log, 3)
     assert log.read(0, 9999, up_to=3).verify()

@@ -28,7 +28,7 @@ def fill(log: Log, count: int, *, timestamp: int | None = None, start: int = 0) 
         log.append_as_leader(build_batch([(when, b"k", b"x" * 32)]), 1, NOW_MS + number * HOUR)
 
 
-def test_by_age(open_log: OpenLog) -> None:
+def test_segments_expire_by_age(open_log: OpenLog) -> None:
     log = open_log(segment_bytes=202, retention_ms=5 * HOUR)
     fill(log, 10)
     assert log.segment_count == 5
@@ -39,7 +39,7 @@ def test_by_age(open_log: OpenLog) -> None:
     assert log.start_offset == 6
 
 
-def test_never_past_the_high_watermark(open_log: OpenLog) -> None:
+def test_no_segment_past_the_high_watermark_expires(open_log: OpenLog) -> None:
     log = open_log(segment_bytes=202, retention_ms=HOUR)
     fill(log, 10)
     assert log.apply_retention(NOW_MS + 10**10, 5) == 2
@@ -62,16 +62,16 @@ def test_an_expired_last_segment_is_followed_by_an_empty_one(
     assert open_log(clean=True, log_start=3).end_offset == 4
 
 
-def test_by_size(open_log: OpenLog) -> None:
+def test_segments_expire_by_size(open_log: OpenLog) -> None:
     log = open_log(segment_bytes=202, retention_ms=-1, retention_bytes=500)
     fill(log, 10)
     assert log.size == 1010
     assert log.apply_retention(NOW_MS, 10) == 2
-    assert log.size == 606, "one more would leave less than is to be kept"
+    assert log.size == 606, "a further deletion would leave less than retention.bytes"
     assert log.apply_retention(NOW_MS, 10) == 0
 
 
-def test_by_the_start_that_was_asked_for(open_log: OpenLog) -> None:
+def test_segments_below_the_log_start_are_deleted(open_log: OpenLog) -> None:
     log = open_log(segment_bytes=202, retention_ms=-1, cleanup_policy="compact")
     fill(log, 10)
     log.request_start(5)
@@ -82,13 +82,13 @@ def test_by_the_start_that_was_asked_for(open_log: OpenLog) -> None:
 @pytest.mark.parametrize(
     ("policy", "deleted"), [("delete", 4), ("compact,delete", 4), ("compact", 0), ("", 0)]
 )
-def test_only_the_delete_policy_takes_what_is_old(open_log: OpenLog, policy: str, deleted: int) -> None:
+def test_only_the_delete_policy_expires_old_segments(open_log: OpenLog, policy: str, deleted: int) -> None:
     log = open_log(segment_bytes=202, retention_ms=HOUR, cleanup_policy=policy)
     fill(log, 10)
     assert log.apply_retention(NOW_MS + 10 * HOUR, 10) == deleted
 
 
-def test_unlimited_is_unlimited(open_log: OpenLog) -> None:
+def test_unlimited_retention_deletes_nothing(open_log: OpenLog) -> None:
     log = open_log(segment_bytes=202, retention_ms=-1, retention_bytes=-1)
     fill(log, 10)
     assert log.apply_retention(NOW_MS + 10**12, 10) == 0
@@ -129,7 +129,7 @@ def test_a_restart_does_not_renew_records_without_a_timestamp(tmp_path: Path) ->
     log.close()
 
 
-def test_a_lying_time_index_does_not_delete(open_log: OpenLog, memory: MemoryStorage) -> None:
+def test_a_corrupt_time_index_deletes_no_segment(open_log: OpenLog, memory: MemoryStorage) -> None:
     log = open_log(segment_bytes=202, retention_ms=5 * HOUR)
     fill(log, 6)
     log.close()
@@ -169,7 +169,7 @@ def test_a_slice_outlives_its_segment(open_log: OpenLog, memory: MemoryStorage) 
         found.bytes()
 
 
-def test_a_restart_removes_what_was_waiting(open_log: OpenLog, memory: MemoryStorage) -> None:
+def test_a_restart_removes_the_files_of_deleted_segments(open_log: OpenLog, memory: MemoryStorage) -> None:
     log = open_log(segment_bytes=202, retention_ms=HOUR)
     fill(log, 6)
     log.apply_retention(NOW_MS + 10**10, 4)

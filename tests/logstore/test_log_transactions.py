@@ -34,7 +34,7 @@ def write(log: Log, producer: int, sequence: int) -> int:
     return log.append_as_leader(data, 1, NOW_MS).first_offset
 
 
-def mark(log: Log, producer: int, kind: ControlType) -> int:
+def end_transaction(log: Log, producer: int, kind: ControlType) -> int:
     marker = build_control_batch(
         kind, timestamp=NOW_MS, producer_id=producer, producer_epoch=0, coordinator_epoch=0
     )
@@ -48,11 +48,11 @@ def test_the_last_stable_offset_waits_for_the_decision_and_its_replication(open_
     write(log, 7, 0)
     write(log, 8, 0)
     assert (log.first_undecided(), log.last_stable_offset(1), log.last_stable_offset(3)) == (1, 1, 1)
-    mark(log, 7, ControlType.COMMIT)
+    end_transaction(log, 7, ControlType.COMMIT)
     assert log.first_undecided() == 2
     assert log.last_stable_offset(3) == 1, "the marker at 3 is not replicated yet"
     assert log.last_stable_offset(4) == 2
-    mark(log, 8, ControlType.ABORT)
+    end_transaction(log, 8, ControlType.ABORT)
     assert log.first_undecided() is None
     assert log.last_stable_offset(5) == 5
     assert log.aborted_transactions(0, 5) == [(8, 2)]
@@ -85,13 +85,15 @@ def test_the_last_stable_offset_is_not_before_the_start(open_log: OpenLog) -> No
 
 def test_a_marker_without_a_transaction_is_no_transaction(open_log: OpenLog) -> None:
     log = open_log()
-    mark(log, 7, ControlType.ABORT)
+    end_transaction(log, 7, ControlType.ABORT)
     assert log.last_stable_offset(1) == 1
     assert log.aborted_transactions(0, 1) == []
 
 
 steps = st.lists(
-    st.tuples(st.integers(1, 3), st.sampled_from(["write", "write", "commit", "abort", "restart", "cut"])),
+    st.tuples(
+        st.integers(1, 3), st.sampled_from(["write", "write", "commit", "abort", "restart", "truncate"])
+    ),
     max_size=40,
 )
 
@@ -116,7 +118,7 @@ class Naive:
 
 @settings(max_examples=scaled(150), deadline=None)
 @given(steps, st.integers(0, 40), st.integers(0, 40), st.randoms(use_true_random=False))
-def test_against_reading_everything(
+def test_transactions_match_a_model_that_reads_every_batch(
     history: list[tuple[int, str]], start: int, span: int, chance: random.Random
 ) -> None:
     storage = MemoryStorage(random.Random(0))
@@ -139,11 +141,14 @@ def test_against_reading_everything(
                 storage.kill()
                 point = int(chance.random() * end)
                 log = Log.open(storage, "/t-0", config, now_ms=NOW_MS, recovery_point=point)
-        elif kind == "cut":
+        elif kind == "truncate":
             log.truncate_to(max(0, end - 3))
             del naive.batches[max(0, end - 3) :]
         else:
-            assert mark(log, producer, ControlType.COMMIT if kind == "commit" else ControlType.ABORT) == end
+            assert (
+                end_transaction(log, producer, ControlType.COMMIT if kind == "commit" else ControlType.ABORT)
+                == end
+            )
             naive.batches.append((producer, kind))
         opened, finished = naive.transactions()
         end = len(naive.batches)
@@ -172,7 +177,7 @@ def test_a_damaged_index_of_aborted_transactions_is_rebuilt(
     log = open_log(segment_bytes=300)
     for number in range(12):
         write(log, 7, number)
-        mark(log, 7, ControlType.ABORT)
+        end_transaction(log, 7, ControlType.ABORT)
     log.close()
     for name in memory.list("/data/t-0"):
         if name.endswith(".txnindex"):
@@ -195,7 +200,7 @@ def test_no_flipped_bit_in_a_transaction_index_changes_the_aborted_transactions(
     log = open_log(segment_bytes=300)
     for number in range(4):
         write(log, 7, number)
-        mark(log, 7, ControlType.ABORT)
+        end_transaction(log, 7, ControlType.ABORT)
     log.close()
     paths = [f"/data/t-0/{name}" for name in memory.list("/data/t-0") if ".txn" in name]
     if not has_checksums:
@@ -220,7 +225,7 @@ def test_a_transaction_index_without_its_checksum_is_rebuilt(
     log = open_log(segment_bytes=300)
     for number in range(4):
         write(log, 7, number)
-        mark(log, 7, ControlType.ABORT)
+        end_transaction(log, 7, ControlType.ABORT)
     log.close()
     first = "/data/t-0/00000000000000000000"
     memory.flip_bit(f"{first}.txnindex", 28)  # in the producer id
@@ -233,7 +238,7 @@ def test_a_missing_transaction_index_is_rebuilt(memory: MemoryStorage, open_log:
     log = open_log(segment_bytes=300)
     for number in range(4):
         write(log, 7, number)
-        mark(log, 7, ControlType.ABORT)
+        end_transaction(log, 7, ControlType.ABORT)
     log.close()
     memory.remove(next(f"/data/t-0/{name}" for name in memory.list("/data/t-0") if ".txnindex" in name))
     log = open_log(segment_bytes=300, clean=True)

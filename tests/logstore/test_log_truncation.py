@@ -45,7 +45,7 @@ def sync(log: Log) -> None:
 
 
 @pytest.mark.parametrize("segment_bytes", [10_000, 300])
-def test_offsets_inside_a_batch_cut_the_whole_batch(open_log: OpenLog, segment_bytes: int) -> None:
+def test_a_truncation_inside_a_batch_removes_the_whole_batch(open_log: OpenLog, segment_bytes: int) -> None:
     log = open_log(segment_bytes=segment_bytes)
     for _ in range(6):
         append(log, 1, records=3)
@@ -57,7 +57,7 @@ def test_offsets_inside_a_batch_cut_the_whole_batch(open_log: OpenLog, segment_b
     assert log.read(0, 10_000, up_to=1).next_offset == 1
 
 
-def test_epochs_are_cut(open_log: OpenLog, memory: MemoryStorage) -> None:
+def test_a_truncation_removes_epochs(open_log: OpenLog, memory: MemoryStorage) -> None:
     log = open_log()
     for epoch in (1, 1, 2, 2, 5):
         append(log, epoch, records=2)
@@ -67,14 +67,14 @@ def test_epochs_are_cut(open_log: OpenLog, memory: MemoryStorage) -> None:
     log.truncate_to(7)
     assert (log.end_offset, log.latest_epoch) == (6, 2)
     log.truncate_to(5)
-    assert (log.end_offset, log.latest_epoch) == (4, 1), "epoch 2 began inside of what is gone"
+    assert (log.end_offset, log.latest_epoch) == (4, 1), "epoch 2 began in the truncated range"
     assert memory.read_text(f"{DIRECTORY}/leader-epoch-checkpoint") == "0\n1\n1 0\n"
     assert log.end_offset_for_epoch(2) == (-1, -1)
 
 
 @pytest.mark.parametrize("seed", range(20))
 @pytest.mark.parametrize("grows", [False, True])
-def test_epochs_that_were_cut_are_not_back_after_a_power_loss(seed: int, grows: bool) -> None:
+def test_truncated_epochs_do_not_return_after_a_power_loss(seed: int, grows: bool) -> None:
     memory = MemoryStorage(random.Random(seed))
     config = LogConfig(segment_bytes=250)
     log = Log.open(memory, DIRECTORY, config, now_ms=NOW_MS)
@@ -97,20 +97,20 @@ def test_epochs_that_were_cut_are_not_back_after_a_power_loss(seed: int, grows: 
 
 
 @pytest.mark.parametrize("segment_bytes", [10_000, 250])
-def test_timestamps_are_cut(open_log: OpenLog, segment_bytes: int) -> None:
+def test_a_truncation_lowers_the_max_timestamp(open_log: OpenLog, segment_bytes: int) -> None:
     log = open_log(segment_bytes=segment_bytes, index_interval_bytes=1)
     for step in (1, 3, 2, 9, 4):
         append(log, 1, timestamp=NOW_MS + step)
-    for end, youngest in ((5, (9, 3)), (3, (3, 1)), (1, (1, 0))):
+    for end, largest in ((5, (9, 3)), (3, (3, 1)), (1, (1, 0))):
         log.truncate_to(end)
-        assert run(log.max_timestamp(end)) == (NOW_MS + youngest[0], youngest[1], 1)
-        assert run(log.offset_for_time(NOW_MS + youngest[0] + 1, up_to=end)) is None
+        assert run(log.max_timestamp(end)) == (NOW_MS + largest[0], largest[1], 1)
+        assert run(log.offset_for_time(NOW_MS + largest[0] + 1, up_to=end)) is None
     append(log, 1, timestamp=NOW_MS + 2)
     append(log, 1, timestamp=NOW_MS)
     assert run(log.max_timestamp(3)) == (NOW_MS + 2, 1, 1)
 
 
-def test_aborted_transactions_are_cut(open_log: OpenLog) -> None:
+def test_a_truncation_of_an_abort_marker_reopens_its_transaction(open_log: OpenLog) -> None:
     log = open_log()
     for number in range(3):
         send(log, 7, number, transactional=True)
@@ -135,7 +135,7 @@ def test_the_recovery_point_goes_back(open_log: OpenLog) -> None:
     assert log.recovery_point == 2
 
 
-def test_the_recovery_point_goes_back_before_anything_is_cut(
+def test_the_recovery_point_falls_before_the_file_is_truncated(
     open_log: OpenLog, memory: MemoryStorage
 ) -> None:
     log = open_log()
@@ -151,7 +151,7 @@ def test_the_recovery_point_goes_back_before_anything_is_cut(
 # A producer snapshot that covers truncated records must never be read again.
 
 
-def test_snapshots_of_what_was_cut_are_gone(open_log: OpenLog) -> None:
+def test_a_truncation_removes_later_snapshots(open_log: OpenLog) -> None:
     log = open_log()
     for number in range(12):
         send(log, 7, number)
@@ -166,7 +166,7 @@ def test_snapshots_of_what_was_cut_are_gone(open_log: OpenLog) -> None:
     assert state.last_sequence == 2
 
 
-def test_snapshots_of_what_was_dropped_are_gone(open_log: OpenLog, memory: MemoryStorage) -> None:
+def test_a_reset_removes_all_snapshots(open_log: OpenLog, memory: MemoryStorage) -> None:
     log = open_log()
     for number in range(12):
         send(log, 7, number)
@@ -180,7 +180,7 @@ def test_snapshots_of_what_was_dropped_are_gone(open_log: OpenLog, memory: Memor
     assert log.producers.get(7) is None
 
 
-def test_snapshots_of_what_recovery_lost_are_gone(open_log: OpenLog, memory: MemoryStorage) -> None:
+def test_a_recovery_removes_the_snapshots_past_the_log_end(open_log: OpenLog, memory: MemoryStorage) -> None:
     log = open_log(segment_bytes=10_000)
     for number in range(12):
         send(log, 7, number)
@@ -200,14 +200,14 @@ def test_snapshots_of_what_recovery_lost_are_gone(open_log: OpenLog, memory: Mem
 # Starting elsewhere.
 
 
-def test_before_the_first_segment_there_is_nothing(open_log: OpenLog) -> None:
+def test_a_truncation_below_the_first_segment_empties_the_log(open_log: OpenLog) -> None:
     log = open_log(log_start=10)
     append(log, 1)
     log.truncate_to(4)
     assert (log.start_offset, log.end_offset, log.latest_epoch) == (4, 4, -1)
 
 
-def test_below_the_start_takes_the_start_along(open_log: OpenLog) -> None:
+def test_a_truncation_below_the_log_start_lowers_the_log_start(open_log: OpenLog) -> None:
     log = open_log()
     for _ in range(5):
         append(log, 1)
@@ -244,7 +244,7 @@ def test_resetting_twice_to_the_same_offset(open_log: OpenLog, memory: MemorySto
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_indexes_that_were_never_synced_are_not_believed(seed: int) -> None:
+def test_unsynced_indexes_are_rebuilt_after_a_power_loss(seed: int) -> None:
     storage = MemoryStorage(random.Random(seed))
     config = LogConfig(segment_bytes=400, index_interval_bytes=1)
     log = Log.open(storage, DIRECTORY, config, now_ms=NOW_MS)

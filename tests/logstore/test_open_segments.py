@@ -41,7 +41,7 @@ def sync(log: Log) -> None:
 
 def read_all(log: Log) -> list[bytes]:
     slices = [log.read(offset, 1, up_to=log.end_offset) for offset in range(log.end_offset)]
-    return [each.bytes() for each in slices]
+    return [found.bytes() for found in slices]
 
 
 @contextlib.contextmanager
@@ -57,7 +57,7 @@ def few_files() -> Iterator[None]:
         resource.setrlimit(resource.RLIMIT_NOFILE, before)
 
 
-def test_a_log_lives_with_fewer_descriptors_than_segments(tmp_path: Path) -> None:
+def test_a_log_works_with_fewer_descriptors_than_segments(tmp_path: Path) -> None:
     def open_log(*, clean: bool) -> Log:
         return Log.open(LocalStorage(), str(tmp_path), CONFIG, now_ms=NOW_MS, clean=clean)
 
@@ -186,11 +186,11 @@ def test_no_other_thread_opens_a_segment(open_log: OpenLog) -> None:
     log = open_log(config=CONFIG)
     fill(log, 6)
     segments = log.view.segments
-    asides = 0
+    thread_steps = 0
     for step in observe_in_steps(segments, log._content.epochs):
         if step is not None:
             before = [segment.file.held for segment in segments]
             step()
             assert all(segment.file.held is held for segment, held in zip(segments, before, strict=True))
-            asides += 1
-    assert asides
+            thread_steps += 1
+    assert thread_steps

@@ -43,7 +43,7 @@ def send(
     return log.append_as_leader(data, 1, NOW_MS)
 
 
-def mark(
+def end_transaction(
     log: Log, kind: ControlType, *, epoch: int = 0, producer: int = 7, coordinator: int = 0
 ) -> LogAppendInfo:
     marker = build_control_batch(
@@ -113,7 +113,7 @@ def test_a_producer_in_a_transaction_does_not_expire(open_log: OpenLog) -> None:
     log = open_log(producer_id_expiration_ms=1000)
     send(log, 0, transactional=True)
     assert log.expire_producers(NOW_MS + 10**6) == 0
-    mark(log, ControlType.COMMIT)
+    end_transaction(log, ControlType.COMMIT)
     assert log.expire_producers(NOW_MS + 10**6) == 1
 
 
@@ -130,7 +130,7 @@ def test_no_plain_batch_inside_a_transaction(open_log: OpenLog) -> None:
     log = open_log()
     send(log, 0, transactional=True)
     refused(ErrorCode.INVALID_TXN_STATE, log, 1)
-    mark(log, ControlType.COMMIT)
+    end_transaction(log, ControlType.COMMIT)
     assert send(log, 1).first_offset == 2
 
 
@@ -138,11 +138,11 @@ def test_markers_are_fenced(open_log: OpenLog) -> None:
     log = open_log()
     send(log, 0, epoch=3, transactional=True)
     with pytest.raises(KafkaError) as old_producer:
-        mark(log, ControlType.ABORT, epoch=2)
+        end_transaction(log, ControlType.ABORT, epoch=2)
     assert old_producer.value.code is ErrorCode.INVALID_PRODUCER_EPOCH
-    mark(log, ControlType.ABORT, epoch=4, coordinator=5)
+    end_transaction(log, ControlType.ABORT, epoch=4, coordinator=5)
     with pytest.raises(KafkaError) as old_coordinator:
-        mark(log, ControlType.ABORT, epoch=4, coordinator=4)
+        end_transaction(log, ControlType.ABORT, epoch=4, coordinator=4)
     assert old_coordinator.value.code is ErrorCode.TRANSACTION_COORDINATOR_FENCED
     refused(ErrorCode.INVALID_PRODUCER_EPOCH, log, 1, epoch=3)
     refused(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, log, 1, epoch=4)
@@ -199,7 +199,7 @@ def test_large_batches_survive_a_clean_restart_too(memory: MemoryStorage, open_l
         )
 
 
-def test_a_follower_knows_what_its_leader_knew(open_log: OpenLog) -> None:
+def test_a_follower_recognises_the_duplicates_that_its_leader_would(open_log: OpenLog) -> None:
     leader = open_log()
     done = [send(leader, number) for number in range(6)]
     fetched = leader.read(0, 10_000, up_to=6).bytes()
@@ -259,7 +259,9 @@ def test_a_damaged_snapshot_is_replaced_by_reading_the_log(memory: MemoryStorage
     assert send(log, 12).first_offset == 12
 
 
-def timeless(log: Log, sequence: int, when: int = NOW_MS, *, leader: bool = True) -> LogAppendInfo:
+def append_without_max_timestamp(
+    log: Log, sequence: int, when: int = NOW_MS, *, leader: bool = True
+) -> LogAppendInfo:
     """Append a batch with record timestamps but no max timestamp, as some producers send."""
     data = bytearray(
         build_batch([(when, None, b"x")] * 2, producer_id=5, producer_epoch=0, base_sequence=sequence)
@@ -277,16 +279,16 @@ def test_a_producer_without_times_in_its_headers_is_known_for_as_long_as_others(
 ) -> None:
     """Followers copy the leader's bytes, and an earlier release stored such headers unchanged."""
     log = open_log(producer_id_expiration_ms=1000)
-    first = timeless(log, 0, leader=leader)
+    first = append_without_max_timestamp(log, 0, leader=leader)
     assert log.expire_producers(NOW_MS + 999) == 0
-    again = timeless(log, 0)
+    again = append_without_max_timestamp(log, 0)
     assert (again.duplicate, again.first_offset) == (True, first.first_offset)
     assert log.expire_producers(NOW_MS + 1000) == 1
 
 
 def test_a_producer_without_any_times_is_known_from_the_first_expiry_check_on(open_log: OpenLog) -> None:
     log = open_log(producer_id_expiration_ms=1000)
-    timeless(log, 0, when=-1)
+    append_without_max_timestamp(log, 0, when=-1)
     assert [log.expire_producers(NOW_MS + later) for later in (0, 999, 1000)] == [0, 0, 1]
 
 
@@ -296,7 +298,7 @@ def test_batches_without_times_in_their_headers_expire(
 ) -> None:
     log = open_log(segment_bytes=250, retention_ms=1000)
     for number in range(6):
-        timeless(log, 2 * number, NOW_MS + 100 * number, leader=leader)
+        append_without_max_timestamp(log, 2 * number, NOW_MS + 100 * number, leader=leader)
     log.close()
     for name in memory.list("/data/t-0"):
         if name.endswith(".timeindex") and not leader:
@@ -312,7 +314,7 @@ def test_batches_without_times_in_their_headers_expire(
 
 def test_a_leader_completes_the_header_from_the_records(open_log: OpenLog) -> None:
     log = open_log()
-    data = bytearray(build_batch([(NOW_MS + each, None, b"x") for each in (5, 9, 7)]))
+    data = bytearray(build_batch([(NOW_MS + delta_ms, None, b"x") for delta_ms in (5, 9, 7)]))
     stamp_max_timestamp(data, 0, read_header(data), -1)
     log.append_as_leader(data, 0, NOW_MS)
     stored = log.read(0, 1000, up_to=3)
@@ -320,22 +322,22 @@ def test_a_leader_completes_the_header_from_the_records(open_log: OpenLog) -> No
     assert read_header(stored.bytes()).max_timestamp == NOW_MS + 9
 
 
-@pytest.mark.parametrize("seen", ["running", "closed", "killed", "follower"])
+@pytest.mark.parametrize("replica", ["running", "closed", "killed", "follower"])
 def test_a_producer_of_old_records_is_known_for_as_long_as_others(
-    open_log: OpenLog, memory: MemoryStorage, seen: str
+    open_log: OpenLog, memory: MemoryStorage, replica: str
 ) -> None:
     """A producer that copies last year's records may also retry a batch."""
     log = open_log(producer_id_expiration_ms=1000)
     options: dict[str, Any] = {"producer_id": 5, "producer_epoch": 0, "base_sequence": 0}
     data = build_batch([(NOW_MS - 10**10, None, b"x")], **options)
-    if seen == "follower":
+    if replica == "follower":
         log.append_as_follower(data)
     else:
         log.append_as_leader(data, 0, NOW_MS)
-    if seen == "closed":
+    if replica == "closed":
         log.close()
         log = open_log(producer_id_expiration_ms=1000, clean=True)
-    elif seen == "killed":
+    elif replica == "killed":
         memory.kill()
         log = open_log(producer_id_expiration_ms=1000)
     assert log.expire_producers(NOW_MS + 999) == 0
@@ -344,21 +346,21 @@ def test_a_producer_of_old_records_is_known_for_as_long_as_others(
     assert log.expire_producers(NOW_MS + 1000) == 1
 
 
-@pytest.mark.parametrize("seen", ["running", "closed", "killed", "follower"])
+@pytest.mark.parametrize("replica", ["running", "closed", "killed", "follower"])
 def test_every_replica_names_the_timestamp_of_a_producers_last_batch(
-    open_log: OpenLog, memory: MemoryStorage, seen: str
+    open_log: OpenLog, memory: MemoryStorage, replica: str
 ) -> None:
     log = open_log()
     options: dict[str, Any] = {"producer_id": 5, "producer_epoch": 0, "base_sequence": 0}
     data = build_batch([(NOW_MS - 900, None, b"x"), (NOW_MS - 700, None, b"x")], **options)
-    if seen == "follower":
+    if replica == "follower":
         log.append_as_follower(data)
     else:
         log.append_as_leader(data, 0, NOW_MS + 1)
-    if seen == "closed":
+    if replica == "closed":
         log.close()
         log = open_log(clean=True)
-    elif seen == "killed":
+    elif replica == "killed":
         memory.kill()
         log = open_log()
     (state,) = log.producers

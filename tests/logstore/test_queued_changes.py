@@ -82,7 +82,7 @@ class ServedLog:
 
 
 def batches(log: Log) -> list[bytes]:
-    return [log.read(each, 1, up_to=log.end_offset).bytes() for each in range(log.end_offset)]
+    return [log.read(offset, 1, up_to=log.end_offset).bytes() for offset in range(log.end_offset)]
 
 
 def test_an_unfinished_truncation_leaves_a_prefix_of_the_old_log() -> None:
@@ -110,7 +110,7 @@ def test_an_append_that_overtakes_the_thread_never_meets_old_batches() -> None:
         assert batches(served.after_power_loss(end)) in (new, new[:-1])
 
 
-def test_a_log_start_that_has_shown_survives() -> None:
+def test_a_visible_log_start_survives_a_power_loss() -> None:
     for seed in range(100):
         served = ServedLog(seed)
         log, rng = served.log, served.rng

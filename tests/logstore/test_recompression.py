@@ -72,14 +72,14 @@ def test_a_batch_with_the_right_codec_is_stored_as_it_is(open_log: OpenLog, want
     assert stored(log) == given_batch
 
 
-def test_producer_keeps_what_the_producer_chose(open_log: OpenLog) -> None:
+def test_the_type_producer_keeps_each_codec(open_log: OpenLog) -> None:
     log = open_log()
     for kind in Compression:
         log.append_as_leader(batch(compression=kind), 0, NOW_MS)
     assert [header.compression for _, header in headers(stored(log))] == list(Compression)
 
 
-def test_a_leader_stamps_what_it_compressed(open_log: OpenLog) -> None:
+def test_a_leader_stamps_the_recompressed_batch(open_log: OpenLog) -> None:
     log = open_log(compression_type="zstd", message_timestamp_type="LogAppendTime")
     log.append_as_leader(batch(b"v" * 500), 4, NOW_MS)
     appended = log.append_as_leader(batch(b"v" * 500, compression=Compression.GZIP), 4, NOW_MS + 1)
@@ -102,7 +102,7 @@ def test_a_repeated_batch_is_known_by_its_sequence(open_log: OpenLog) -> None:
     assert log.append_as_leader(given_batch, 0, NOW_MS) == structs.replace(first, duplicate=True)
 
 
-def test_what_coordinators_write_stays_as_it_is(open_log: OpenLog) -> None:
+def test_a_coordinators_batch_is_not_recompressed(open_log: OpenLog) -> None:
     log = open_log(compression_type="gzip")
     log.append_as_leader(batch(), 0, NOW_MS, origin=Origin.COORDINATOR)
     assert read_header(stored(log)).compression is Compression.NONE
@@ -112,7 +112,9 @@ def test_what_coordinators_write_stays_as_it_is(open_log: OpenLog) -> None:
     ("limit", "code"),
     [("max_message_bytes", ErrorCode.MESSAGE_TOO_LARGE), ("segment_bytes", ErrorCode.RECORD_LIST_TOO_LARGE)],
 )
-def test_what_is_too_large_afterwards_is_refused(open_log: OpenLog, limit: str, code: ErrorCode) -> None:
+def test_a_batch_that_is_too_large_after_recompression_is_refused(
+    open_log: OpenLog, limit: str, code: ErrorCode
+) -> None:
     log = open_log(compression_type="uncompressed", **{limit: 1000})
     small = batch(b"v" * 1000, compression=Compression.GZIP)
     assert len(small) < 1000
@@ -122,7 +124,7 @@ def test_what_is_too_large_afterwards_is_refused(open_log: OpenLog, limit: str, 
     assert (log.end_offset, log.size) == (0, 0)
 
 
-def test_what_does_not_decompress_is_refused(open_log: OpenLog, do_all: DoAll) -> None:
+def test_a_batch_that_does_not_decompress_is_refused(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(compression_type="lz4")
     damaged = bytearray(batch())
     damaged[22] |= Compression.ZSTD  # uncompressed records marked as zstd
@@ -135,7 +137,7 @@ def test_what_does_not_decompress_is_refused(open_log: OpenLog, do_all: DoAll) -
     assert (log.end_offset, log.size) == (0, 0)
 
 
-def test_a_small_batch_that_unpacks_to_much_is_left_to_steps() -> None:
+def test_a_small_batch_with_large_content_is_prepared_in_steps() -> None:
     packed = build_batch([(NOW_MS, b"k", bytes(1 << 20))], compression=Compression.ZSTD)
     for configs in ({"compression_type": "gzip"}, {"cleanup_policy": "compact"}):
         prepared = prepare_at_once(packed, read_header(packed), LogConfig(**configs), NOW_MS)

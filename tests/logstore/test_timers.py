@@ -31,9 +31,9 @@ def test_each_key_is_due_once_and_at_its_time(steps: list[tuple[str, int, int]])
             model.pop(key, None)
         else:
             now += amount
-            due = sorted(each for each, at in model.items() if at <= now)
+            due = sorted(known for known, at in model.items() if at <= now)
             assert sorted(timers.due(now)) == due
-            model = {each: at for each, at in model.items() if at > now}
+            model = {known: at for known, at in model.items() if at > now}
         assert len(timers) == len(model)
         assert timers.earliest <= min(model.values(), default=float("inf"))
 

@@ -31,7 +31,7 @@ def oversized(kind: Compression = Compression.ZSTD) -> bytes:
 
 
 def malformed() -> bytes:
-    """A valid record of the key `kept`, a record that is cut off, and a right checksum."""
+    """A valid record of the key `kept`, an incomplete record, and a right checksum."""
     batch = bytearray(build_batch([(NOW_MS + 10, b"kept", b"new"), (NOW_MS + 10, b"hidden", b"v")]))[:-2]
     struct.pack_into(">i", batch, 8, len(batch) - 12)
     struct.pack_into(">I", batch, 17, crc32c(batch[21:]))
@@ -115,6 +115,6 @@ def test_a_log_is_compacted_around_a_stored_batch_that_cannot_be_decoded(
         if data[BATCH_OVERHEAD:] == undecodable()[BATCH_OVERHEAD:]:
             found.append("whole")
         else:
-            found += [(each.key, each.value) for at, _ in headers(data) for each in records(data, at)]
+            found += [(record.key, record.value) for at, _ in headers(data) for record in records(data, at)]
     # The tombstone outlives its retention, since the batch before it still has the key.
     assert found[:4] == [(b"kept", b"old"), "whole", (b"hidden", None), (b"replaced", b"2")]

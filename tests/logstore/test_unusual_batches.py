@@ -67,7 +67,7 @@ def test_compaction_survives_timestamps_that_overflow(delta: int) -> None:
     stamp_max_timestamp(batch, 0, read_header(batch), NOW_MS)
     log = closed_log(batch)
     run(cleaning(log))
-    assert [(each.offset, each.value) for each in records(batches_of(log)[0])] == [(1, None)]
+    assert [(batch.offset, batch.value) for batch in records(batches_of(log)[0])] == [(1, None)]
 
 
 @pytest.mark.parametrize("work", [cleaning, searching])

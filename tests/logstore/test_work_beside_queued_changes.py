@@ -70,9 +70,9 @@ def copy_from(source: Log, repair) -> None:
 def without_new_segments(steps, storage: MemoryStorage):
     """Pass the steps on, and check that only their work for a thread creates a segment."""
     while True:
-        names = {each for each in storage.list("t-0") if each.endswith(".log")}
+        names = {name for name in storage.list("t-0") if name.endswith(".log")}
         step = next(steps, steps)
-        assert {each for each in storage.list("t-0") if each.endswith(".log")} == names
+        assert {name for name in storage.list("t-0") if name.endswith(".log")} == names
         if step is steps:
             return
         yield step

@@ -141,7 +141,7 @@ BUGS = {
         "not self._content.segments.has_deleted(segment)",
         "True",
         "logstore/compaction/test_compaction.py",
-        "test_a_cleaning_continues_with_what_retention_leaves[2-100]",
+        "test_a_cleaning_continues_after_retention_deletes_segments[2-100]",
     ),
     "all-protocols-count": PlantedEdit(
         "coordinator.group.classic.group:ClassicGroup.least_size_with",
@@ -156,7 +156,7 @@ BUGS = {
         "now_ms, AT_ONCE",
         "now_ms, MAX_DECOMPRESSED_BYTES",
         "logstore/test_recompression.py",
-        "test_a_small_batch_that_unpacks_to_much_is_left_to_steps",
+        "test_a_small_batch_with_large_content_is_prepared_in_steps",
     ),
     "clients-take-all-files": PlantedEdit(
         "kraft.server.system.open_files:_limit_for_clients",
@@ -306,7 +306,7 @@ BUGS = {
         "self._resolve_epoch_conflict(header, segment, position)",
         "False",
         "logstore/recovery/test_rot_at_start.py",
-        "test_epochs_that_changed_beside_the_log_are_found_out_from_its_batches[True-config0]",
+        "test_a_corrupt_epoch_checkpoint_is_corrected_from_the_batches[True-config0]",
     ),
     "copy-of-a-broker-is-answered": PlantedEdit(
         "kraft.server.broker.cluster.broker_links:BrokerLinks.check_registered",
@@ -350,7 +350,7 @@ BUGS = {
         "min(config.segment_jitter_ms, limit)",
         "config.segment_jitter_ms",
         "logstore/test_log_append.py",
-        "test_jitter_larger_than_the_time_of_a_segment_leaves_more_than_one_batch_in_most",
+        "test_jitter_above_segment_ms_does_not_roll_at_each_batch",
     ),
     "second-batch-overtakes": PlantedEdit(
         "logstore.producers.verification:Verifications.overtakes",

@@ -104,7 +104,7 @@ def test_min_insync_replicas_changes_before_the_isr_that_it_explains(make_bench:
         bench.produce(1)
 
 
-def test_a_newer_image_replaces_what_was_not_done_yet(many: Any) -> None:
+def test_a_newer_image_replaces_a_pending_change(many: Any) -> None:
     many.fetch(2, 1)
     many.fetch(3, 1)
     many.fence(1)
@@ -118,7 +118,7 @@ def test_a_newer_image_replaces_what_was_not_done_yet(many: Any) -> None:
     assert all(isinstance(partition.role, LeaderRole) for partition in many.brokers[3].replicas)
 
 
-def test_a_deleted_topic_is_gone_before_its_turn(many: Any, refused: Refused) -> None:
+def test_a_deleted_topic_is_unknown_before_its_pending_change_is_applied(many: Any, refused: Refused) -> None:
     many.delete_topic()
     begin(many, 1)
     assert refused(many.produce, 1) is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -162,7 +162,7 @@ def test_a_topic_that_is_deleted_while_its_logs_are_opened_leaves_nothing(make_b
     assert len([call for call in journal if call.startswith("delete")]) == OPENED_TOGETHER
 
 
-def test_a_role_that_changes_while_the_log_is_opened_is_the_later_one(make_bench: Make) -> None:
+def test_a_log_that_is_being_opened_gets_the_latest_role(make_bench: Make) -> None:
     bench = make_bench()
     bench.create((1, 2, 3), is_applied=False)
     begin(bench, 1)

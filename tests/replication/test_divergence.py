@@ -31,7 +31,7 @@ def all_in_sync(bench: Any, leader: int) -> None:
     assert len(bench.state().isr) == len(bench.brokers)
 
 
-def test_a_follower_keeps_what_lies_above_its_high_watermark(make_bench: Callable[..., Any]) -> None:
+def test_a_follower_keeps_the_records_above_its_high_watermark(make_bench: Callable[..., Any]) -> None:
     """KIP-101: 2 has an acknowledged record above its own high watermark, restarts, and then leads.
     Had it truncated to its high watermark, the record would be gone."""
     bench = make_bench(2)
@@ -119,7 +119,7 @@ def test_an_epoch_that_the_leader_lacks_is_looked_up_step_by_step(make_bench: Ca
         (EpochEnd(0, 1), 0),
     ],
 )
-def test_what_is_kept_for_each_reply(bench: Any, reply: EpochEnd, kept: int) -> None:
+def test_the_truncation_offset_for_each_diverging_epoch(bench: Any, reply: EpochEnd, kept: int) -> None:
     """The log has epoch 1 up to 2 and epoch 2 up to 6.
 
     For a shared epoch, the lower end applies. For an epoch that the follower lacks, the end of its previous
@@ -193,7 +193,7 @@ def test_the_log_start_follows_the_leaders(bench: Any) -> None:
     assert bench.partition(3).log.start_offset == 2
 
 
-def test_a_reply_from_the_leader_before_is_ignored(bench: Any) -> None:
+def test_a_reply_from_the_previous_leader_is_ignored(bench: Any) -> None:
     bench.produce(1, b"a")
     exchange = bench.ask(3, 1)
     bench.fence(1)
@@ -202,7 +202,7 @@ def test_a_reply_from_the_leader_before_is_ignored(bench: Any) -> None:
     assert bench.log_of(3) == []
 
 
-def test_a_reply_to_what_was_asked_in_an_older_epoch_is_ignored(bench: Any) -> None:
+def test_a_reply_to_a_fetch_of_an_older_epoch_is_ignored(bench: Any) -> None:
     """The same leader has a newer epoch, so the follower ignores the reply and fetches again."""
     fail_over(bench, 1)
     all_in_sync(bench, 1)

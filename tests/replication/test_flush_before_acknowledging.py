@@ -42,7 +42,7 @@ def test_a_follower_acknowledges_only_synced_records(durable: Any) -> None:
     assert waiter.outcomes == [ErrorCode.NONE]
 
 
-def test_a_sync_covers_what_was_there_when_it_began(durable: Any) -> None:
+def test_a_sync_acknowledges_only_the_records_from_before_its_start(durable: Any) -> None:
     partition = durable.partition(1)
     durable.produce(1, b"a")
     end = partition.log.end_offset
@@ -56,7 +56,7 @@ def test_a_sync_covers_what_was_there_when_it_began(durable: Any) -> None:
     assert partition.durable_end() == 2
 
 
-def test_a_lost_connection_does_not_acknowledge_what_is_not_synced(durable: Any) -> None:
+def test_a_new_connection_does_not_acknowledge_unsynced_records(durable: Any) -> None:
     durable.produce(1)
     durable.fetch(2, 1)
     durable.lose_connection(2, 1)
@@ -65,7 +65,7 @@ def test_a_lost_connection_does_not_acknowledge_what_is_not_synced(durable: Any)
     assert durable.fetch(2, 1).request.changed[0].offset == 1
 
 
-def test_a_new_leader_epoch_does_not_acknowledge_what_is_not_synced(make_bench: Callable[..., Any]) -> None:
+def test_a_new_leader_epoch_does_not_acknowledge_unsynced_records(make_bench: Callable[..., Any]) -> None:
     """Under a new leader, the follower must still not acknowledge unsynced records."""
     bench = make_bench(3)
     bench.create((1, 2, 3), flush_messages=1)
@@ -83,7 +83,7 @@ def test_a_new_leader_epoch_does_not_acknowledge_what_is_not_synced(make_bench: 
     assert bench.fetch(3, 2).request.changed[0].offset == 1
 
 
-def test_a_new_leader_syncs_what_it_has_not_synced(durable: Any) -> None:
+def test_a_new_leader_syncs_its_unsynced_records(durable: Any) -> None:
     """No further write may come, so the pending sync must not depend on a write."""
     durable.produce(1)
     durable.fetch(2, 1)
@@ -102,7 +102,7 @@ def test_a_new_leader_syncs_what_it_has_not_synced(durable: Any) -> None:
     assert durable.partition(2).high_watermark == 1
 
 
-def test_a_process_that_was_killed_syncs_what_it_finds_before_it_claims_it(durable: Any) -> None:
+def test_a_replica_syncs_its_log_after_a_kill_before_it_acknowledges(durable: Any) -> None:
     durable.produce(1)
     durable.fetch(2, 1)
     durable.restart(2)
@@ -112,7 +112,7 @@ def test_a_process_that_was_killed_syncs_what_it_finds_before_it_claims_it(durab
     assert durable.fetch(2, 1).request.changed[0].offset == 1
 
 
-def test_settings_that_begin_to_ask_for_syncs_ask_at_once(make_bench: Callable[..., Any]) -> None:
+def test_a_new_sync_setting_requests_a_sync_at_once(make_bench: Callable[..., Any]) -> None:
     bench = make_bench(1)
     bench.create((1,))
     bench.produce(1)

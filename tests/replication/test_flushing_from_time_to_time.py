@@ -31,7 +31,7 @@ def test_by_default_no_sync_is_asked_for(make_bench: Callable[..., Any]) -> None
     assert not asked_for(bench, 1)
 
 
-def test_so_many_records_are_synced_together(make_bench: Callable[..., Any]) -> None:
+def test_a_sync_is_due_after_flush_messages_records(make_bench: Callable[..., Any]) -> None:
     bench = make_bench(2)
     bench.create((1, 2), flush_messages=3)
     bench.fetch(2, 1)
@@ -45,7 +45,7 @@ def test_so_many_records_are_synced_together(make_bench: Callable[..., Any]) -> 
     assert [by_follower for _, by_follower in asked] == [False, False, True, False, False, True, False]
 
 
-def test_what_was_synced_for_another_reason_does_not_count(make_bench: Callable[..., Any]) -> None:
+def test_records_of_another_sync_do_not_count_for_flush_messages(make_bench: Callable[..., Any]) -> None:
     bench = make_bench(1)
     bench.create((1,), flush_messages=3)
     bench.produce(1, b"a", b"b")
@@ -56,7 +56,7 @@ def test_what_was_synced_for_another_reason_does_not_count(make_bench: Callable[
     assert asked_for(bench, 1)
 
 
-def test_what_is_appended_in_the_place_of_what_was_truncated_counts(make_bench: Callable[..., Any]) -> None:
+def test_records_appended_after_a_truncation_count_for_flush_messages(make_bench: Callable[..., Any]) -> None:
     bench = make_bench(1)
     bench.create((1,), flush_messages=3)
     bench.produce(1, b"a", b"b", b"c")
@@ -68,7 +68,7 @@ def test_what_is_appended_in_the_place_of_what_was_truncated_counts(make_bench: 
     assert asked_for(bench, 1)
 
 
-def test_nothing_stays_unsynced_for_long(make_bench: Callable[..., Any]) -> None:
+def test_a_sync_is_due_after_flush_ms(make_bench: Callable[..., Any]) -> None:
     bench = make_bench(1)
     bench.create((1,), flush_ms=1000)
     partition = bench.partition(1)

@@ -168,7 +168,7 @@ def test_a_follower_at_the_previous_log_end_is_caught_up(bench: Any) -> None:
     assert isinstance(bench.leader(1).isr, CommittedIsr)
 
 
-def test_an_idle_follower_is_in_sync_until_there_is_something_it_lacks(bench: Any) -> None:
+def test_an_idle_follower_is_in_sync_until_it_lacks_a_record(bench: Any) -> None:
     bench.fetch(2, 1)
     bench.fetch(3, 1)
     bench.now += 1000.0
@@ -224,7 +224,7 @@ def test_a_lost_reply_leaves_the_maximal_isr(bench: Any) -> None:
         ErrorCode.NEW_LEADER_ELECTED,
     ],
 )
-def test_only_a_refusal_that_is_certain_takes_a_proposal_back(bench: Any, error: ErrorCode) -> None:
+def test_only_a_definite_refusal_withdraws_a_proposal(bench: Any, error: ErrorCode) -> None:
     out_of_sync(bench)
     bench.fetch(3, 1)
     ((partition, change),) = bench.proposals(1)
@@ -414,7 +414,7 @@ def test_min_insync_replicas_is_raised_in_the_same_step_in_which_a_member_leaves
     assert bench.partition(1).high_watermark == 0
 
 
-def test_a_smaller_isr_counts_once_the_metadata_tells_of_it(make_bench: Callable[..., Any]) -> None:
+def test_a_shrunk_isr_takes_effect_only_through_the_metadata(make_bench: Callable[..., Any]) -> None:
     """KIP-966: min.insync.replicas was raised, so the lagging replica stays
     eligible. The leader sees the shrink first, and under the old setting would commit without that replica.
     """
@@ -432,7 +432,7 @@ def test_a_smaller_isr_counts_once_the_metadata_tells_of_it(make_bench: Callable
     assert members(bench) == {1}
 
 
-def test_an_isr_that_grows_to_what_was_enough_counts_once_the_metadata_tells_of_it(
+def test_growth_to_min_insync_replicas_takes_effect_only_through_the_metadata(
     make_bench: Callable[..., Any],
 ) -> None:
     """KIP-966: min.insync.replicas was raised, so the expanded ISR is still

@@ -76,7 +76,7 @@ def test_nothing_commits_under_min_insync_replicas(make_bench: Callable[..., Any
     assert waiter.outcomes == [ErrorCode.REQUEST_TIMED_OUT]
 
 
-def test_the_last_in_sync_replica_loses_its_tail_and_nothing_acknowledged_goes(
+def test_no_acknowledged_record_is_lost_with_the_tail_of_the_last_in_sync_replica(
     make_bench: Callable[..., Any],
 ) -> None:
     """KIP-966: 1 and 2 committed; 1 stays alone, takes more, and loses power. 2 is eligible."""
@@ -155,7 +155,7 @@ def test_a_new_leader_remembers_the_producers_of_the_old_one(bench: Any, refused
     assert bench.produce(2, b"3", producer_id=7, producer_epoch=0, base_sequence=3).first_offset == 3
 
 
-def test_truncation_forgets_what_a_producer_did_in_the_part_that_goes(bench: Any) -> None:
+def test_a_truncation_forgets_a_producers_truncated_batches(bench: Any) -> None:
     """After truncation a retry of a truncated batch is no duplicate; it is appended again."""
     bench.fetch(2, 1)
     bench.fetch(3, 1)
@@ -192,7 +192,7 @@ def test_only_the_leader_serves_clients(bench: Any, refused: Refused) -> None:
     assert refused(follower.latest_offset, read_committed=False) is ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-def test_a_consumer_sees_what_is_committed_and_no_more(bench: Any, refused: Refused) -> None:
+def test_a_consumer_sees_only_committed_records(bench: Any, refused: Refused) -> None:
     leader = bench.partition(1)
     bench.produce(1, b"a")
     bench.fetch(2, 1, times=2)
@@ -231,7 +231,7 @@ def test_a_client_of_another_epoch_is_fenced(
         (2, ErrorCode.UNKNOWN_LEADER_EPOCH),
     ],
 )
-def test_a_follower_judges_the_epoch_first(
+def test_a_follower_checks_the_clients_epoch_before_the_role(
     bench: Any, refused: Refused, claimed: int, code: ErrorCode
 ) -> None:
     """A client with a newer epoch may have found the right broker, and must not return to an older leader."""

@@ -52,7 +52,7 @@ def test_deleting_up_to_the_high_watermark_keeps_uncommitted_records(replicated:
     assert [replicated.log_of(number) for number in (1, 2, 3)] == [[(3, 0)]] * 3
 
 
-def test_what_is_gone_already_is_no_error(replicated: Any) -> None:
+def test_deleting_records_that_are_already_deleted_is_no_error(replicated: Any) -> None:
     leader = replicated.partition(1)
     delete_records(leader, 2)
     assert delete_records(leader, 1) == 1
@@ -96,7 +96,7 @@ def test_a_fenced_follower_is_not_waited_for_and_catches_up_later(replicated: An
     assert starts(replicated) == [3, 3, 3]
 
 
-def test_a_follower_that_lacks_what_is_deleted_starts_where_the_leader_does(replicated: Any) -> None:
+def test_a_follower_behind_deleted_records_restarts_at_the_leaders_log_start(replicated: Any) -> None:
     replicated.fence(3)
     replicated.apply_metadata(1, 2)
     for _ in range(3):

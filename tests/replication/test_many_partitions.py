@@ -30,7 +30,7 @@ def test_a_request_asks_for_a_bounded_number_of_partitions_and_the_rest_follows(
     assert [len(bench.fetch(2, 1).request.dropped) for _ in range(3)] == [fetcher.MAX_CHANGES, 2, 0]
 
 
-def test_when_a_link_is_back_what_is_in_use_is_asked_for_first(make_bench: Callable[..., Any]) -> None:
+def test_active_partitions_are_fetched_first_after_a_reconnect(make_bench: Callable[..., Any]) -> None:
     bench = make_bench()
     bench.create(*[(1, 2, 3)] * 5)
     bench.produce(1, acks=1, index=4)

@@ -32,7 +32,7 @@ def test_a_move_syncs_the_new_copy_before_the_old_copy_goes() -> None:
 
 @pytest.mark.parametrize("copied", [0, 1])
 @pytest.mark.parametrize("is_killed", [False, True])
-def test_what_an_unclean_election_truncates_is_kept(copied: int, is_killed: bool) -> None:
+def test_records_that_an_unclean_election_truncates_are_set_aside(copied: int, is_killed: bool) -> None:
     """A kill takes the high watermark."""
     bench = Bench(2)
     bench.create((1, 2))
@@ -53,7 +53,7 @@ def test_what_an_unclean_election_truncates_is_kept(copied: int, is_killed: bool
     assert (bench.brokers[1].kept, bench.partition(1).log.end_offset) == ([range(copied, copied + 2)], copied)
 
 
-def test_an_uncommitted_end_is_not_kept(bench: Bench) -> None:
+def test_an_uncommitted_end_is_not_set_aside(bench: Bench) -> None:
     bench.produce(1, acks=1)
     bench.fence(1)
     bench.apply_metadata()

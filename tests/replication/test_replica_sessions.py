@@ -39,7 +39,7 @@ def many(make_bench: Callable[..., Any]) -> Any:
     return bench
 
 
-def test_the_first_request_lists_all_and_the_next_ones_what_changed(many: Any) -> None:
+def test_the_first_fetch_lists_all_partitions_and_later_fetches_the_changes(many: Any) -> None:
     assert asked(many.fetch(2, 1)) == list(range(10))
     assert asked(many.fetch(2, 1)) == []
     many.produce(1, index=4)
@@ -170,7 +170,7 @@ def test_requests_out_of_turn_are_refused(many: Any, refused: Refused) -> None:
     assert asked(many.fetch(2, 1)) == []
 
 
-def test_a_late_request_of_the_session_before_acknowledges_nothing(many: Any, refused: Refused) -> None:
+def test_a_late_request_of_the_previous_session_acknowledges_nothing(many: Any, refused: Refused) -> None:
     many.fetch(2, 1)
     many.produce(1)
     many.fetch(2, 1)
@@ -240,7 +240,7 @@ def test_appends_wake_a_session_that_waits(many: Any) -> None:
     assert woken
 
 
-def test_a_refused_partition_is_asked_for_again_later_and_later(bench: Any) -> None:
+def test_a_refused_partition_is_retried_with_a_growing_backoff(bench: Any) -> None:
     """Broker 3 knows a newer leader epoch than broker 1.
 
     Nothing is lost: broker 3 retries after a backoff.
@@ -340,7 +340,7 @@ def test_a_short_read_gives_no_partition_the_records_of_another(many: Any) -> No
     assert [many.log_of(2, index) for index in range(3)] == [[], [], []]
 
 
-def test_a_request_travels_as_it_is(many: Any) -> None:
+def test_a_fetch_survives_its_encoding(many: Any) -> None:
     request = many.ask(2, 1).request
     assert fetch_from_wire(fetch_to_wire(request)) == request
 

@@ -52,7 +52,7 @@ def test_brokers_without_a_replica_have_none(make_bench: Callable[..., Any], ref
     assert refused(elsewhere.find, "nowhere", 0) is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def test_what_changed_is_counted(make_bench: Callable[..., Any]) -> None:
+def test_changed_replicas_are_counted(make_bench: Callable[..., Any]) -> None:
     bench = make_bench()
     bench.create((1, 2, 3), (2, 1, 3), is_applied=False)
     assert bench.brokers[1].replicas.apply(bench.image, bench.now) == {"lead": 1, "follow": 1}
@@ -94,7 +94,7 @@ def test_a_deleted_topic_loses_its_logs_and_fails_its_waiting_requests(bench: An
     assert bench.brokers[1].replicas.outbox.isr_changes == {}
 
 
-def test_a_topic_that_is_created_anew_under_its_name_is_another(bench: Any) -> None:
+def test_a_topic_that_is_created_again_gets_new_replicas(bench: Any) -> None:
     bench.produce(1, b"old")
     bench.fetch(2, 1, times=2)
     old = bench.partition(1).key
@@ -129,7 +129,7 @@ def test_a_replica_that_moved_to_another_broker_goes(bench: Any) -> None:
     assert list(bench.leader(1).followers) == [2]
 
 
-def test_a_new_replica_keeps_what_is_known_of_the_others(make_bench: Callable[..., Any]) -> None:
+def test_a_new_replica_leaves_the_progress_of_other_followers_alone(make_bench: Callable[..., Any]) -> None:
     bench = make_bench()
     bench.create((1, 2))
     bench.fetch(2, 1)
@@ -170,7 +170,7 @@ def test_another_topics_settings_change_nothing(bench: Any) -> None:
     assert bench.partition(1).settings == settings
 
 
-def test_lowering_min_insync_replicas_releases_what_waited(make_bench: Callable[..., Any]) -> None:
+def test_lowering_min_insync_replicas_releases_the_waiting_requests(make_bench: Callable[..., Any]) -> None:
     """Records held back only by min.insync.replicas commit as soon as it is lowered."""
     bench = make_bench()
     bench.create((1, 2), min_insync_replicas=2)
@@ -205,7 +205,7 @@ def test_following_another_leader_leaves_the_first(bench: Any) -> None:
     assert [fetcher.leader_id for fetcher in bench.brokers[3].notified_fetchers[-2:]] == [1, 2]
 
 
-def test_led_are_those_that_this_broker_leads(make_bench: Callable[..., Any]) -> None:
+def test_led_lists_the_replicas_that_this_broker_leads(make_bench: Callable[..., Any]) -> None:
     bench = make_bench()
     bench.create((1, 2), (2, 1))
     assert [partition.index for partition in bench.brokers[1].replicas.led()] == [0]

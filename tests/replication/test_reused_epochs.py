@@ -52,7 +52,9 @@ def replica_of(batches: str, broker: int) -> LocalReplica:
         ("0a 1b", "0a 1!", 2, False),
     ],
 )
-def test_comparison(leader_log: str, follower_log: str, kept: int, asks_again: bool) -> None:
+def test_a_comparison_truncates_the_batches_of_a_reused_epoch(
+    leader_log: str, follower_log: str, kept: int, asks_again: bool
+) -> None:
     leader, follower = replica_of(leader_log, 1), replica_of(follower_log, 2)
     for replica in (leader, follower):
         replica.update(LED_BY_1, lambda _: 0, 0.0)

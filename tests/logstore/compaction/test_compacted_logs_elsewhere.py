@@ -30,7 +30,7 @@ def clean(log: Log, do_all: DoAll) -> None:
 
 
 def copy(leader: Log, follower: Log, size: int = 150) -> None:
-    """Fetch as a follower does, until there is no more."""
+    """Fetch as a follower does, up to the leader's log end."""
     while follower.end_offset < leader.end_offset:
         part = leader.read(follower.end_offset, size, up_to=leader.end_offset)
         assert part.size, f"nothing behind {follower.end_offset} of {leader.end_offset}"
@@ -48,7 +48,7 @@ def batches(log: Log) -> list[BatchHeader]:
 
 
 @pytest.fixture
-def elsewhere(memory: MemoryStorage) -> Callable[..., Log]:
+def open_follower(memory: MemoryStorage) -> Callable[..., Log]:
     """Opens a follower's log."""
 
     def open_it(config: LogConfig = CONFIG, **options: int) -> Log:
@@ -58,8 +58,8 @@ def elsewhere(memory: MemoryStorage) -> Callable[..., Log]:
 
 
 @pytest.mark.parametrize("policy", ["compact", "delete"])
-def test_a_new_follower_copies_what_is_left(
-    open_log: OpenLog, elsewhere: Callable[..., Log], do_all: DoAll, policy: str
+def test_a_new_follower_copies_the_remaining_batches(
+    open_log: OpenLog, open_follower: Callable[..., Log], do_all: DoAll, policy: str
 ) -> None:
     """The gaps remain even after the cleanup policy changes."""
     leader = open_log(config=CONFIG)
@@ -81,23 +81,23 @@ def test_a_new_follower_copies_what_is_left(
         put(leader, b"more")
     clean(leader, do_all)
     config = LogConfig(cleanup_policy=policy, segment_bytes=220, index_interval_bytes=100)
-    follower = elsewhere(config)
+    follower = open_follower(config)
     copy(leader, follower)
     assert batches(follower) == batches(leader)
     assert len(batches(leader)) < 20
     assert follower.aborted_transactions(0, 38) == leader.aborted_transactions(0, 38) == [(8, 30)]
     for when in range(NOW_MS - 1, NOW_MS + 40, 3):
         assert run(follower.offset_for_time(when, up_to=38)) == run(leader.offset_for_time(when, up_to=38))
-    after = elsewhere(config)
+    after = open_follower(config)
     assert (batches(after), after.recovered, after.end_offset) == (batches(leader), None, 38)
     clean(follower, do_all)
     assert follower.end_offset == leader.end_offset
 
 
 def test_a_follower_compacts_by_itself_and_continues(
-    open_log: OpenLog, elsewhere: Callable[..., Log], do_all: DoAll
+    open_log: OpenLog, open_follower: Callable[..., Log], do_all: DoAll
 ) -> None:
-    leader, follower = open_log(config=CONFIG), elsewhere()
+    leader, follower = open_log(config=CONFIG), open_follower()
     for number in range(40):
         put(leader, b"k%d" % (number % 4))
         if number % 7 == 0:
@@ -112,7 +112,7 @@ def test_a_follower_compacts_by_itself_and_continues(
     assert batches(follower)[-4:] == batches(leader)[-4:]
 
 
-def test_a_cut_inside_a_gap_ends_before_it(open_log: OpenLog, do_all: DoAll) -> None:
+def test_a_truncation_inside_a_gap_ends_before_the_gap(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     for number in range(12):
         put(log, b"k%d" % (number % 3), epoch=1 + number // 5)
@@ -127,8 +127,8 @@ def test_a_cut_inside_a_gap_ends_before_it(open_log: OpenLog, do_all: DoAll) -> 
     assert [header.base_offset for header in batches(after)] == [2, 3]
 
 
-def test_an_epoch_whose_first_records_are_gone_begins_where_the_one_before_ended(
-    open_log: OpenLog, elsewhere: Callable[..., Log], memory: MemoryStorage, do_all: DoAll
+def test_an_epoch_without_its_first_records_begins_at_the_end_of_the_previous_epoch(
+    open_log: OpenLog, open_follower: Callable[..., Log], memory: MemoryStorage, do_all: DoAll
 ) -> None:
     """A replica that diverged within the gap must not be told that its log matches."""
     leader = open_log(config=CONFIG)
@@ -137,13 +137,13 @@ def test_an_epoch_whose_first_records_are_gone_begins_where_the_one_before_ended
             put(leader, b"k%d" % (number % 3), epoch)
     clean(leader, do_all)
     assert [header.base_offset for header in batches(leader)][:3] == [2, 5, 8]
-    assert leader.end_offset_for_epoch(4) == (4, 3), "this one knows, it has seen all of them"
-    follower = elsewhere()
+    assert leader.end_offset_for_epoch(4) == (4, 3), "the leader has seen all batches"
+    follower = open_follower()
     copy(leader, follower)
     assert follower.end_offset_for_epoch(4) == (4, 3)
     memory.remove("/data/follower-0/leader-epoch-checkpoint")
-    assert elsewhere(clean=False).end_offset_for_epoch(4) == (4, 3)
-    assert elsewhere(recovery_point=15).end_offset_for_epoch(4) == (4, 3)
+    assert open_follower(clean=False).end_offset_for_epoch(4) == (4, 3)
+    assert open_follower(recovery_point=15).end_offset_for_epoch(4) == (4, 3)
 
 
 def test_a_missing_end_of_a_segment_is_noticed_in_a_compacted_log_too(
@@ -160,9 +160,7 @@ def test_a_missing_end_of_a_segment_is_noticed_in_a_compacted_log_too(
     assert after.recovered is not None
 
 
-def test_a_swap_that_was_not_decided_is_undone(
-    open_log: OpenLog, memory: MemoryStorage, do_all: DoAll
-) -> None:
+def test_an_uncommitted_swap_is_undone(open_log: OpenLog, memory: MemoryStorage, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     for number in range(12):
         put(log, b"%d" % number)
@@ -174,9 +172,7 @@ def test_a_swap_that_was_not_decided_is_undone(
     assert not [name for name in memory.list("/data/t-0") if name.endswith((".swap", ".cleaned"))]
 
 
-def test_a_swap_that_was_decided_by_another_broker_is_finished(
-    open_log: OpenLog, memory: MemoryStorage
-) -> None:
+def test_a_committed_swap_without_its_indexes_is_finished(open_log: OpenLog, memory: MemoryStorage) -> None:
     """Indexes may be missing; all except the aborted transaction index are rebuilt."""
     log = open_log(config=CONFIG)
     for number in range(12):
@@ -191,16 +187,16 @@ def test_a_swap_that_was_decided_by_another_broker_is_finished(
 
 @pytest.mark.parametrize("keys", [1, 2, 3, 5])
 def test_every_replica_finds_the_epoch_starts_in_the_compacted_batches(
-    open_log: OpenLog, elsewhere: Callable[..., Log], memory: MemoryStorage, do_all: DoAll, keys: int
+    open_log: OpenLog, open_follower: Callable[..., Log], memory: MemoryStorage, do_all: DoAll, keys: int
 ) -> None:
-    leader, follower = open_log(config=CONFIG), elsewhere()
+    leader, follower = open_log(config=CONFIG), open_follower()
     epochs = [1, 1, 1, 1, 2, 4, 4, 4, 4, 4, 4, 5, 5, 6, 6, 6, 6, 6, 6, 6, 6]
     for number, epoch in enumerate(epochs):
         put(leader, b"k%d" % (number % keys), epoch)
     clean(leader, do_all)
     copy(leader, follower)
     memory.remove("/data/t-0/leader-epoch-checkpoint")
-    for log in (follower, elsewhere(), open_log(config=CONFIG)):
+    for log in (follower, open_follower(), open_log(config=CONFIG)):
         assert [log.epoch_at(offset) for offset in range(len(epochs))] == epochs
 
 

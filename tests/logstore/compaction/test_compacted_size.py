@@ -25,7 +25,7 @@ def put(log: Log, number: int, *, epoch: int = 0, **options: Any) -> None:
     log.append_as_leader(data, 1, NOW_MS, origin=Origin.COORDINATOR)
 
 
-def end(log: Log, kind: ControlType, *, epoch: int = 0) -> None:
+def end_transaction(log: Log, kind: ControlType, *, epoch: int = 0) -> None:
     marker = build_control_batch(
         kind, timestamp=NOW_MS, producer_id=PRODUCER, producer_epoch=epoch, coordinator_epoch=1
     )
@@ -38,21 +38,21 @@ def idempotent(log: Log, number: int) -> None:
 
 def commits(log: Log, number: int) -> None:
     put(log, number, base_sequence=number, transactional=True)
-    end(log, ControlType.COMMIT)
+    end_transaction(log, ControlType.COMMIT)
 
 
 def aborts(log: Log, number: int) -> None:
     put(log, number, base_sequence=number, transactional=True)
-    end(log, ControlType.ABORT)
+    end_transaction(log, ControlType.ABORT)
 
 
 def commits_with_new_epochs(log: Log, number: int) -> None:
     put(log, number, epoch=number, base_sequence=0, transactional=True)
-    end(log, ControlType.COMMIT, epoch=number + 1)
+    end_transaction(log, ControlType.COMMIT, epoch=number + 1)
 
 
 def commits_nothing(log: Log, _: int) -> None:
-    end(log, ControlType.COMMIT)
+    end_transaction(log, ControlType.COMMIT)
 
 
 def clean(log: Log) -> None:
@@ -102,11 +102,11 @@ def test_a_sequence_survives_the_truncation_of_a_later_epoch(
     put(log, 0, base_sequence=0)
     while log.segment_count == 1:
         log.append_as_leader(build_batch([(NOW_MS, b"k0", b"v")]), 1, NOW_MS)
-    cut = log.end_offset
-    end(log, ControlType.ABORT, epoch=1)
+    end_before_marker = log.end_offset
+    end_transaction(log, ControlType.ABORT, epoch=1)
     clean(log)
     remove_snapshots(memory)
-    log.truncate_to(cut)
+    log.truncate_to(end_before_marker)
     state = log.producers.get(PRODUCER)
     assert state is not None
     assert (state.epoch, state.last_sequence) == (0, 0)

@@ -62,7 +62,7 @@ def fill(log: Log, count: int = 12) -> None:
         put(log, (b"k%d" % (number % 3), b"%d" % number))
 
 
-def end(log: Log, producer_id: int, kind: ControlType, now: int = NOW_MS) -> None:
+def end_transaction(log: Log, producer_id: int, kind: ControlType, now: int = NOW_MS) -> None:
     marker = build_control_batch(
         kind, timestamp=now, producer_id=producer_id, producer_epoch=0, coordinator_epoch=1
     )
@@ -76,13 +76,14 @@ def sync(log: Log) -> None:
 
 
 def cleaning(log: Log, now: int = NOW_MS, **options: Any) -> LogSteps[None]:
-    """All closed segments are synced and committed."""
+    """Sync the log, and return the steps of a cleaning up to the last stable offset."""
     sync(log)
     stable = log.last_stable_offset(log.end_offset)
     return log.compaction.clean(stable, now, memory=options.pop("memory", MEMORY), **options)
 
 
 def stored(log: Log) -> list[tuple[BatchHeader, list[DecodedRecord]]]:
+    """The header and the records of each batch."""
     found = []
     offset = log.start_offset
     while offset < log.end_offset:
@@ -99,7 +100,7 @@ def offsets(log: Log) -> list[int]:
     return [record.offset for header, batch in stored(log) if not header.is_control for record in batch]
 
 
-def test_the_last_record_of_each_key_stays_where_it_was(open_log: OpenLog, do_all: DoAll) -> None:
+def test_the_last_record_of_each_key_keeps_its_offset(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     fill(log)
     assert log.segment_count == 4
@@ -114,9 +115,7 @@ def test_the_last_record_of_each_key_stays_where_it_was(open_log: OpenLog, do_al
     assert (offsets(log), log.segment_count) == ([9, 10, 11, 12, 13, 14], 4)
 
 
-def test_nothing_of_the_active_segment_or_past_what_is_committed_is_touched(
-    open_log: OpenLog, do_all: DoAll
-) -> None:
+def test_the_active_segment_and_uncommitted_records_are_not_cleaned(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     fill(log)
     sync(log)
@@ -153,7 +152,7 @@ def test_a_producer_is_known_after_its_last_batch_was_truncated(
     assert state.last_sequence == 1
 
 
-def test_an_open_transaction_holds_cleaning_up(open_log: OpenLog, do_all: DoAll) -> None:
+def test_a_cleaning_stops_at_an_open_transaction(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     fill(log, 6)
     put(log, (b"k0", b"open"), transactional=True, producer_id=7, producer_epoch=0, base_sequence=0)
@@ -162,7 +161,7 @@ def test_an_open_transaction_holds_cleaning_up(open_log: OpenLog, do_all: DoAll)
     assert log.compaction.cleaned_to == 6
 
 
-def test_a_cleaning_continues_where_memory_ended(open_log: OpenLog, do_all: DoAll) -> None:
+def test_the_next_cleaning_continues_where_the_key_map_was_full(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     fill(log)
     seen = []
@@ -184,7 +183,7 @@ def test_keys_are_bounded_by_memory() -> None:
     assert KeyOffsets(1, 0).add(b"a" * 10_000, 0), "one key always fits"
 
 
-def test_a_tombstone_stays_for_its_time(open_log: OpenLog, do_all: DoAll) -> None:
+def test_a_tombstone_stays_for_delete_retention_ms(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     put(log, (b"a", b"1"), (b"b", b"1"))
     put(log, (b"a", None))
@@ -227,7 +226,7 @@ def test_retention_of_a_tombstone_beyond_the_key_map_starts_when_its_predecessor
 
 
 @pytest.mark.parametrize("kind", Compression)
-def test_what_is_left_of_a_batch_keeps_its_compression_and_its_place(
+def test_a_shortened_batch_keeps_its_compression_and_its_offsets(
     kind: Compression, open_log: OpenLog, do_all: DoAll
 ) -> None:
     log = open_log(cleanup_policy="compact", segment_bytes=200_000)
@@ -251,7 +250,7 @@ def test_what_is_left_of_a_batch_keeps_its_compression_and_its_place(
     assert header.max_timestamp == NOW_MS + 2
 
 
-def test_the_time_that_the_broker_set_stays(open_log: OpenLog, do_all: DoAll) -> None:
+def test_a_shortened_batch_keeps_its_log_append_time(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=replace(CONFIG, message_timestamp_type="LogAppendTime"))
     log.append_as_leader(build_batch([(5, b"a", b"1"), (6, b"b", None)]), 1, NOW_MS)
     fill(log)
@@ -286,10 +285,10 @@ def test_a_producers_last_sequence_outlives_its_records(
     put(log, (b"x", b"next"), producer_id=5, producer_epoch=0, base_sequence=2)
     fill(log)
     do_all(cleaning(log))
-    assert stored(log)[0][0].producer_id == -1, "its last batch is another one now"
+    assert stored(log)[0][0].producer_id == -1, "the producer has a later batch now"
 
 
-def test_an_empty_batch_has_no_time(open_log: OpenLog, do_all: DoAll) -> None:
+def test_a_search_by_time_ignores_an_empty_batch(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     put(log, (b"k0", b"p"), now=NOW_MS + 1000, producer_id=5, producer_epoch=0, base_sequence=0)
     fill(log)
@@ -305,7 +304,7 @@ def test_an_empty_batch_has_no_time(open_log: OpenLog, do_all: DoAll) -> None:
 
 def write_aborted(log: Log, value: bytes = b"aborted", sequence: int = 0) -> None:
     put(log, (b"k0", value), transactional=True, producer_id=9, producer_epoch=0, base_sequence=sequence)
-    end(log, 9, ControlType.ABORT)
+    end_transaction(log, 9, ControlType.ABORT)
 
 
 def forget_producer(log: Log) -> None:
@@ -313,7 +312,7 @@ def forget_producer(log: Log) -> None:
     log.expire_producers(NOW_MS + 10)
 
 
-def test_aborted_records_go_and_their_marker_follows_them(open_log: OpenLog, do_all: DoAll) -> None:
+def test_aborted_records_are_removed_and_later_their_marker(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     put(log, (b"k0", b"0"))
     write_aborted(log)
@@ -332,16 +331,19 @@ def test_aborted_records_go_and_their_marker_follows_them(open_log: OpenLog, do_
     first = marker()
     assert first is not None
     assert not first.has_delete_horizon
-    now, seen = NOW_MS, []
+    now, horizons = NOW_MS, []
     for wait in (0, DAY - 1, 1):
         now += wait
         for _ in range(4):
             put(log, (b"y", b"o" * 40))
         do_all(cleaning(log, now))
         found = marker()
-        seen.append(None if found is None else found.base_timestamp if found.has_delete_horizon else 0)
+        if found is None:
+            horizons.append(None)
+        else:
+            horizons.append(found.base_timestamp if found.has_delete_horizon else 0)
         assert log.aborted_transactions(0, log.end_offset) == []
-    assert seen == [NOW_MS + DAY, NOW_MS + DAY, None]
+    assert horizons == [NOW_MS + DAY, NOW_MS + DAY, None]
 
 
 def test_an_aborted_record_that_stays_is_still_skipped(open_log: OpenLog, do_all: DoAll) -> None:
@@ -357,10 +359,10 @@ def test_an_aborted_record_that_stays_is_still_skipped(open_log: OpenLog, do_all
     assert open_log(config=CONFIG, clean=True).aborted_transactions(0, 12) == [(9, 0)]
 
 
-def test_a_commit_stays_while_one_of_its_records_does(open_log: OpenLog, do_all: DoAll) -> None:
+def test_a_commit_marker_stays_while_its_transaction_has_a_record(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     put(log, (b"k0", b"gone"), (b"t", b"stays"), **TRANSACTION)
-    end(log, 9, ControlType.COMMIT)
+    end_transaction(log, 9, ControlType.COMMIT)
     put(log, (b"x", b"another one's"))
     forget_producer(log)
     now = NOW_MS
@@ -379,7 +381,7 @@ def test_a_commit_stays_while_one_of_its_records_does(open_log: OpenLog, do_all:
     assert not any(header.is_control or header.is_transactional for header, _ in stored(log))
 
 
-def test_a_marker_that_tells_a_producers_epoch_stays_whole(open_log: OpenLog, do_all: DoAll) -> None:
+def test_the_marker_that_holds_a_producers_epoch_stays_whole(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     marker = build_control_batch(
         ControlType.ABORT, timestamp=NOW_MS, producer_id=9, producer_epoch=4, coordinator_epoch=1
@@ -394,7 +396,7 @@ def test_a_marker_that_tells_a_producers_epoch_stays_whole(open_log: OpenLog, do
     assert (header.is_control, header.producer_epoch, len(batch)) == (True, 4, 1)
 
 
-def test_an_empty_marker_of_another_broker_says_nothing(open_log: OpenLog, do_all: DoAll) -> None:
+def test_an_emptied_marker_from_kafka_ends_no_transaction(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     put(log, (b"a", b"1"), transactional=True, producer_id=9, producer_epoch=0, base_sequence=0)
     marker = build_control_batch(
@@ -406,13 +408,13 @@ def test_an_empty_marker_of_another_broker_says_nothing(open_log: OpenLog, do_al
     state = log.producers.get(9)
     assert state is not None
     assert (state.last_sequence, log.first_undecided()) == (0, 0)
-    end(log, 9, ControlType.COMMIT)
+    end_transaction(log, 9, ControlType.COMMIT)
     fill(log)
     do_all(cleaning(log))
     assert open_log(config=CONFIG).end_offset == log.end_offset
 
 
-def test_a_transaction_over_several_segments_is_one(open_log: OpenLog, do_all: DoAll) -> None:
+def test_an_aborted_transaction_is_removed_from_all_its_segments(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     for number in range(6):
         put(
@@ -424,7 +426,7 @@ def test_a_transaction_over_several_segments_is_one(open_log: OpenLog, do_all: D
             base_sequence=number,
         )
     put(log, (b"t0", b"committed"))
-    end(log, 9, ControlType.ABORT)
+    end_transaction(log, 9, ControlType.ABORT)
     fill(log)
     do_all(cleaning(log))
     assert [offset for offset in offsets(log) if offset < 8] == [6]
@@ -433,7 +435,7 @@ def test_a_transaction_over_several_segments_is_one(open_log: OpenLog, do_all: D
 # Compaction triggers and segment grouping.
 
 
-def test_when_a_log_is_due(open_log: OpenLog, do_all: DoAll) -> None:
+def test_a_log_is_due_above_its_min_cleanable_dirty_ratio(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     fill(log)
     cleanable = log.compaction.cleanable(12, NOW_MS)
@@ -445,7 +447,7 @@ def test_when_a_log_is_due(open_log: OpenLog, do_all: DoAll) -> None:
     cleanable = log.compaction.cleanable(15, NOW_MS)
     assert 0 < cleanable.ratio == cleanable.dirty / (cleanable.dirty + cleanable.clean) < 0.5
     assert not cleanable.is_due(LogConfig(min_cleanable_dirty_ratio=cleanable.ratio)), (
-        "the share has to be larger"
+        "the ratio must exceed the setting"
     )
     assert cleanable.is_due(LogConfig(min_cleanable_dirty_ratio=cleanable.ratio - 0.01))
 
@@ -482,18 +484,18 @@ def test_max_compaction_lag_makes_a_log_due(open_log: OpenLog, memory: MemorySto
     assert not log.compaction.cleanable(3, NOW_MS + 10_000).is_due(lazy)
 
 
-def test_a_mark_that_does_not_fit_the_log_starts_over(open_log: OpenLog) -> None:
+def test_a_cleaned_offset_outside_the_log_restarts_the_cleaning(open_log: OpenLog) -> None:
     log = open_log(config=CONFIG)
     fill(log)
-    for mark in (13, 10**9):
-        log.compaction.cleaned_to = mark
+    for outside in (13, 10**9):
+        log.compaction.cleaned_to = outside
         assert log.compaction.cleanable(12, NOW_MS).first_offset == 0
     log.request_start(5)
     log.compaction.cleaned_to = 4
     assert log.compaction.cleanable(12, NOW_MS).first_offset == 5
 
 
-def test_small_segments_become_one_of_the_allowed_size(open_log: OpenLog, do_all: DoAll) -> None:
+def test_small_segments_are_merged_up_to_segment_bytes(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     for number in range(40):
         put(log, (b"key %d" % (number % 20), b"%d" % number))
@@ -540,7 +542,7 @@ def test_a_compacted_topic_takes_no_record_without_a_key(open_log: OpenLog) -> N
 
 
 @pytest.mark.parametrize("delta", [0, 2, 6])
-def test_a_compacted_topic_takes_offsets_in_their_order_alone(open_log: OpenLog, delta: int) -> None:
+def test_a_compacted_topic_refuses_records_with_wrong_offset_deltas(open_log: OpenLog, delta: int) -> None:
     data = bytearray(build_batch([(NOW_MS, b"a", b"1"), (NOW_MS, b"b", b"2")]))
     at = len(data) - 7 + 1  # the offset delta of the second record: length, attributes and time before it
     assert data[at] == 2
@@ -555,7 +557,7 @@ def _with_crc(data: bytearray) -> bytes:
     return bytes(data)
 
 
-def test_keyless_records_from_before_the_policy_go(open_log: OpenLog, do_all: DoAll) -> None:
+def test_keyless_records_from_before_the_policy_are_removed(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(segment_bytes=220)
     log.append_as_leader(build_batch([(NOW_MS, None, b"v"), (NOW_MS, b"k", b"v")]), 1, NOW_MS)
     log.config = CONFIG
@@ -582,7 +584,7 @@ def test_a_damaged_batch_is_not_given_a_new_checksum(
 @pytest.mark.parametrize(
     "payload", [b"\x0e\x00\x00\x00\x02a\x02b", b"\xff" * 12, b"\x02", b"\x12" + b"\x00" * 9]
 )
-def test_records_that_do_not_add_up_are_refused(payload: bytes) -> None:
+def test_malformed_records_are_refused(payload: bytes) -> None:
     header = read_header(build_batch([(0, b"a", b"b")]))
     with pytest.raises(KafkaError) as refused:
         list(raw_records(header, payload))
@@ -617,7 +619,7 @@ def test_a_truncation_ends_a_cleaning(
     assert offsets(log) == [0, 1, 2, 3]
 
 
-def test_a_truncation_takes_the_mark_back(open_log: OpenLog, do_all: DoAll) -> None:
+def test_a_truncation_lowers_the_cleaned_offset(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     fill(log)
     do_all(cleaning(log))
@@ -632,7 +634,7 @@ def test_a_truncation_takes_the_mark_back(open_log: OpenLog, do_all: DoAll) -> N
 
 @pytest.mark.parametrize("chunk", [100, 10_000])
 @pytest.mark.parametrize("segments", [1, 2, 4])
-def test_a_cleaning_continues_with_what_retention_leaves(
+def test_a_cleaning_continues_after_retention_deletes_segments(
     open_log: OpenLog, memory: MemoryStorage, do_all: DoAll, segments: int, chunk: int
 ) -> None:
     """Retention deletes the first segments, and closes their files, after each possible step."""
@@ -663,7 +665,7 @@ def test_a_cleaning_continues_with_what_retention_leaves(
     assert deleted > after / 2
 
 
-def test_both_policies_apply(open_log: OpenLog, do_all: DoAll) -> None:
+def test_a_log_with_both_policies_is_compacted_and_expires(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(cleanup_policy="compact,delete", segment_bytes=220, retention_ms=DAY)
     fill(log)
     do_all(cleaning(log))
@@ -716,7 +718,7 @@ def test_a_full_disk_leaves_the_log_as_it_was(
     assert offsets(log) == [6, 7, 8, 9, 10, 11]
 
 
-# Power losses, everywhere.
+# A power loss or a kill at each file operation.
 
 
 def prepared(seed: int) -> tuple[PowerLossStorage, Log]:
@@ -724,7 +726,7 @@ def prepared(seed: int) -> tuple[PowerLossStorage, Log]:
     log = Log.open(storage, DIRECTORY, CONFIG, now_ms=NOW_MS)
     put(log, (b"p", b"1"), producer_id=5, producer_epoch=0, base_sequence=0)
     put(log, (b"k0", b"t"), transactional=True, producer_id=9, producer_epoch=0, base_sequence=0)
-    end(log, 9, ControlType.ABORT)
+    end_transaction(log, 9, ControlType.ABORT)
     fill(log, 20)
     put(log, (b"p", b"2"))
     sync(log)
@@ -732,6 +734,7 @@ def prepared(seed: int) -> tuple[PowerLossStorage, Log]:
 
 
 def table(log: Log) -> dict[bytes | None, tuple[int, bytes | None]]:
+    """The offset and the value of each key's last record outside transactions."""
     return {
         record.key: (record.offset, record.value)
         for header, batch in stored(log)
@@ -740,8 +743,8 @@ def table(log: Log) -> dict[bytes | None, tuple[int, bytes | None]]:
     }
 
 
-@pytest.mark.parametrize("power", [True, False])
-def test_a_stop_at_any_operation_loses_nothing(power: bool, do_all: DoAll) -> None:
+@pytest.mark.parametrize("loses_power", [True, False])
+def test_a_stop_at_any_operation_loses_nothing(loses_power: bool, do_all: DoAll) -> None:
     storage, log = prepared(0)
     expected = table(log)
     operations = 0
@@ -756,7 +759,7 @@ def test_a_stop_at_any_operation_loses_nothing(power: bool, do_all: DoAll) -> No
             done = True
         with contextlib.suppress(PowerLossError):
             work.close()
-        _restart_halfway(storage, power=power, operations=operations % 7)
+        _restart_halfway(storage, loses_power=loses_power, operations=operations % 7)
         after = Log.open(storage, DIRECTORY, CONFIG, now_ms=NOW_MS, recovery_point=recovery_point)
         assert after.recovered is None
         assert (after.start_offset, after.end_offset) == (0, log.end_offset)
@@ -771,9 +774,9 @@ def test_a_stop_at_any_operation_loses_nothing(power: bool, do_all: DoAll) -> No
     assert operations > 40
 
 
-def _restart_halfway(storage: PowerLossStorage, *, power: bool, operations: int) -> None:
+def _restart_halfway(storage: PowerLossStorage, *, loses_power: bool, operations: int) -> None:
     """Stop, and stop again while the log is being opened."""
-    stop = storage.crash if power else storage.kill
+    stop = storage.crash if loses_power else storage.kill
     stop()
     storage.lose_power_after(operations)
     with contextlib.suppress(PowerLossError):

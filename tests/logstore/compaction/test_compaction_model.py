@@ -69,7 +69,9 @@ def read_committed(log: Log, offset: int, up_to: int) -> Iterator[tuple[BatchHea
         found = log.read(offset, 500, up_to=up_to)
         if not found.size:
             return
-        aborted = sorted(log.aborted_transactions(offset, found.next_offset), key=lambda each: each[1])
+        aborted = sorted(
+            log.aborted_transactions(offset, found.next_offset), key=lambda transaction: transaction[1]
+        )
         skipped = set()
         data = found.bytes()
         for position, header in headers(data):
@@ -126,16 +128,18 @@ class CompactionModel(RuleBasedStateMachine):
 
     @property
     def stable(self) -> int:
-        """Only what is synced counts as committed, so that a power loss never takes committed records."""
+        """The last stable offset. Only synced records count as committed, so no power loss takes any."""
         return self.log.last_stable_offset(self.durable)
 
     def last_sequence(self, producer_id: int) -> int:
-        return max((each.producer[1] for each in self.written if each.producer[0] == producer_id), default=-1)
+        return max(
+            (batch.producer[1] for batch in self.written if batch.producer[0] == producer_id), default=-1
+        )
 
     def open_transaction(self, producer_id: int) -> bool:
-        for each in reversed(self.written):
-            if each.producer[0] == producer_id:
-                return each.ends is None
+        for batch in reversed(self.written):
+            if batch.producer[0] == producer_id:
+                return batch.ends is None
         return False
 
     # Writing.
@@ -256,7 +260,7 @@ class CompactionModel(RuleBasedStateMachine):
         for _, step in zip(range(steps), work, strict=False):
             if step is not None:
                 step()
-        self.cut(max(self.end - back, self.durable))
+        self.truncate(max(self.end - back, self.durable))
         try:
             for step in work:
                 if step is not None:
@@ -265,7 +269,7 @@ class CompactionModel(RuleBasedStateMachine):
             pass
         self.no_leftovers()
 
-    def cut(self, offset: int) -> None:
+    def truncate(self, offset: int) -> None:
         self.log.truncate_to(offset)
         self.forget_after(self.log.end_offset)
 
@@ -330,12 +334,12 @@ class CompactionModel(RuleBasedStateMachine):
         """Every committed record in the order of offsets."""
         aborted: set[int] = set()
         ended: dict[int, ControlType] = {}
-        for each in reversed(self.written):
-            if each.ends is not None:
-                ended[each.producer[0]] = each.ends
-            elif each.transactional and ended.get(each.producer[0]) is not ControlType.COMMIT:
-                aborted.add(each.base)
-        return [record for each in self.written if each.base not in aborted for record in each.records]
+        for batch in reversed(self.written):
+            if batch.ends is not None:
+                ended[batch.producer[0]] = batch.ends
+            elif batch.transactional and ended.get(batch.producer[0]) is not ControlType.COMMIT:
+                aborted.add(batch.base)
+        return [record for batch in self.written if batch.base not in aborted for record in batch.records]
 
     @invariant()
     def a_reader_from_the_start_sees_the_final_state(self) -> None:
@@ -355,7 +359,7 @@ class CompactionModel(RuleBasedStateMachine):
 
     @invariant()
     def every_record_is_where_it_was_written(self) -> None:
-        written = {record.offset: record for each in self.written for record in each.records}
+        written = {record.offset: record for batch in self.written for record in batch.records}
         found: set[int] = set()
         offset = before = 0
         while offset < self.log.end_offset:

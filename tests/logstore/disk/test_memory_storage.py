@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from functools import partial
 
 import pytest
 from hypothesis import given
@@ -67,7 +68,7 @@ def test_a_killed_process_loses_nothing() -> None:
         file.sync()
 
 
-def test_what_a_failed_sync_should_have_covered_is_never_durable() -> None:
+def test_bytes_of_a_failed_sync_may_be_lost_after_a_later_sync() -> None:
     lost = 0
     for seed in range(50):
         storage = MemoryStorage(random.Random(seed))
@@ -86,7 +87,7 @@ def test_what_a_failed_sync_should_have_covered_is_never_durable() -> None:
     assert lost
 
 
-def test_a_full_storage_takes_what_fits_and_no_more() -> None:
+def test_a_full_storage_writes_only_the_bytes_that_fit() -> None:
     storage = MemoryStorage(random.Random(0), capacity=10)
     file = storage.open("f", create=True)
     file.write_at(0, b"12345678")
@@ -108,9 +109,10 @@ def test_injected_write_failures_come_as_often_as_asked_for(act: str) -> None:
     other = storage.open("d.index", create=True)
     storage.fail_writes(2, path=".log")
     other.write_at(0, b"fine")
+    change = partial(file.write_at, 0, b"x" * 100) if act == "write" else partial(file.truncate, 0)
     for _ in range(2):
         with pytest.raises(StorageError):
-            file.write_at(0, b"x" * 100) if act == "write" else file.truncate(0)
+            change()
     file.write_at(0, b"fine")
     assert file.read_at(0, 4) == b"fine"
 
@@ -140,7 +142,7 @@ changes = st.one_of(
 
 
 @given(st.lists(changes, max_size=12), st.integers(0, 1000))
-def test_without_a_crash_it_is_a_file_and_after_one_it_has_what_was_synced(
+def test_a_file_follows_its_model_and_a_crash_keeps_the_synced_bytes(
     history: list[tuple[str, int, bytes]], seed: int
 ) -> None:
     storage = MemoryStorage(random.Random(seed))

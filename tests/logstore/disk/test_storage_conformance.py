@@ -25,7 +25,7 @@ def test_bytes_come_back_from_where_they_were_written(place: Place) -> None:
     file.close()
 
 
-def test_truncation_cuts_and_extends(place: Place) -> None:
+def test_truncate_shortens_and_extends_a_file(place: Place) -> None:
     storage, directory = place
     file = storage.open(f"{directory}/a", create=True)
     file.write_at(0, b"0123456789")
@@ -76,7 +76,7 @@ def test_a_rename_replaces(place: Place) -> None:
         storage.rename(f"{directory}/old", f"{directory}/other")
 
 
-def test_a_directory_is_renamed_with_all_that_is_in_it(place: Place) -> None:
+def test_a_directory_is_renamed_with_its_content(place: Place) -> None:
     storage, directory = place
     storage.make_directory(f"{directory}/d/e")
     storage.write_text_atomically(f"{directory}/d/e/f", "text")

@@ -13,7 +13,7 @@ from logstore.system import write_back
 from logstore.system.write_back import PIECE
 
 
-def test_what_was_appended_is_written_once_and_piece_by_piece(tmp_path: Path) -> None:
+def test_appended_bytes_are_written_back_once_and_in_pieces(tmp_path: Path) -> None:
     file = LocalStorage().open(f"{tmp_path}/log", create=True)
     file.write_at(0, b"x" * (3 * PIECE + 1))
     assert len(list(file.write_back())) == 3
@@ -25,7 +25,7 @@ def test_what_was_appended_is_written_once_and_piece_by_piece(tmp_path: Path) ->
     file.close()
 
 
-def test_a_file_that_has_no_such_parts_is_left_to_its_sync() -> None:
+def test_a_file_without_write_back_is_left_to_its_sync() -> None:
     reading, writing = os.pipe()
     os.write(writing, b"before")
     write_back.write_back(writing, 0)
@@ -37,7 +37,7 @@ def test_a_file_that_has_no_such_parts_is_left_to_its_sync() -> None:
         write_back.write_back(-1, 0)
 
 
-def test_a_disk_that_refuses_is_a_failure(tmp_path: Path) -> None:
+def test_a_failed_write_back_raises_a_storage_error(tmp_path: Path) -> None:
     file = LocalStorage().open(f"{tmp_path}/log", create=True)
     file.write_at(0, b"x" * (PIECE + 1))
     steps = file.write_back()

@@ -1,4 +1,4 @@
-"""A file that is absent without a record is damage. A stop during any change raises no alarm."""
+"""A missing file that the manifest lists is damage. A stop during any change is not taken for damage."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ either_policy = pytest.mark.parametrize("config", [LISTED, LISTED_COMPACTED], id
 
 
 def bases(log: Log) -> list[int]:
-    return [each.base_offset for each in log.view.segments]
+    return [segment.base_offset for segment in log.view.segments]
 
 
 def sync(log: Log) -> None:
@@ -54,7 +54,7 @@ def sync(log: Log) -> None:
 
 
 def stop(replica: Replica, how: str) -> Callable[[], Log]:
-    """Stop a replica; returns its start."""
+    """Stop a replica, and return the function that opens its log again."""
     if how == "clean":
         replica.close_cleanly()
     elif how == "killed after a sync":
@@ -65,23 +65,24 @@ def stop(replica: Replica, how: str) -> Callable[[], Log]:
 
 
 def losses(replica: Replica) -> list[tuple[list[str], int | None]]:
-    """Files with the size to which they are cut, or with None if they are removed."""
+    """Each way to lose data: some files, and their remaining size. None means that they are removed."""
     storage = replica.storage
     paths = [f"{DIRECTORY}/{name}" for name in storage.list(DIRECTORY)]
     found: list[tuple[list[str], int | None]] = [([path], size) for path in paths for size in (None, 0)]
     for path in replica.segments():
         found += [([path], at) for at, _ in list(headers(read_whole(storage, path) or b""))[-1:]]
-        found.append(([each for each in paths if each.startswith(path.removesuffix("log"))], None))
+        found.append(([name for name in paths if name.startswith(path.removesuffix("log"))], None))
     for kind in (".log", ".txn", ".snapshot", "index"):
-        found.append(([each for each in paths if kind in each.rpartition("/")[2]], None))
+        found.append(([name for name in paths if kind in name.rpartition("/")[2]], None))
     return [*found, (replica.segments()[:2], None), (replica.segments()[-2:], None)]
 
 
-def assert_says_nothing_wrong(log: Log, healthy: Log) -> None:
+def assert_serves_nothing_wrong(log: Log, healthy: Log) -> None:
+    """Check that each read either fails, or gives the healthy log's batch."""
     assert log.start_offset == healthy.start_offset
     for offset in range(log.start_offset, log.last_stable_offset(log.end_offset)):
         with contextlib.suppress(KafkaError):
-            got, expected = (each.read(offset, 1, up_to=log.end_offset) for each in (log, healthy))
+            got, expected = (source.read(offset, 1, up_to=log.end_offset) for source in (log, healthy))
             assert got.bytes() == expected.bytes()
             header = next(headers(got.bytes()))[1]
             if header.is_transactional and not header.is_control:
@@ -98,9 +99,12 @@ def test_no_lost_file_goes_unnoticed(do_all: DoAll, config: LogConfig, how: str)
             break
         paths, size = losses(harmed)[number]
         for path in paths:
-            harmed.storage.remove(path) if size is None else harmed.storage.open(path).truncate(size)
+            if size is None:
+                harmed.storage.remove(path)
+            else:
+                harmed.storage.open(path).truncate(size)
         log = start()
-        assert_says_nothing_wrong(log, healthy.log)
+        assert_serves_nothing_wrong(log, healthy.log)
         if log.end_offset < end:  # the broker compares the end with its recovery point
             assert healthy.segments()[-1] in paths
             continue
@@ -119,8 +123,8 @@ def test_a_lost_start_is_a_hole_until_its_repair(
     do_all: DoAll, config: LogConfig, how: str, log_start: int
 ) -> None:
     harmed, healthy = filled(config, config)
-    for each in (harmed, healthy):
-        each.log.request_start(log_start)
+    for replica in (harmed, healthy):
+        replica.log.request_start(log_start)
     start = stop(harmed, how)
     for path in harmed.segments()[:2]:
         harmed.storage.remove(path)
@@ -135,14 +139,15 @@ def test_a_lost_start_is_a_hole_until_its_repair(
 
 @pytest.mark.parametrize("is_lost", [True, False])
 @pytest.mark.parametrize("deleted", [0, 2])
-def test_a_lost_start_is_told_from_retention_without_manifest_and_epochs(
+def test_lost_first_segments_differ_from_retention_without_manifest_and_epochs(
     do_all: DoAll, deleted: int, is_lost: bool
 ) -> None:
     harmed, healthy = filled(LISTED, LISTED)
-    for each in (harmed, healthy):
-        each.log.apply_retention(LATER_MS, bases(each.log)[deleted])
+    for replica in (harmed, healthy):
+        replica.log.apply_retention(LATER_MS, bases(replica.log)[deleted])
     start = stop(harmed, "killed after a sync")
-    for path in (MANIFEST_PATH, f"{DIRECTORY}/{LEADER_EPOCHS}", *harmed.segments()[: 3 * is_lost]):
+    lost_segments = harmed.segments()[:3] if is_lost else []
+    for path in (MANIFEST_PATH, f"{DIRECTORY}/{LEADER_EPOCHS}", *lost_segments):
         harmed.storage.remove(path)
     log = start()
     assert (log.start_offset, bool(log.integrity.damaged)) == (healthy.log.start_offset, is_lost)
@@ -159,7 +164,7 @@ def test_retention_from_before_the_level_raises_no_alarm_after_a_kill() -> None:
     assert not stop(replica, "killed")().integrity.damaged
 
 
-def test_a_cut_active_segment_keeps_the_epochs_of_its_synced_batches() -> None:
+def test_a_shortened_active_file_keeps_the_epochs_of_its_synced_batches() -> None:
     harmed, healthy = filled(*[replace(LISTED, segment_bytes=2**20)] * 2)
     start = stop(harmed, "clean")
     harmed.storage.open(harmed.segments()[0]).truncate(30)
@@ -289,7 +294,10 @@ def test_a_stop_at_any_operation_raises_no_alarm(do_all: DoAll, change: str, los
         with contextlib.suppress(PowerLossError):
             CHANGES[change](replica.log)
             is_done = True
-        storage.crash() if loses_power else storage.kill()
+        if loses_power:
+            storage.crash()
+        else:
+            storage.kill()
         log = replica.open(recovery_point=replica.log.recovery_point)
         verify_all(log, do_all)
         assert not log.integrity.damaged, operations
@@ -312,7 +320,7 @@ def test_an_older_manifest_raises_no_alarm_after_a_clean_stop(do_all: DoAll, cha
     assert (log.integrity.damaged, log.recovered, batches_of(log)) == ({}, None, batches)
 
 
-def test_a_log_gets_its_manifest_with_the_level_and_then_keeps_it_true() -> None:
+def test_a_log_begins_its_manifest_at_the_feature_level_and_keeps_it_current() -> None:
     (replica,) = filled(SMALL)
     log = replica.log
     sync(log)
@@ -336,7 +344,7 @@ def test_retention_on_a_full_disk_leaves_no_outdated_manifest() -> None:
     assert (log.start_offset, log.integrity.damaged) == (replica.log.start_offset, {})
 
 
-def test_a_move_copies_the_manifest_and_whatever_the_future_log_loses() -> None:
+def test_a_move_copies_the_manifest_and_repeats_files_that_the_copy_loses() -> None:
     (replica,) = filled(LISTED)
     storage, future = replica.storage, "/other/t-0"
     storage.make_directory(future)
@@ -360,7 +368,10 @@ def test_a_segment_from_a_backup_gets_its_indexes_again(config: LogConfig, is_re
     for path in healthy.segments()[:-1]:
         (harmed,) = filled(config)
         harmed.close_cleanly()
-        harmed.storage.remove(path) if is_removed else harmed.storage.open(path).truncate(0)
+        if is_removed:
+            harmed.storage.remove(path)
+        else:
+            harmed.storage.open(path).truncate(0)
         harmed.reopen()
         harmed.close_cleanly()
         write_whole(harmed.storage, path, read_whole(healthy.storage, path) or b"")

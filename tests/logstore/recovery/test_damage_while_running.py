@@ -25,10 +25,11 @@ from tests.rotten_logs import (
     verify_all,
 )
 
-HARMS = ["flip", "cut", "remove", "bad sector"]
+HARMS = ["flip", "shorten", "remove", "bad sector"]
 
 
 def running(config=SMALL) -> tuple[Replica, Replica]:
+    """Two equal, synced and open logs: one to harm, and one to repair it from."""
     harmed, healthy = filled(config, config)
     for replica in (harmed, healthy):
         replica.log.integrity.expect_repairs()
@@ -43,7 +44,7 @@ def harm(replica: Replica, how: str, number: int) -> None:
     storage, path = replica.storage, replica.segments()[number]
     if how == "flip":
         storage.flip_bit(path, 8 * 70)
-    elif how == "cut":
+    elif how == "shorten":
         storage.open(path).truncate(70)
     elif how == "remove":
         storage.remove(path)
@@ -102,7 +103,7 @@ def test_every_reader_reports_damage(do_all: DoAll, reader: Callable[[Log], None
 def test_a_short_slice_is_refused_and_reported() -> None:
     harmed, _ = running()
     found = harmed.log.read(0, 300, up_to=2)
-    harm(harmed, "cut", 0)
+    harm(harmed, "shorten", 0)
     assert not harmed.log.integrity.has_reports
     with pytest.raises(KafkaError, match="damaged"):
         found.bytes()
@@ -141,14 +142,14 @@ def test_damage_by_failed_reads_ends_when_the_segment_verifies(
     assert bool(integrity.damaged) == integrity.is_suspect == is_flipped
 
 
-def test_a_truncation_does_not_drop_what_it_fails_to_read() -> None:
+def test_a_truncation_fails_rather_than_drop_unreadable_batches() -> None:
     harmed, _ = running()
     harm(harmed, "bad sector", 1)
     with pytest.raises(StorageError):
         harmed.log.truncate_to(base_of(harmed, 1) + 2)
 
 
-@pytest.mark.parametrize("how", ["cut", "remove"])
+@pytest.mark.parametrize("how", ["shorten", "remove"])
 def test_a_missing_or_short_file_is_noticed_without_a_reader(how: str) -> None:
     harmed, _ = running()
     harm(harmed, how, 1)
@@ -182,15 +183,18 @@ def test_a_removed_file_that_is_open_is_written_again(monkeypatch: pytest.Monkey
 
 
 @pytest.mark.parametrize("byte", [9, 70])
-def test_a_log_is_readable_from_the_offset_that_it_names(do_all: DoAll, byte: int) -> None:
-    """Byte 9 is part of the batch's length."""
+def test_readable_from_gives_an_offset_behind_the_damage(do_all: DoAll, byte: int) -> None:
+    """Byte 70 lies in the records. Byte 9 is part of the batch's length, whose loss hides later batches."""
     harmed, healthy = running()
     log, second = harmed.log, base_of(harmed, 1)
     harmed.storage.flip_bit(harmed.segments()[1], 8 * byte)
     log.integrity.mark_all_unverified()
     verify_all(log, do_all)
     readable = log.integrity.readable_from()
-    assert readable == second + 1 if byte == 70 else second < readable <= base_of(harmed, 2)
+    if byte == 70:
+        assert readable == second + 1
+    else:
+        assert second < readable <= base_of(harmed, 2)
     for replica in (harmed, healthy):
         replica.log.request_start(readable)
     assert batches_of(log) == batches_of(healthy.log)

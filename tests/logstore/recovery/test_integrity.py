@@ -62,7 +62,7 @@ def test_no_flipped_bit_is_read_and_each_is_repaired(do_all: DoAll, data: st.Dat
         return
     if data.draw(st.booleans(), label="read first"):
         with pytest.raises(KafkaError) as refused:
-            assert batches_of(log) == wanted, "rot was read"
+            assert batches_of(log) == wanted, "a corrupt batch was served"
         assert refused.value.code == ErrorCode.CORRUPT_MESSAGE
     else:
         verify_all(log, do_all)
@@ -90,7 +90,7 @@ def test_uncommitted_records_are_not_repaired(do_all: DoAll) -> None:
     assert batches_of(rotten.log) == batches_of(healthy.log)
 
 
-def test_the_segment_that_is_written_to_is_closed_first(do_all: DoAll) -> None:
+def test_a_damaged_active_segment_is_rolled_before_its_repair(do_all: DoAll) -> None:
     config = LogConfig(index_interval_bytes=150)
     rotten, healthy = filled(config, config)
     rot(rotten, rotten.segments()[0], 70)
@@ -99,7 +99,7 @@ def test_the_segment_that_is_written_to_is_closed_first(do_all: DoAll) -> None:
     append(log, COUNT, 3)
     with pytest.raises(RepairAborted):
         repair(log, healthy.log, do_all, high_watermark=healthy.log.end_offset)
-    assert log.segment_count == 2, "so that what comes does not keep it from being committed"
+    assert log.segment_count == 2, "later appends must not keep the segment uncommitted"
     healthy.log.append_as_follower(log.read(log.end_offset - 1, 400, up_to=log.end_offset).bytes())
     append(log, COUNT + 1, 3)
     repair(log, healthy.log, do_all, high_watermark=healthy.log.end_offset)
@@ -122,15 +122,15 @@ def test_a_source_that_is_damaged_as_well_repairs_nothing(do_all: DoAll) -> None
     assert not [name for name in rotten.storage.list(DIRECTORY) if name.endswith(".cleaned")]
 
 
-@pytest.mark.parametrize("cut", ["truncate", "retain"])
-def test_a_log_that_is_cut_meanwhile_is_not_repaired(do_all: DoAll, cut: str) -> None:
+@pytest.mark.parametrize("change", ["truncate", "retain"])
+def test_a_truncation_or_retention_aborts_a_repair(do_all: DoAll, change: str) -> None:
     rotten, healthy = filled(SMALL, SMALL)
     rot(rotten, rotten.segments()[0], 70)
     log = rotten.log
     verify_all(log, do_all)
     with log.repairing(log.end_offset, 1000) as work:
         do_all(work.copy())
-        if cut == "truncate":
+        if change == "truncate":
             log.truncate_to(COUNT // 2)
         else:
             log.request_start(COUNT // 2)
@@ -141,7 +141,7 @@ def test_a_log_that_is_cut_meanwhile_is_not_repaired(do_all: DoAll, cut: str) ->
     assert not [name for name in rotten.storage.list(DIRECTORY) if name.endswith(".cleaned")]
 
 
-def test_a_compacted_log_takes_all_that_lies_before_from_the_same_source(do_all: DoAll) -> None:
+def test_a_compacted_log_also_replaces_the_segments_before_the_damage(do_all: DoAll) -> None:
     rotten, healthy = filled(COMPACTED, COMPACTED)
     healthy.close_cleanly()
     healthy.reopen()
@@ -157,13 +157,13 @@ def test_a_compacted_log_takes_all_that_lies_before_from_the_same_source(do_all:
     for data in batches_of(log):
         ((_, header),) = headers(data)
         if header.base_offset <= replaced:
-            assert data in batches_of(healthy.log), "an older record of a key would be its last one again"
+            assert data in batches_of(healthy.log), "an older record of a key would become its newest record"
     do_all(log.compaction.clean(log.end_offset, NOW_MS, memory=1 << 20))
 
 
 def test_the_whole_log_can_be_verified_again(do_all: DoAll) -> None:
     (replica,) = filled(SMALL)
-    assert not replica.log.integrity.unverified, "this process has verified what it wrote"
+    assert not replica.log.integrity.unverified, "this process has verified the batches that it wrote"
     replica.storage.flip_bit(replica.segments()[0], 8 * 70)
     replica.log.integrity.mark_all_unverified()
     verify_all(replica.log, do_all)
@@ -208,8 +208,10 @@ def test_a_read_over_a_gap_verifies_only_nearby_batches() -> None:
     assert next(headers(found.bytes()))[1].base_offset == 201
 
 
-@pytest.mark.parametrize("seen", [False, True])
-def test_a_damaged_batch_at_the_end_of_a_segment_is_not_passed_over(do_all: DoAll, seen: bool) -> None:
+@pytest.mark.parametrize("was_scrubbed", [False, True])
+def test_a_damaged_batch_at_the_end_of_a_segment_is_not_passed_over(
+    do_all: DoAll, was_scrubbed: bool
+) -> None:
     """The next segment is verified, and the gap before it looks like compaction."""
     (replica,) = filled(LogConfig(segment_bytes=600))  # the batch has no index entry
     first, second = (int(path[-24:-4]) for path in replica.segments()[:2])
@@ -218,7 +220,7 @@ def test_a_damaged_batch_at_the_end_of_a_segment_is_not_passed_over(do_all: DoAl
     replica.storage.flip_bit(replica.segments()[0], 8 * (last.position + 7) + 5)  # offset 4 becomes 0
     replica.reopen()
     log = replica.log
-    if seen:
+    if was_scrubbed:
         verify_all(log, do_all)
         log.integrity.damaged.clear()
     else:
@@ -258,11 +260,11 @@ def test_a_scrub_continues_while_retention_deletes_segments_before_it(do_all: Do
     for step in itertools.islice(steps, 3):
         if step is not None:
             step()
-    doubts = len(log.integrity.unverified)
+    unverified = len(log.integrity.unverified)
     log.request_start(log.read(0, 10_000, up_to=log.end_offset).next_offset)
     assert log.apply_retention(NOW_MS, log.end_offset) == 1
     do_all(steps)
-    assert len(log.integrity.unverified) == doubts - 1
+    assert len(log.integrity.unverified) == unverified - 1
 
 
 def test_a_segment_truncated_meanwhile_is_scrubbed_from_the_start(do_all: DoAll) -> None:
@@ -286,7 +288,9 @@ def test_a_segment_truncated_meanwhile_is_scrubbed_from_the_start(do_all: DoAll)
 
 
 @pytest.mark.parametrize("number", [0, 1])
-def test_what_was_aborted_is_known_where_it_was_compacted_away(do_all: DoAll, number: int) -> None:
+def test_a_repair_that_restores_aborted_records_also_restores_their_index_entries(
+    do_all: DoAll, number: int
+) -> None:
     """The repair brings the aborted records back from another replica."""
     rotten, healthy = filled(COMPACTED, COMPACTED)
     clean_all(rotten, do_all)
@@ -303,8 +307,8 @@ def test_what_was_aborted_is_known_where_it_was_compacted_away(do_all: DoAll, nu
     assert [data for data in batches_of(log) if data in batches_of(healthy.log)] == batches_of(healthy.log)
 
 
-def test_a_compacted_log_keeps_nothing_ahead_of_the_damage(do_all: DoAll) -> None:
-    """Its tombstone may have been compacted away in the other replica."""
+def test_a_compacted_log_keeps_no_own_batch_from_before_the_damage(do_all: DoAll) -> None:
+    """The other replica may have purged the tombstone of a record in such a batch."""
     replicas = [Replica(COMPACTED), Replica(COMPACTED)]
     for replica in replicas:
         for number in range(12):
@@ -352,7 +356,7 @@ def test_an_unfinished_copy_of_a_purged_log_is_not_repaired(do_all: DoAll) -> No
         repair(rotten.log, healthy.log, do_all)
 
 
-def test_between_a_segment_that_was_repaired_and_the_next_is_no_gap(do_all: DoAll) -> None:
+def test_a_repaired_segment_reaches_the_next_segment(do_all: DoAll) -> None:
     """Recovery would treat a gap as unwritten data and drop everything after it."""
     rotten, healthy = filled(SMALL, SMALL)
     rot(rotten, rotten.segments()[0], 70)
@@ -368,7 +372,7 @@ def test_between_a_segment_that_was_repaired_and_the_next_is_no_gap(do_all: DoAl
     assert (opened.end_offset, opened.recovered) == (healthy.log.end_offset, None)
 
 
-def test_a_batch_of_another_leader_is_not_taken(do_all: DoAll) -> None:
+def test_a_repair_refuses_a_batch_of_another_leader_epoch(do_all: DoAll) -> None:
     rotten, other = filled(SMALL)[0], Replica()
     for number in range(COUNT):
         append(other.log, number, 5)
@@ -417,7 +421,7 @@ def test_a_read_after_a_restart_verifies_a_bounded_number_of_batches() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_a_reader_that_goes_on_gets_the_most_batches_within_its_limits(seed: int) -> None:
+def test_a_sequential_reader_gets_all_batches_that_fit_its_limits(seed: int) -> None:
     rng = random.Random(seed)
     log = Log.open(
         MemoryStorage(rng), "t-0", LogConfig(segment_bytes=50_000, index_interval_bytes=500), now_ms=1
@@ -426,7 +430,7 @@ def test_a_reader_that_goes_on_gets_the_most_batches_within_its_limits(seed: int
     for batch in batches:
         log.append_as_leader(batch, 0, 1)
     log.integrity.end_freshness()
-    ends, offset = {each.next_offset for each in log.view.segments}, 0
+    ends, offset = {segment.next_offset for segment in log.view.segments}, 0
     while offset < len(batches):
         max_bytes, up_to = rng.randrange(6000), min(offset + rng.randint(1, 30), len(batches))
         end, size = offset + 1, len(batches[offset])

@@ -68,13 +68,13 @@ def test_an_append_that_cannot_be_undone_fails_the_log(memory: MemoryStorage, op
         with pytest.raises(StorageError):
             change()
     assert log.end_offset == 1
-    assert log.read(0, 10_000, up_to=1).verify(), "what is there can still be read"
+    assert log.read(0, 10_000, up_to=1).verify(), "a failed log can still be read"
     log.close()
     assert open_log().end_offset == 1
 
 
 @pytest.mark.parametrize("suffix", [".snapshot", ".index", ".timeindex"])
-def test_a_segment_that_cannot_be_closed_continues(
+def test_a_segment_stays_active_after_a_failed_roll(
     memory: MemoryStorage, open_log: OpenLog, suffix: str
 ) -> None:
     log = open_log(segment_bytes=250)
@@ -105,9 +105,7 @@ def test_an_epoch_that_could_not_be_stored_is_stored_with_the_next_sync(
     assert log.end_offset_for_epoch(1) == (1, 1)
 
 
-def test_epochs_that_were_not_stored_are_those_of_the_batches(
-    memory: MemoryStorage, open_log: OpenLog
-) -> None:
+def test_unsaved_epochs_are_rebuilt_from_the_batches(memory: MemoryStorage, open_log: OpenLog) -> None:
     log = open_log()
     log.append_as_leader(batch(), 1, NOW_MS)
     sync(log)
@@ -153,7 +151,7 @@ def test_a_truncation_that_meets_damage_ends_before_it(
     assert open_log(clean=True).end_offset == damaged + 1
 
 
-def test_a_failed_truncation_is_the_end_of_the_log(memory: MemoryStorage, open_log: OpenLog) -> None:
+def test_a_failed_truncation_fails_the_log(memory: MemoryStorage, open_log: OpenLog) -> None:
     log = open_log()
     for _ in range(3):
         log.append_as_leader(batch(), 1, NOW_MS)
@@ -198,7 +196,7 @@ def test_nothing_acknowledged_is_lost_on_a_disk_that_fails_at_random(
 # A failed sync.
 
 
-def test_after_a_failed_sync_the_node_recovers_what_was_synced_before(
+def test_a_recovery_after_a_failed_sync_keeps_the_records_of_earlier_syncs(
     memory: MemoryStorage, open_log: OpenLog
 ) -> None:
     log = open_log()
@@ -222,7 +220,7 @@ def test_after_a_failed_sync_the_node_recovers_what_was_synced_before(
 # Guarantees of a sync.
 
 
-def test_a_sync_under_way_proves_nothing_of_what_replaced_it(open_log: OpenLog) -> None:
+def test_a_running_sync_does_not_cover_records_appended_after_a_truncation(open_log: OpenLog) -> None:
     log = open_log()
     for _ in range(10):
         log.append_as_leader(batch(), 1, NOW_MS)
@@ -240,7 +238,7 @@ def test_a_sync_under_way_proves_nothing_of_what_replaced_it(open_log: OpenLog) 
         log.synced_to(10)
 
 
-def test_a_sync_covers_what_was_appended_before_it_began(open_log: OpenLog) -> None:
+def test_a_sync_covers_only_the_records_from_before_its_start(open_log: OpenLog) -> None:
     log = open_log()
     log.append_as_leader(batch(), 1, NOW_MS)
     log.files_to_sync()
@@ -259,13 +257,14 @@ def test_closed_segments_wait_for_their_sync(memory: MemoryStorage, open_log: Op
         log.append_as_leader(batch(), 1, NOW_MS)
     assert log.has_unsynced_closed_segments
     assert log.segment_count == 3
-    assert len(log.files_to_sync()) == 3 + 2 * 3 + 2
+    segments, small_files, epochs_and_directory = 3, 2 * 3, 2  # each roll writes two indexes and a snapshot
+    assert len(log.files_to_sync()) == segments + small_files + epochs_and_directory
     log.synced_to(5)
     assert not log.has_unsynced_closed_segments
     assert log.recovery_point == 5
 
 
-def test_a_closed_log_takes_nothing(open_log: OpenLog) -> None:
+def test_a_closed_log_refuses_appends(open_log: OpenLog) -> None:
     log = open_log()
     log.close()
     with pytest.raises(StorageError):

@@ -52,7 +52,7 @@ def index_files(memory: MemoryStorage) -> list[str]:
     ]
 
 
-def test_a_log_cut_at_every_byte_of_its_last_batch(place: tuple[Storage, str]) -> None:
+def test_a_last_batch_that_is_torn_at_any_byte_is_dropped(place: tuple[Storage, str]) -> None:
     storage, root = place
     directory = f"{root}/t-0"
     log = Log.open(storage, directory, LogConfig(), now_ms=NOW_MS)
@@ -75,7 +75,7 @@ def test_a_log_cut_at_every_byte_of_its_last_batch(place: tuple[Storage, str]) -
     file.close()
 
 
-def test_every_byte_of_the_last_batch_counts(memory: MemoryStorage) -> None:
+def test_a_flipped_bit_in_any_checked_byte_drops_an_unsynced_last_batch(memory: MemoryStorage) -> None:
     log = Log.open(memory, DIRECTORY, LogConfig(), now_ms=NOW_MS)
     append(log, 2)
     half = log.size // 2
@@ -97,7 +97,7 @@ def test_every_byte_of_the_last_batch_counts(memory: MemoryStorage) -> None:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_what_a_failed_sync_left_in_the_page_cache_is_written_again(seed: int) -> None:
+def test_the_pages_of_a_failed_sync_are_written_again(seed: int) -> None:
     """The kernel marks such pages clean, so a later sync covers them only if they are rewritten."""
     memory = MemoryStorage(random.Random(seed))
     config = LogConfig(flush_messages=1)
@@ -116,7 +116,9 @@ def test_what_a_failed_sync_left_in_the_page_cache_is_written_again(seed: int) -
     assert offsets(log) == [0, 1, 2, 3, 4]
 
 
-def test_rot_in_what_was_synced_costs_that_batch_alone(open_log: OpenLog, memory: MemoryStorage) -> None:
+def test_rot_in_a_synced_batch_makes_only_that_batch_unreadable(
+    open_log: OpenLog, memory: MemoryStorage
+) -> None:
     log = open_log()
     append(log, 10)
     size = log.size // 10
@@ -145,7 +147,7 @@ def test_segments_before_the_recovery_point_are_not_read(open_log: OpenLog, memo
     assert (log.end_offset, log.segment_count) == (0, 1)
 
 
-def test_everything_behind_a_torn_segment_goes(open_log: OpenLog, memory: MemoryStorage) -> None:
+def test_the_segments_after_a_torn_segment_are_dropped(open_log: OpenLog, memory: MemoryStorage) -> None:
     log = open_log(config=SMALL)
     append(log, 30)
     bases = [int(name[:20]) for name in memory.list(DIRECTORY) if name.endswith(".log")]
@@ -159,7 +161,7 @@ def test_everything_behind_a_torn_segment_goes(open_log: OpenLog, memory: Memory
     assert not [name for name in memory.list(DIRECTORY) if int(name[:20] if name[0] == "0" else 0) > bases[3]]
 
 
-def test_a_missing_segment_ends_the_log(open_log: OpenLog, memory: MemoryStorage) -> None:
+def test_a_missing_unsynced_segment_ends_the_log(open_log: OpenLog, memory: MemoryStorage) -> None:
     log = open_log(config=SMALL)
     append(log, 30)
     bases = [int(name[:20]) for name in memory.list(DIRECTORY) if name.endswith(".log")]
@@ -170,7 +172,7 @@ def test_a_missing_segment_ends_the_log(open_log: OpenLog, memory: MemoryStorage
     assert offsets(log) == list(range(bases[2]))
 
 
-def test_an_older_epoch_behind_a_younger_one_is_no_continuation(
+def test_a_batch_with_an_older_epoch_than_its_predecessor_is_dropped(
     open_log: OpenLog, memory: MemoryStorage
 ) -> None:
     log = open_log()
@@ -194,7 +196,7 @@ def zeros_behind(memory: MemoryStorage, path: str) -> None:
     file.write_at(file.size(), bytes(24))
 
 
-def plausible_lies(memory: MemoryStorage, path: str) -> None:
+def wrong_positions(memory: MemoryStorage, path: str) -> None:
     """Ordered, in-range index entries that point to no batch."""
     file = memory.open(path)
     if path.endswith(".index"):
@@ -221,7 +223,7 @@ INDEX_DAMAGE: dict[str, Callable[[MemoryStorage, str], None]] = {
     "half an entry": lambda memory, path: memory.open(path).truncate(max(0, memory.open(path).size() - 3)),
     "garbage": garbage,
     "zeros behind": zeros_behind,
-    "plausible lies": plausible_lies,
+    "wrong positions": wrong_positions,
     "other batches": other_batches,
 }
 
@@ -250,14 +252,14 @@ def test_a_damaged_index_is_rebuilt(
     log.close()
     log = open_log(config=SMALL, clean=True)
     assert offsets(log) == list(range(41))
-    if damage not in ("plausible lies", "other batches"):
+    if damage not in ("wrong positions", "other batches"):
         log.close()
         now = {path: memory.open(path).read_at(0, 9999) for path in good}
         last = max(good)
         assert [path for path in good if now[path] != good[path] and path[:30] != last[:30]] == []
 
 
-def test_an_index_without_its_segment_goes(open_log: OpenLog, memory: MemoryStorage) -> None:
+def test_an_index_without_its_segment_is_removed(open_log: OpenLog, memory: MemoryStorage) -> None:
     memory.make_directory(DIRECTORY)
     memory.open(f"{DIRECTORY}/{7:020d}.index", create=True).close()
     memory.open(f"{DIRECTORY}/{7:020d}.timeindex", create=True).close()
@@ -313,7 +315,7 @@ def test_epochs_past_the_end_are_forgotten(open_log: OpenLog, memory: MemoryStor
     assert memory.read_text(f"{DIRECTORY}/leader-epoch-checkpoint") == "0\n1\n1 0\n"
 
 
-def test_a_log_that_should_start_past_its_end_starts_there(open_log: OpenLog) -> None:
+def test_a_log_start_past_the_end_empties_the_log_at_that_start(open_log: OpenLog) -> None:
     log = open_log()
     append(log, 3)
     log.close()
@@ -323,7 +325,7 @@ def test_a_log_that_should_start_past_its_end_starts_there(open_log: OpenLog) ->
     assert offsets(log) == [10]
 
 
-def test_a_recovery_point_past_the_end_is_not_believed(open_log: OpenLog, memory: MemoryStorage) -> None:
+def test_a_recovery_point_past_the_end_is_lowered(open_log: OpenLog, memory: MemoryStorage) -> None:
     log = open_log()
     append(log, 3)
     log.close(clean=False)
@@ -338,7 +340,7 @@ def test_a_damaged_length_reads_no_more_than_the_file(open_log: OpenLog, memory:
     append(log, 1)
     log.close(clean=False)
     log = open_log()
-    assert log.end_offset == 3, "a batch that is checked in pieces is right"
+    assert log.end_offset == 3, "a large batch passes its verification in pieces"
     first = log.size - 3_000_000
     log.close(clean=False)
     memory.flip_bit(f"{DIRECTORY}/{0:020d}.log", 8 * (first + 2_000_000))

@@ -20,14 +20,14 @@ def harm(replica: Replica, how: str, *, clean: bool = True, synced_to: int | Non
     else:
         file = storage.open(second)
         starts = [position for position, _ in headers(file.read_at(0, file.size()))]
-        file.truncate({"empty": 0, "cut between batches": starts[2], "cut in a batch": starts[2] + 70}[how])
+        file.truncate({"empty": 0, "end between batches": starts[2], "end in a batch": starts[2] + 70}[how])
     replica.log = replica.open(clean=clean, recovery_point=synced_to or replica.log.end_offset)
 
 
 @pytest.mark.parametrize("config", [SMALL, COMPACTED], ids=["delete", "compact"])
 @pytest.mark.parametrize("found_by", ["a reader", "the scrubber"])
 @pytest.mark.parametrize("clean", [True, False])
-@pytest.mark.parametrize("how", ["remove", "remove two", "empty", "cut between batches", "cut in a batch"])
+@pytest.mark.parametrize("how", ["remove", "remove two", "empty", "end between batches", "end in a batch"])
 def test_missing_batches_are_refused_and_repaired(
     do_all: DoAll, how: str, clean: bool, found_by: str, config: LogConfig
 ) -> None:
@@ -48,8 +48,8 @@ def test_missing_batches_are_refused_and_repaired(
     assert log.aborted_transactions(0, end) == healthy.log.aborted_transactions(0, end)
 
 
-@pytest.mark.parametrize("how", ["remove", "empty", "cut between batches", "cut in a batch"])
-def test_recovery_keeps_what_follows_a_hole_at_the_recovery_point(do_all: DoAll, how: str) -> None:
+@pytest.mark.parametrize("how", ["remove", "empty", "end between batches", "end in a batch"])
+def test_recovery_keeps_the_segments_after_a_hole_at_the_recovery_point(do_all: DoAll, how: str) -> None:
     harmed, healthy = filled(SMALL, SMALL)
     end = healthy.log.end_offset
     harm(harmed, how, clean=False, synced_to=harmed.log.view.segments[2].base_offset)
@@ -61,7 +61,7 @@ def test_recovery_keeps_what_follows_a_hole_at_the_recovery_point(do_all: DoAll,
     assert log.aborted_transactions(0, end) == healthy.log.aborted_transactions(0, end)
 
 
-def test_damage_goes_with_the_deleted_records(do_all: DoAll) -> None:
+def test_damage_is_forgotten_when_its_records_are_deleted(do_all: DoAll) -> None:
     (replica,) = filled(SMALL)
     third = replica.log.view.segments[2].base_offset
     harm(replica, "remove")
@@ -84,7 +84,7 @@ def test_a_hole_below_the_log_start_is_no_damage(do_all: DoAll) -> None:
     assert batches_of(replica.log)
 
 
-@pytest.mark.parametrize("how", ["remove", "cut between batches"])
+@pytest.mark.parametrize("how", ["remove", "end between batches"])
 def test_a_cleaning_does_not_close_a_hole(do_all: DoAll, how: str) -> None:
     (replica,) = filled(COMPACTED)
     harm(replica, how)

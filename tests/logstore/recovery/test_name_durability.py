@@ -84,7 +84,7 @@ def offsets(log: Log) -> list[int]:
     return found
 
 
-def power_lost_in_a_cut(operations: int) -> tuple[Log, bool]:
+def lose_power_in_a_truncation(operations: int) -> tuple[Log, bool]:
     """Truncate a multi-segment log into its first segment, losing power after the given operations.
 
     Returns the recovered log and whether the truncation finished.
@@ -98,21 +98,21 @@ def power_lost_in_a_cut(operations: int) -> tuple[Log, bool]:
     try:
         log.truncate_to(1)
     except PowerLossError:
-        over = False
+        has_finished = False
     else:
-        over, synced = True, log.recovery_point
+        has_finished, synced = True, log.recovery_point
     storage.crash()
-    return open_log(storage, recovery_point=synced), over
+    return open_log(storage, recovery_point=synced), has_finished
 
 
-def test_a_cut_over_several_segments_leaves_no_hole() -> None:
+def test_a_truncation_over_several_segments_leaves_no_hole() -> None:
     for operations in range(100):
-        log, over = power_lost_in_a_cut(operations)
+        log, has_finished = lose_power_in_a_truncation(operations)
         assert offsets(log) == list(range(log.end_offset))
-        if over:
+        if has_finished:
             assert log.end_offset == 1
             return
-    pytest.fail("the cut was never over")
+    pytest.fail("the truncation never finished")
 
 
 def test_a_clean_stop_keeps_the_epochs() -> None:

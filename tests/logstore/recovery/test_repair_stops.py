@@ -44,7 +44,7 @@ def prepared(
 ) -> tuple[PowerLossStorage, Replica, Replica]:
     """A corrupt replica whose disk can lose power, and a healthy replica.
 
-    Those in `cleaned` are compacted.
+    `cleaned` names the replicas that are compacted first.
     """
     storage = PowerLossStorage(random.Random(seed))
     rotten, healthy = filled(config, config, storage=storage)
@@ -60,13 +60,19 @@ def prepared(
     return storage, rotten, healthy
 
 
-@pytest.mark.parametrize("power", [True, False])
+@pytest.mark.parametrize("loses_power", [True, False])
 @pytest.mark.parametrize(
     ("config", "cleaned"),
-    [(SMALL, ""), (COMPACTED, ""), (COMPACTED, "healthy"), (COMPACTED, "rotten"), (COMPACTED, "both")],
+    [
+        (SMALL, ""),
+        (COMPACTED, ""),
+        (COMPACTED, "healthy"),
+        (COMPACTED, "rotten"),
+        (COMPACTED, "rotten and healthy"),
+    ],
 )
 def test_a_stop_at_any_operation_loses_nothing(
-    config: LogConfig, cleaned: str, power: bool, do_all: DoAll
+    config: LogConfig, cleaned: str, loses_power: bool, do_all: DoAll
 ) -> None:
     operations = 0
     done = False
@@ -78,7 +84,7 @@ def test_a_stop_at_any_operation_loses_nothing(
         with contextlib.suppress(PowerLossError):
             repair(rotten.log, healthy.log, do_all)
             done = True
-        stop = storage.crash if power else storage.kill
+        stop = storage.crash if loses_power else storage.kill
         stop()
         storage.lose_power_after(operations % 7)
         with contextlib.suppress(PowerLossError):

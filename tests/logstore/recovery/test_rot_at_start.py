@@ -24,7 +24,7 @@ from tests.rotten_logs import (
 HEADER = 61
 
 
-def batch_at(replica: Replica, path: str, place: str) -> int:
+def batch_position(replica: Replica, path: str, place: str) -> int:
     """The position of a segment's first, middle or last batch."""
     file = replica.storage.open(path)
     starts = [position for position, _ in headers(file.read_at(0, file.size()))]
@@ -39,12 +39,12 @@ def test_a_flipped_bit_in_any_byte_of_a_header_is_repaired(
 ) -> None:
     (healthy,) = filled(SMALL)
     wanted, end = batches_of(healthy.log), healthy.log.end_offset
-    producers = {each.producer_id: each.last_sequence for each in healthy.log.producers}
+    producers = {state.producer_id: state.last_sequence for state in healthy.log.producers}
     for byte in range(0, HEADER + 1, stride()):
         (replica,) = filled(SMALL)
         path = replica.segments()[segment]
         replica.close_cleanly()
-        replica.storage.flip_bit(path, 8 * (batch_at(replica, path, place) + byte) + byte % 8)
+        replica.storage.flip_bit(path, 8 * (batch_position(replica, path, place) + byte) + byte % 8)
         replica.log = log = replica.open(clean=clean, recovery_point=end)
         assert (log.start_offset, log.end_offset, log.recovered) == (0, end, None), byte
         assert log.apply_retention(NOW_MS, end) == 0
@@ -53,7 +53,7 @@ def test_a_flipped_bit_in_any_byte_of_a_header_is_repaired(
             repair(log, healthy.log, do_all)
             verify_all(log, do_all)
         assert batches_of(log) == wanted, byte
-        assert {each.producer_id: each.last_sequence for each in log.producers} == producers, byte
+        assert {state.producer_id: state.last_sequence for state in log.producers} == producers, byte
 
 
 @pytest.mark.parametrize("config", [SMALL, LogConfig()])
@@ -68,7 +68,7 @@ def test_a_flipped_base_offset_never_lengthens_a_log_that_was_not_synced(
         (replica,) = filled(config)
         path = replica.segments()[-1]
         replica.log.close(clean=False)
-        replica.storage.flip_bit(path, 8 * batch_at(replica, path, place) + bit)
+        replica.storage.flip_bit(path, 8 * batch_position(replica, path, place) + bit)
         log = replica.open()
         assert log.end_offset < healthy.log.end_offset, bit
         log.append_as_follower(b"".join(wanted[log.end_offset :]))
@@ -90,7 +90,7 @@ def test_a_last_batch_may_follow_a_gap_in_a_log_that_is_or_was_compacted(
 @pytest.mark.parametrize("config", [SMALL, COMPACTED])
 @pytest.mark.parametrize("clean", [True, False])
 @pytest.mark.parametrize("kind", [".index", ".timeindex", ".snapshot", "leader-epoch-checkpoint"])
-def test_a_flipped_bit_in_what_lies_beside_the_records_costs_nothing(
+def test_a_flipped_bit_in_an_index_snapshot_or_checkpoint_loses_no_record(
     kind: str, clean: bool, config: object
 ) -> None:
     (healthy,) = filled(config)  # type: ignore[arg-type]
@@ -105,7 +105,7 @@ def test_a_flipped_bit_in_what_lies_beside_the_records_costs_nothing(
             log = replica.open(clean=clean, recovery_point=end)
             assert (log.end_offset, log.recovered) == (end, None), (name, byte)
             assert log.apply_retention(NOW_MS, end) == 0
-            assert [each[16:] for each in batches_of(log)] == [each[16:] for each in wanted], (name, byte)
+            assert [batch[16:] for batch in batches_of(log)] == [batch[16:] for batch in wanted], (name, byte)
 
 
 EPOCHS = [(0, 0), (1, 8), (2, 17)]
@@ -121,7 +121,7 @@ def epochs_of(log: Log) -> list[tuple[int, int]]:
 
 @pytest.mark.parametrize("config", [SMALL, COMPACTED, LogConfig()])
 @pytest.mark.parametrize("clean", [True, False])
-def test_epochs_that_changed_beside_the_log_are_found_out_from_its_batches(
+def test_a_corrupt_epoch_checkpoint_is_corrected_from_the_batches(
     do_all: DoAll, clean: bool, config: LogConfig
 ) -> None:
     (healthy,) = filled(config)
@@ -162,10 +162,10 @@ def test_one_changed_epoch_in_a_batch_does_not_mislead_a_log_without_checkpoint(
         path = replica.segments()[segment]
         replica.close_cleanly()
         replica.storage.remove(f"{DIRECTORY}/leader-epoch-checkpoint")
-        replica.storage.flip_bit(path, 8 * (batch_at(replica, path, "middle") + 14))
+        replica.storage.flip_bit(path, 8 * (batch_position(replica, path, "middle") + 14))
         replica.log = log = replica.open(clean=clean, recovery_point=end)
         verify_all(log, do_all)
         assert [epoch for epoch, _ in epochs_of(log)] == [0, 1, 2]
         for (_, found), (_, right) in zip(epochs_of(log), EPOCHS, strict=True):
             assert right - 1 <= found <= right, "the changed batch may count with its neighbour"
-        assert [each[16:] for each in batches_of(log)] == [each[16:] for each in wanted]
+        assert [batch[16:] for batch in batches_of(log)] == [batch[16:] for batch in wanted]

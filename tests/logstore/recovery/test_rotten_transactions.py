@@ -137,7 +137,7 @@ def test_a_restart_during_the_rebuild_leaves_the_repair_to_be_repeated(
     do_all: DoAll, steps_taken: int
 ) -> None:
     replica, healthy = with_rotten_second_segment(do_all, "t" * 300), written("tCt").log
-    left = [None] * steps_taken
+    left = [None] * steps_taken  # `pop` ends the repair when the list is empty
     with contextlib.suppress(IndexError):
         repair(replica.log, healthy, lambda steps: run(guarded(steps, left.pop)))
     restart(replica)
@@ -264,7 +264,7 @@ def test_compaction_stops_before_records_of_unknown_outcome() -> None:
 
 def test_a_doubtful_abort_is_not_copied_to_another_replica() -> None:
     integrity = recovered("tCtAtAp", 1).log.integrity
-    assert [each.first_offset for each in integrity.aborted(4, 7)] == [4]
+    assert [aborted.first_offset for aborted in integrity.aborted(4, 7)] == [4]
     with pytest.raises(KafkaError):
         integrity.aborted(3, 4)
 

@@ -60,29 +60,29 @@ def test_a_batch_within_a_record_is_no_batch_of_the_log(byte: int, shift: int) -
     inner = log_of([b"inner"] * 5)[2]
     replica, segment, batches = log_of(inner[shift : shift + 4])
     segment.file.write_at(len(batches[0]) + byte, b"\xff")
-    assert salvaged(replica) == {each: batches[each] for each in (0, 2, 3)}
+    assert salvaged(replica) == {offset: batches[offset] for offset in (0, 2, 3)}
 
 
 @pytest.mark.parametrize("interval", [0, 150, 4096])
 @pytest.mark.parametrize("number", range(7))
 def test_a_zeroed_batch_hides_no_other_batch(number: int, interval: int) -> None:
-    replica, segment, batches = log_of([b"%d" % each for each in range(7)], interval)
+    replica, segment, batches = log_of([b"%d" % offset for offset in range(7)], interval)
     segment.file.write_at(number * len(batches[0]), bytes(len(batches[0])))
-    assert salvaged(replica) == {each: batches[each] for each in range(7) if each != number}
+    assert salvaged(replica) == {offset: batches[offset] for offset in range(7) if offset != number}
 
 
 @pytest.mark.parametrize("wrong", [1, 3])
 def test_a_batch_with_a_wrong_offset_does_not_pass_for_its_lost_neighbour(wrong: int) -> None:
-    replica, segment, batches = log_of([b"%d" % each for each in range(5)])
+    replica, segment, batches = log_of([b"%d" % offset for offset in range(5)])
     size = len(batches[0])
     segment.file.write_at(2 * size, bytes(size))
     segment.file.write_at(wrong * size, (2).to_bytes(8))
-    assert salvaged(replica) == {each: batches[each] for each in range(5) if each not in (2, wrong)}
+    assert salvaged(replica) == {offset: batches[offset] for offset in range(5) if offset not in (2, wrong)}
 
 
 @pytest.mark.parametrize("byte", [MAGIC, CHECKSUM])
 @pytest.mark.parametrize(("number", "shift"), [(1, 0), (1, 1), (3, 0)])
-def test_a_recovery_resumes_at_no_batch_within_a_record(byte: int, number: int, shift: int) -> None:
+def test_a_recovery_never_resumes_at_a_batch_inside_a_record(byte: int, number: int, shift: int) -> None:
     inner = log_of([b"inner"] * 5)[2]
     replica, segment, batches = log_of(inner[shift : shift + 4], interval=0)
     segment.file.write_at(number * len(batches[0]) + byte, b"\xff")

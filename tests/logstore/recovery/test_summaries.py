@@ -59,17 +59,20 @@ def restored(
 
 
 def answers(log: Log) -> Any:
+    """All that a reader can learn of a log: its batches with their epochs, its producers and its size."""
     offsets = range(log.start_offset, log.end_offset)
     return (
         [(log.read(at, 1, up_to=log.end_offset).bytes(), log.epoch_at(at)) for at in offsets],
-        sorted((each.producer_id, each.last_sequence, each.last_offset) for each in log.producers),
+        sorted((state.producer_id, state.last_sequence, state.last_offset) for state in log.producers),
         log.size,
     )
 
 
 @pytest.mark.parametrize("small", [0, 1 << 20], ids=["indexes in files", "indexes in the summary"])
 @pytest.mark.parametrize("seed", range(12))
-def test_any_mix_of_starts_keeps_the_log(seed: int, small: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_starts_with_and_without_a_summary_keep_the_log(
+    seed: int, small: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(summaries, "SMALL_SEGMENT", small)
     rng = random.Random(seed)
     storage = MemoryStorage(rng)
@@ -196,7 +199,7 @@ def test_rot_in_a_committed_last_batch_is_never_served(
 
 def test_a_committed_log_opens_no_file_before_its_first_use(tmp_path: Path) -> None:
     def open_files() -> list[str]:
-        links = (os.path.realpath(each) for each in Path("/proc/self/fd").iterdir())
+        links = (os.path.realpath(name) for name in Path("/proc/self/fd").iterdir())
         return [link for link in links if link.startswith(directory)]
 
     storage, directory = LocalStorage(), f"{tmp_path.resolve()}/t-0"
