@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaos.bucket.stores import _NodeStore
+from chaos.bucket.stores import StoreFault, Trouble, _NodeStore
 from chaos.mirrors.operators import call
 from chaos.simulation.planting import replaced
 from kafkawire.private.backups import RESTORE_TOPIC, RestoreTopic
@@ -85,3 +85,18 @@ def test_a_round_that_began_while_a_topic_was_left_out_does_not_drop_its_tiered_
         may_go_on.append(True)
         back_up(scene.cluster)
     assert (scene.remote.start_offset, scene.read(0)) == (0, [*range(6)])
+
+
+@forked
+def test_a_broker_offloads_nothing_on_a_catalog_from_before_the_topic_was_left_out():
+    scene = uploaded(2, {}, remote_storage_enable="false")
+    scene.world.run_for(1)
+    scene.world.stores.faults.append(StoreFault(Trouble.AWAY, node_id=2))
+    scene.configure(backup_enable="false")
+    scene.world.until("the topic stays in the backup", lambda: not scene.remote.spans)
+    scene.configure(backup_enable="true", remote_storage_enable="true", local_retention_ms=1)
+    scene.world.run_for(3)
+    assert [replica.log.local_start_offset for replica in scene.replicas if replica.local_id == 2] == [0]
+    scene.set_store(None)
+    scene.until_all_logs_have(start=0, local_start=6, end=6)
+    assert scene.read(0) == [*range(6)]

@@ -196,6 +196,10 @@ class BucketAccess(Part):
         await self._catalogs.load()
         return self._catalogs.catalog
 
+    def may_have_dropped(self, topic_id: bytes) -> bool:
+        """See `CatalogFollower`."""
+        return self._catalogs.may_have_dropped(topic_id)
+
     def offer(self, catalog: Catalog) -> None:
         """Spare the request for a catalog that this broker has written. Call it before the commit."""
         self._catalogs.offer(catalog)

@@ -15,6 +15,7 @@ from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.pace import apply_in_turns
 from logstore.remote.extents import BucketError
 from logstore.remote.remote_log import RemoteLog
+from metadata.controller.settings.tiering import is_left_out
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from metadata.records import RestoredTopicRecord
 from replication.backups.catalog import Catalog
@@ -45,6 +46,8 @@ class CatalogFollower:
         self._offered: Catalog | None = None
         self._restored: dict[bytes, RestoredTopicRecord] = {}
         self._sources: dict[bytes, tuple[RemoteLog, ...]] = {}
+        self._once_left_out: set[bytes] = set()
+        """The existing topics that have had `backup.enable=false` since this broker's start."""
         self._loading = asyncio.Lock()
         self._own_due, self._sources_due, self._logs_due = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
@@ -66,9 +69,19 @@ class CatalogFollower:
             for replica in self._base.replicas:  # at once, or records would leave that the new bucket lacks
                 replica.log.remote = None
             self._logs_due.set()
+        if image.configs is not before.configs:
+            self._once_left_out = {
+                topic.topic_id.bytes
+                for topic in image.topics
+                if topic.topic_id.bytes in self._once_left_out or is_left_out(image.configs.topic(topic.name))
+            }
         if image.bucket != before.bucket or image.configs is not before.configs:
             self._take_offered()
             self._own_due.set()
+
+    def may_have_dropped(self, topic_id: bytes) -> bool:
+        """Whether the committed catalog is not loaded yet, and may lack a topic's earlier remote logs."""
+        return topic_id in self._once_left_out and not self._is_current
 
     def offer(self, catalog: Catalog) -> None:
         """Keep a catalog for the moment at which the metadata name it."""

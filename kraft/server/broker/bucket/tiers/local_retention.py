@@ -47,7 +47,7 @@ def _limit(access: BucketAccess, replica: LocalReplica) -> int:
     """The offset below which records may leave the disk. No hold counts: dead letters read the bucket."""
     if access.base.replicas.by_key(replica.key) is not replica or replica.log.failed is not None:
         return 0
-    return offloadable_end(replica)
+    return 0 if access.may_have_dropped(replica.key[0]) else offloadable_end(replica)
 
 
 def _choose(access: BucketAccess, replica: LocalReplica) -> DueSegments | Busy | Load | None:
