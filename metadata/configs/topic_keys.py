@@ -76,7 +76,6 @@ RETENTION: Final = (
         _BOOLEAN,
         True,
         "With `false`, the backup has the topic's configs, and none of its records. Not in Kafka.",
-        hides_default=True,
         since=Level.CHECKED_BACKUPS,
     ),
     ConfigKey(

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from cli.frame.options import assignments
+from kraft.admin.operations.configs.changes import DESCRIBED_WHILE_SET
+from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, TOPIC_KEYS
 
 
 @pytest.mark.parametrize(
@@ -42,6 +44,11 @@ def test_a_key_is_set_read_and_unset(request, cli, scope, argument, key, value):
     assert key in cli("configs diff --all --every", scope).stdout
     cli(f"configs unset {resource} {key}")
     assert own_values() == []
+
+
+def test_the_commands_know_each_key_that_the_brokers_do_not_describe():
+    keys = (*TOPIC_KEYS.values(), *GROUP_KEYS.values(), *BROKER_KEYS.values())
+    assert {key.name for key in keys if key.hides_default} == DESCRIBED_WHILE_SET
 
 
 def test_topics_are_compared_with_each_other_and_with_the_default(cli, name):

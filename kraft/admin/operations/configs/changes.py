@@ -40,8 +40,18 @@ from kraft.admin.operations.units import parse_config_value
 
 RATE_KEYS: Final = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
 HIDDEN: Final = "(hidden)"
-_UNLISTED: Final = (*RATE_KEYS, "listener.name.")
-"""Prefixes of valid keys that Apache Kafka does not describe."""
+DESCRIBED_WHILE_SET: Final = frozenset(
+    {
+        *RATE_KEYS,
+        "replica.alter.log.dirs.io.max.bytes.per.second",
+        "internal.segment.bytes",
+        "consumer.assignor.offload.enable",
+        "share.assignor.offload.enable",
+    }
+)
+"""Valid keys that the brokers describe only while they are set, as in Apache Kafka. None is a secret."""
+_OF_A_LISTENER: Final = "listener.name."
+"""The prefix of further valid keys that the brokers do not describe."""
 _MAX_MISTAKES: Final = 10
 _SET, _DELETE = 0, 1
 
@@ -98,7 +108,7 @@ async def plan_config_change(
     names, doubts = [each.name for each in resources], tiny_values(values)
     values = await _validated(target, scope, names, values, values if force else known)
     losses = await record_losses(target, scope, dict.fromkeys(names, values))
-    secret = {key: known[key].sensitive if key in known else key not in RATE_KEYS for key in values}
+    secret = {key: known[key].sensitive if key in known else key not in DESCRIBED_WHILE_SET for key in values}
     changes = (
         ConfigChange(each.name, key, each.values().get(key) or None, value, secret[key])
         for each in resources
@@ -161,7 +171,7 @@ def require_keys(scope: ConfigScope, keys: Collection[str], known: Collection[st
     if scope is ConfigScope.CLIENT_METRICS:
         return  # Kafka 3 describes only the keys that are set, and refuses unknown keys itself
     for key in keys:
-        if key not in known and not key.startswith(_UNLISTED):
+        if key not in known and key not in DESCRIBED_WHILE_SET and not key.startswith(_OF_A_LISTENER):
             near = suggestion(key, known) or "`kraft configs get --all` lists the keys."
             raise invalid(f"{key_only(key)!r} is not a {scope} key", near + advice)
 
