@@ -18,7 +18,7 @@ def test_a_stricter_retention_counts_the_records_that_it_deletes(cli, name) -> N
         ("--unset retention.ms", "deletes about 1 of at most 4 records"),
         ("-c retention.bytes=0", "deletes about 4 of at most 4 records"),
         ("-c cleanup.policy=compact", "keeps only the newest record of each key"),
-        ("-c retention.ms=7", "retention.ms=7 means 7ms. Add a unit, as in retention.ms=7d"),
+        ("-c retention.ms=7", "retention.ms=7 means 7ms. Add the unit that you mean: ms, s, m, h or d"),
     ):
         assert warning in cli(f"topics alter --dry-run {change}", name).stderr
     for words in (["topics", "alter", name, "-c"], ["configs", "set", "--topic", name]):

@@ -37,16 +37,19 @@ CLEANUP_DEFAULTS: Final = {
 }
 """The keys of a topic that decide which records stay, with Kafka's defaults."""
 _OF_BROKERS: Final = ("log.cleanup.policy", "log.retention.ms", "log.retention.bytes")
-_TINY: Final = {_TIME: (60_000, format_duration, "d"), _SIZE: (1024, format_size, "GiB")}
-"""By a key's ending: the lowest plausible number, its spelling, and the unit that was probably meant."""
+_TINY: Final = {
+    _TIME: (60_000, format_duration, "ms, s, m, h or d"),
+    _SIZE: (1024, format_size, "B, KiB, MiB or GiB"),
+}
+"""By a key's ending: the lowest plausible number, its spelling, and the usual units."""
 
 
 def tiny_values(texts: Mapping[str, str | None]) -> list[str]:
     """A warning for each retention that is written without a unit, and is so small that it may lack one."""
     return [
-        f"{key}={text} means {spelled(int(text))}. Add a unit, as in {key}={text}{unit}"
+        f"{key}={text} means {spelled(int(text))}. Add the unit that you mean: {units}"
         for key, text in texts.items()
-        for ending, (lowest, spelled, unit) in _TINY.items()
+        for ending, (lowest, spelled, units) in _TINY.items()
         if key.endswith(ending) and text and text.isdecimal() and len(text) < 6 and 0 < int(text) < lowest
     ]
 
