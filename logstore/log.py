@@ -555,8 +555,9 @@ class Log:
 
         Records from the offset `limit` on stay. That is the high watermark, or less under a hold.
 
-        `urgently` also deletes the active segment if all its records are below the log start offset. In a log
-        that keeps unfinished tasks, only the segments below `finished_end` expire by age.
+        An active segment whose records are all below the log start offset goes after `segment.ms` without a
+        write, or at once with `urgently`. In a log that keeps unfinished tasks, only the segments below
+        `finished_end` expire by age.
         """
         policy = RetentionPolicy.of_log(self.config, now_ms, finished_end=finished_end, by_age=by_age)
         deleted = delete_expired_segments(self._content, policy, limit, at_most, urgently=urgently)

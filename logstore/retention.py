@@ -37,7 +37,11 @@ def delete_expired_segments(
     segments = content.segments
     count = count_expired(content, policy, limit, at_most)
     has_only_deleted_records = content.end_offset <= min(content.local_start, limit)
-    if urgently and segments.active.size and has_only_deleted_records:
+    if (
+        has_only_deleted_records
+        and segments.active.size
+        and (urgently or segments.active.is_quiet(content.config.segment_ms, policy.now_ms))
+    ):
         count = min(len(segments.all), at_most)
 
     if count == len(segments.all):  # a log always has an active segment, so a new one must come first

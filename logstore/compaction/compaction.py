@@ -27,10 +27,11 @@ from logstore.compaction.cleaned_transactions import CleanedTransactions
 from logstore.compaction.key_offsets import KeyOffsets
 from logstore.compaction.last_batches import LastBatches
 from logstore.content import LogContent
-from logstore.disk.storage import DirectoryNames
+from logstore.disk.storage import DirectoryNames, StorageFullError
 from logstore.invariants import violated
 from logstore.producers.expiry import ProducerExpiry
 from logstore.producers.replay import control_of, load_producers, replay_range
+from logstore.rolling import roll
 from logstore.segments.segment import Segment
 from logstore.segments.stored_records import visit_records
 from logstore.steps import LogSteps
@@ -86,6 +87,20 @@ class Compaction:
             content.note_purge(purged_to)
             names = DirectoryNames(content.storage, content.directory)
             content.changes.submit(iter([names]), ChangeKind.BARRIER)
+
+    def close_quiet_segment(self, now_ms: int) -> None:
+        """Begin a roll if the log has had no write for `max.compaction.lag.ms`. Raises StorageError.
+
+        Otherwise only a later write closes the active segment, as in Kafka. A last tombstone would then never
+        remove its key's values. A log that is busy, or has no room, is left for the next call.
+        """
+        content, lag_ms = self._content, self._content.config.max_compaction_lag_ms
+        if lag_ms >= now_ms:  # no limit
+            return
+        content.now_ms = now_ms  # dates a follower's next writes, which bring no time of their own
+        if content.segments.active.is_quiet(lag_ms, now_ms):
+            with contextlib.suppress(StorageFullError):
+                roll(content)
 
     def cleanable(self, stable_offset: int, now_ms: int) -> CleanableRange:
         """The cleanable range below `stable_offset`, the last stable offset.

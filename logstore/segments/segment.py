@@ -133,6 +133,10 @@ class Segment:
         # A file from an image or an archive may have the date 0.
         return min(modified_ms, self.written_ms) if modified_ms else self.written_ms
 
+    def is_quiet(self, duration_ms: int, now_ms: int) -> bool:
+        """Whether the segment has batches, and its last write is more than `duration_ms` ago."""
+        return self.size > 0 and self.last_write_ms() < now_ms - duration_ms
+
     def relocate(self, directory: str) -> None:
         """See `Log.relocate`."""
         self._directory = directory

@@ -62,6 +62,17 @@ def test_an_expired_last_segment_is_followed_by_an_empty_one(
     assert open_log(clean=True, log_start=3).end_offset == 4
 
 
+def test_a_quiet_last_segment_goes_once_all_its_records_are_deleted(open_log: OpenLog) -> None:
+    log = open_log(retention_ms=-1, segment_ms=5 * HOUR)
+    fill(log, 2)
+    log.request_start(1)
+    assert log.apply_retention(NOW_MS + 100 * HOUR, 2) == 0
+    log.request_start(2)
+    assert log.apply_retention(NOW_MS + 6 * HOUR, 2) == 0
+    assert log.apply_retention(NOW_MS + 6 * HOUR + 1, 2) == 1
+    assert (log.start_offset, log.end_offset, log.size) == (2, 2, 0)
+
+
 def test_segments_expire_by_size(open_log: OpenLog) -> None:
     log = open_log(segment_bytes=202, retention_ms=-1, retention_bytes=500)
     fill(log, 10)

@@ -15,6 +15,7 @@ from tests.waiting import FAILED_REQUESTS, until
 pytestmark = pytest.mark.cluster
 
 PERSON = b"Erika Mustermann"
+ADDRESS = PERSON + b", Heidestrasse 17"
 QUICK = {
     "log.initial.task.delay.ms": "0",
     "log.retention.check.interval.ms": "100",
@@ -54,7 +55,7 @@ async def test_the_page_erases_a_person_from_disks_mirrors_and_bucket(tmp_path):
             )
         for topic in TOPICS:
             await write(
-                source, topic, *((b"key", b"kept for ever") if topic == "audit" else (PERSON, PERSON))
+                source, topic, *((b"key", b"kept for ever") if topic == "audit" else (PERSON, ADDRESS))
             )
         await copy.mirror(source)
         await source.kraft("backups keep audited --execute")
@@ -64,22 +65,21 @@ async def test_the_page_erases_a_person_from_disks_mirrors_and_bucket(tmp_path):
         await source.kraft("topics delete drafts --yes")
         await source.kraft("topics truncate orders --partition 0 --before-offset 1 --execute --yes")
         await write(source, "profiles", PERSON, None)
-        for topic in ("orders", "profiles"):
-            await source.kraft(f"configs set --topic {topic} segment.ms=100 --execute --yes")
+        await source.kraft("configs set --topic orders segment.ms=100 --execute --yes")
         bounds = "max.compaction.lag.ms=100 delete.retention.ms=100"
         await source.kraft(f"configs set --topic profiles {bounds} --execute --yes")
         await copy.kraft("topics delete drafts --yes")
         await source.kraft("configs set --cluster backup.retention.ms=500 --execute --yes")
 
-        async def left_after_a_write(directory):
-            for topic in ("orders", "profiles"):
-                await write(source, topic, b"somebody else", b"a later record")
-            return files_with(directory, PERSON)
+        async def left_of_the_key():
+            await write(source, "profiles", b"somebody else", b"a later record")
+            return files_with(tmp_path, PERSON)
 
-        await until(lambda: left_after_a_write(tmp_path / "source" / "nodes"), lambda found: not found)
+        await until(lambda: files_with(tmp_path / "source" / "nodes", ADDRESS), lambda found: not found)
         assert "audited" in str(await source.json("backups list"))
         await source.kraft("backups verify --at audited")
         await source.kraft("backups release audited --execute --yes")
-        await until(lambda: left_after_a_write(tmp_path), lambda found: not found)
+        await until(lambda: files_with(tmp_path, ADDRESS), lambda found: not found)  # all topics are quiet
+        await until(left_of_the_key, lambda found: not found)
         assert files_with(source.folder, b"kept for ever")
         await source.kraft("backups verify")

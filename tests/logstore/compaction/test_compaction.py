@@ -484,6 +484,15 @@ def test_max_compaction_lag_makes_a_log_due(open_log: OpenLog, memory: MemorySto
     assert not log.compaction.cleanable(3, NOW_MS + 10_000).is_due(lazy)
 
 
+def test_max_compaction_lag_closes_the_segment_of_a_quiet_log(open_log: OpenLog) -> None:
+    log = open_log(config=LogConfig(cleanup_policy="compact", max_compaction_lag_ms=1000))
+    put(log, (b"k", b"1"), (b"k", None))
+    for elapsed_ms, segments in ((1000, 1), (1001, 2), (DAY, 2)):
+        log.compaction.close_quiet_segment(NOW_MS + elapsed_ms)
+        assert log.segment_count == segments
+    assert log.compaction.cleanable(2, NOW_MS + 1001).is_due(log.config)
+
+
 def test_a_cleaned_offset_outside_the_log_restarts_the_cleaning(open_log: OpenLog) -> None:
     log = open_log(config=CONFIG)
     fill(log)

@@ -162,6 +162,7 @@ class LogCleaner(Part):
                 or not self._is_wanted(partition)
             ):
                 continue
+            partition.log.compaction.close_quiet_segment(self._directories.expiry.now_ms())
             try:
                 cleanable = await when_at_hand(partial(self._cleanable, partition, now_ms))
             except KafkaError as error:
