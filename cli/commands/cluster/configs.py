@@ -55,6 +55,7 @@ _Force = Annotated[
     bool, typer.Option("--force", help="Allow unlisted keys, and cleanup keys of internal topics")
 ]
 _Choice = tuple[ConfigScope, list[str]]
+_BUCKET_URL: Final = "object.storage.url"
 _CHOOSE: Final = "Pass one of --topic, --broker, --cluster, --group and --client-metrics."
 
 noun = Noun()
@@ -246,12 +247,16 @@ async def _change(session: Invocation, plan: ConfigPlan) -> None:
     if plan.scope is ConfigScope.TOPIC:
         changes = [(each.name, each.key, each.after) for each in plan.changes]
         session.warn(*await undone_configs(session.target, changes))
+    if any(each.key == _BUCKET_URL and each.after not in (None, each.before) for each in plan.changes):
+        from cli.commands.backups.new_url import kept_points_left_behind
+
+        session.warn(*await kept_points_left_behind(session.target))
     impact = Impact.DESTROYS if plan.warnings else Impact.ALTERS
     if session.proceeds(f"change the configs of {resources}", impact):
         await apply_config_change(session.target, plan)
         session.done(f"changed the configs of {resources}")
         for each in plan.changes:
-            if each.key == "object.storage.url" and each.after:
+            if each.key == _BUCKET_URL and each.after:
                 from cli.commands.backups.new_url import doubts_about
 
                 session.warn(*await doubts_about(session.target, each.after))
