@@ -54,6 +54,20 @@ async def test_a_url_that_does_not_work_is_named_when_it_is_set(bare, cli, folde
     assert (await backup_status(bare)).url == folder.as_uri()
 
 
+async def test_a_new_url_names_the_kept_points_that_stay_behind(site, cli, folder, monkeypatch):
+    monkeypatch.setattr(new_url, "WAIT", PATIENCE)
+    preview = f"configs set --cluster object.storage.url={folder.as_uri()}-2 --dry-run"
+    assert "kept" not in (await cli.run(preview)).stderr
+    await cli.run("backups keep audit --execute")
+    assert f"{folder.as_uri()} has 1 kept point" in (await cli.run(preview)).stderr
+
+
+async def test_a_verification_names_the_topics_that_are_left_out(site, cli):
+    await cli.run("configs set --topic orders backup.enable=false --execute --yes")
+    await cli.run("backups create --execute")
+    assert "no records of orders" in one_line(await cli.run("backups verify"))
+
+
 async def test_a_deleted_topic_and_an_earlier_moment_come_back(site, cli):
     first = (await cli.run("backups list")).rows[1].split()
     await send(site, "orders", "d")

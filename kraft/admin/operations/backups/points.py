@@ -111,6 +111,8 @@ async def verify_point(
         VerifyStep(content.catalog, tuple(sorted(chosen)) if topics else ()),
     )
     size, count, damages, warnings = 0, 0, list[Damage](), list[str]()
+    if left_out := [topic.name for topic in content.topics if topic.is_left_out and topic.name in chosen]:
+        warnings.append(f"the point has no records of {', '.join(left_out)}, because of backup.enable=false")
     while True:
         done = await reader.verify(step)
         size, count = size + done.size, count + len(done.damages)

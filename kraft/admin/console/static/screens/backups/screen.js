@@ -103,11 +103,12 @@ function topicsPanel(topics) {
 }
 
 /** @type {(topic: Api.TopicInBucket) => Content} */
-function markedName({ name, behind, is_restoring, needs_origin }) {
+function markedName({ name, behind, is_restoring, is_left_out, needs_origin }) {
   return h(
     "span.inline",
     {},
     topicLink(name),
+    is_left_out && badge("left out", "warn"),
     is_restoring && badge("restoring", "warn"),
     behind > 0 && badge(`${plural(behind, "partition")} behind`, "warn"),
     needs_origin && badge(`needs ${needs_origin}`),
