@@ -112,7 +112,7 @@ class Inspection:
 
 
 async def _read(store: ObjectStore, name: str) -> Catalog:
-    advice = "Choose another point with --at, or run `kraft backups create --execute`."
+    advice = "`kraft backups list` shows other points, and `kraft backups create --execute` makes a new one."
     try:
         return await read_catalog(store, name)
     except MissingObjectError:
