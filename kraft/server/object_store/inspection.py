@@ -112,7 +112,7 @@ class Inspection:
 
 
 async def _read(store: ObjectStore, name: str) -> Catalog:
-    advice = "`kraft backups list` shows other points, and `kraft backups create --execute` makes a new one."
+    advice = "Earlier points may be intact. For a new point, run `kraft backups create --execute`."
     try:
         return await read_catalog(store, name)
     except MissingObjectError:
