@@ -29,6 +29,7 @@ from metadata.records import (
     Endpoint,
     FormerMember,
     FreshIdsRecord,
+    IcebergTableRecord,
     JoinTokenRecord,
     LeaderRecoveryState,
     MirroredTopicRecord,
@@ -363,6 +364,16 @@ class MetadataImage(msgspec.Struct, frozen=True):
     bucket: BucketRecord = NO_BUCKET
     restore: RestoreRecord = NO_RESTORE
     fresh_ids: FreshIdsRecord = NEVER_RESTORED
+    iceberg_tables: Mapping[str, IcebergTableRecord] = msgspec.field(default_factory=dict)
+    """By folder, with the tables that have ended and still have files."""
+
+    def live_iceberg_tables(self) -> dict[UUID, IcebergTableRecord]:
+        """The Iceberg table of each existing topic that has one, by the topic's id."""
+        return {
+            table.topic_id: table
+            for table in self.iceberg_tables.values()
+            if not table.is_dropped and table.topic_id in self.topics.by_id
+        }
 
     @property
     def leader_epochs_end(self) -> int:

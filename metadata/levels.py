@@ -51,6 +51,8 @@ class Level(IntEnum):
     """Backups, restores and tiered topics."""
     CHECKED_BACKUPS = 12
     """Backups that check themselves, keep named points and forget on time."""
+    ICEBERG = 13
+    """Topics as Iceberg tables."""
 
 
 NEWEST_LEVEL: Final = max(Level).value
@@ -68,6 +70,7 @@ FIRST_RELEASES: Final[Mapping[int, str]] = MappingProxyType(
         Level.SCHEMAS: "0.9.0",
         Level.BUCKET: "0.10.0",
         Level.CHECKED_BACKUPS: "0.11.0",
+        Level.ICEBERG: "0.12.0",
     }
 )
 """The first release of kraft-node for each level."""

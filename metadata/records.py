@@ -646,6 +646,47 @@ class FreshIdsRecord(msgspec.Struct, frozen=True):
     schemas_end: int = 0
 
 
+class IcebergGap(msgspec.Struct, frozen=True):
+    """Offsets from `start` to before `end`, which left a topic before they reached its Iceberg table."""
+
+    partition: int
+    start: int
+    end: int
+
+
+class IcebergTableRecord(msgspec.Struct, frozen=True):
+    """The pointer to the current version of a topic's Iceberg table, with figures of that version.
+
+    The record outlives its topic and its drop, until the table's files are deleted.
+    """
+
+    folder: str
+    """The table's folder below `iceberg/`. No other table ever has this name."""
+    topic_id: UUID
+    url: str
+    """The bucket with the files. After a move or a restore, this is not the cluster's bucket for a while."""
+    current_ms: int
+    """The last time at which the table is known to have had all committed records, or else its beginning."""
+    metadata: str = ""
+    """The version's metadata file. Empty before the first commit."""
+    offsets: tuple[int, ...] = ()
+    """Each partition's next offset."""
+    rows: int = 0
+    files: int = 0
+    size: int = 0
+    bad_records: int = 0
+    gaps: tuple[IcebergGap, ...] = ()
+    gap_ms: int = 0
+    """The time at which the last gap was found."""
+    is_dropped: bool = False
+
+
+class RemoveIcebergTableRecord(msgspec.Struct, frozen=True):
+    """Forgets a table whose files are deleted."""
+
+    folder: str
+
+
 class NoOpRecord(msgspec.Struct, frozen=True):
     """Takes an offset and changes nothing (KIP-835)."""
 
@@ -686,6 +727,8 @@ MetadataRecord: TypeAlias = (
     | RestoreEndRecord
     | WantedReplicasRecord
     | FreshIdsRecord
+    | IcebergTableRecord
+    | RemoveIcebergTableRecord
     | NoOpRecord
     | PartitionsRecord
     | PartitionsChangeRecord
@@ -732,6 +775,8 @@ RECORD_TYPES: Mapping[int, type[MetadataRecord]] = MappingProxyType(
         1050: RestoreRecord,
         1051: WantedReplicasRecord,
         1052: RestoreEndRecord,
+        1060: IcebergTableRecord,
+        1061: RemoveIcebergTableRecord,
     }
 )
 """Record class by its number in the log; Kafka uses no numbers from 1000 on. A number is never reused."""

@@ -37,6 +37,7 @@ from metadata.records import (
     DelegationTokenRecord,
     FeatureLevelRecord,
     FreshIdsRecord,
+    IcebergTableRecord,
     JoinTokenRecord,
     LeaderEpochFloorRecord,
     MetadataIdRecord,
@@ -53,6 +54,7 @@ from metadata.records import (
     RegisterBrokerRecord,
     RemoveAccessControlEntryRecord,
     RemoveDelegationTokenRecord,
+    RemoveIcebergTableRecord,
     RemoveMirrorRecord,
     RemoveTopicRecord,
     RemoveUserScramCredentialRecord,
@@ -203,6 +205,7 @@ class _Draft:
         self._epoch_floor = image.leader_epoch_floor
         self._is_floor_for_mirror = image.is_floor_for_mirror
         self._mirrors = _Lazy(image.mirrors)
+        self._iceberg_tables = _Lazy(image.iceberg_tables)
         self._bucket = image.bucket
         self._restore = image.restore
         self._fresh_ids = image.fresh_ids
@@ -257,6 +260,10 @@ class _Draft:
                 self._replay_mirror(record)
             case BucketRecord() | RestoredTopicRecord() | FreshIdsRecord() | RestoreRecord():
                 self._replay_bucket(record)
+            case IcebergTableRecord():
+                self._iceberg_tables.set(record.folder, record)
+            case RemoveIcebergTableRecord():
+                self._iceberg_tables.remove(record.folder)
             case NoOpRecord():
                 pass
             case _:
@@ -339,6 +346,7 @@ class _Draft:
             join_token=self._join_token,
             controller_marks=self._marks.result,
             mirrors=self._mirrors.result,
+            iceberg_tables=self._iceberg_tables.result,
             bucket=self._bucket,
             restore=self._restore,
             fresh_ids=self._fresh_ids,

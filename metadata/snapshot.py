@@ -111,6 +111,7 @@ def snapshot_records(image: MetadataImage) -> Iterator[MetadataRecord]:
         yield image.join_token
     yield from image.controller_marks.values()
     yield from image.mirrors.values()
+    yield from image.iceberg_tables.values()
     if image.bucket != NO_BUCKET:
         yield image.bucket
     if image.restore.catalog:

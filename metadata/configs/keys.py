@@ -18,6 +18,7 @@ from metadata.configs.broker_keys import BROKER_KEYS, NODE_KEY_GROUPS
 from metadata.configs.client_metrics_keys import CLIENT_METRICS_KEYS
 from metadata.configs.foreign_keys import find_broker_key, plugin_key
 from metadata.configs.group_keys import CONSUMER
+from metadata.configs.iceberg_keys import ICEBERG
 from metadata.configs.near_names import near_name
 from metadata.configs.share_keys import SHARE, SHARE_LIMITS
 from metadata.configs.topic_keys import DEAD_LETTERS, RECORDS, REPLICATION, RETENTION, SEGMENTS, TIERING
@@ -78,6 +79,7 @@ TOPIC_KEY_GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Tiered storage", TIERING),
     ("Dead letters", DEAD_LETTERS),
     ("Schema validation", VALIDATION),
+    ("Iceberg tables", ICEBERG),
 )
 
 TOPIC_KEYS: Final[Mapping[str, ConfigKey]] = MappingProxyType(

@@ -158,6 +158,8 @@ def test_the_bytes_of_a_record_are_stable():
         1050: "RestoreRecord",
         1051: "WantedReplicasRecord",
         1052: "RestoreEndRecord",
+        1060: "IcebergTableRecord",
+        1061: "RemoveIcebergTableRecord",
         1025: "BrokerLogDirsRecord",
     }
 

@@ -14,15 +14,20 @@ from msgspec.structs import replace
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.bucket_keys import STORE_URL
 from metadata.controller.bucket.damage import lead_for_repair, update_damage
+from metadata.controller.bucket.iceberg import decide_iceberg
 from metadata.controller.bucket.upkeep import expire_catalogs, finish_object_copy
 from metadata.controller.bucket.urls import check_move, dependent_topic, moved_topics, wanted_url
 from metadata.controller.commands.bucket_commands import (
+    BeginIcebergTable,
     BucketCommand,
     BucketReply,
     CommitCatalog,
+    CommitIcebergTable,
     ConfirmMetadata,
+    DropIcebergTable,
     ExpireCatalogs,
     FinishObjectCopy,
+    ForgetIcebergTable,
     LeadForRepair,
     RaiseLeaderEpoch,
     SetBucket,
@@ -60,6 +65,8 @@ def decide_bucket(view: View, command: BucketCommand) -> Decision[BucketReply]:
             records = lead_for_repair(view, command)
         case RaiseLeaderEpoch():
             records = _raise_epoch(image, command)
+        case BeginIcebergTable() | CommitIcebergTable() | DropIcebergTable() | ForgetIcebergTable():
+            records = decide_iceberg(image, command)
         case ConfirmMetadata():
             records = [NoOpRecord()]
         case _:

@@ -7,7 +7,7 @@ from uuid import UUID
 
 import msgspec
 
-from metadata.records import BucketDamage
+from metadata.records import BucketDamage, IcebergTableRecord
 
 
 class SetBucket(msgspec.Struct, frozen=True):
@@ -83,6 +83,36 @@ class RaiseLeaderEpoch(msgspec.Struct, frozen=True):
     above: int
 
 
+class BeginIcebergTable(msgspec.Struct, frozen=True):
+    """Give a topic an empty table in `folder`, unless the topic has a table. Needs `Level.ICEBERG`."""
+
+    topic_id: UUID
+    folder: str
+    now_ms: int
+
+
+class CommitIcebergTable(msgspec.Struct, frozen=True):
+    """Swap a table's pointer, if that still names the file `expected`. Raises INVALID_UPDATE_VERSION."""
+
+    expected: str
+    table: IcebergTableRecord
+
+
+class DropIcebergTable(msgspec.Struct, frozen=True):
+    """End a table, and keep its topic."""
+
+    folder: str
+
+
+class ForgetIcebergTable(msgspec.Struct, frozen=True):
+    """Remove the record of a table that has ended. The sender has deleted the files."""
+
+    folder: str
+
+
+IcebergCommand: TypeAlias = BeginIcebergTable | CommitIcebergTable | DropIcebergTable | ForgetIcebergTable
+
+
 class BucketReply(msgspec.Struct, frozen=True):
     """An image from `offset` on has the command's effect."""
 
@@ -98,4 +128,5 @@ BucketCommand: TypeAlias = (
     | RaiseLeaderEpoch
     | UpdateDamage
     | LeadForRepair
+    | IcebergCommand
 )

@@ -50,6 +50,7 @@ from metadata.controller.decision import (
 )
 from metadata.controller.partitions.bulk_changes import AT_ONCE
 from metadata.controller.partitions.partitions import elect_for_leaderless
+from metadata.controller.settings.iceberg import check_iceberg_table, wants_iceberg_table
 from metadata.controller.settings.min_isr import MIN_ISR, clear_elrs_ahead, outdated_elrs, with_cleared_elrs
 from metadata.controller.settings.tiering import (
     check_left_out,
@@ -222,6 +223,8 @@ def check_topic_configs(view: View, topic: str, overrides: Mapping[str, str]) ->
     _check_levels(view, TOPIC_KEYS, overrides)
     if is_left_out(overrides):
         check_left_out(topic, overrides)
+    if wants_iceberg_table(overrides):
+        check_iceberg_table(view, topic)
     if is_tiered(overrides):
         check_tiered(view, topic, overrides)
     else:

@@ -31,12 +31,18 @@ def check_left_out(topic: str, overrides: Mapping[str, str]) -> None:
         raise _invalid(f"A tiered topic keeps its records in the bucket, so it needs {BACKUP_ENABLE}=true.")
 
 
+def has_bucket(view: View) -> bool:
+    """Whether the cluster has a bucket. A new URL counts before its claim."""
+    layers = view.layers({})
+    url = view.image.bucket.url or layers.static.get(STORE_URL, "")
+    return bool(layers.cluster.get(STORE_URL, url).strip())
+
+
 def check_tiered(view: View, topic: str, overrides: Mapping[str, str]) -> None:
     """Raise KafkaError(INVALID_CONFIG) unless a tiered topic may have these overrides."""
     layers = view.layers(overrides)
-    url = view.image.bucket.url or layers.static.get(STORE_URL, "")  # a new URL counts before its claim
     was_tiered = is_tiered(view.image.configs.topic(topic))  # a restored topic may have only its origin
-    if not was_tiered and not layers.cluster.get(STORE_URL, url).strip():
+    if not was_tiered and not has_bucket(view):
         raise _invalid(f"Tiered storage needs a bucket. Set {STORE_URL} before {REMOTE_STORAGE}=true.")
     if topic in INTERNAL_TOPICS:
         raise _invalid(f"The internal topic {topic} cannot be tiered.")
