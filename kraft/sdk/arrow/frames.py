@@ -13,6 +13,7 @@ from kafkawire.errors import KafkaError
 from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.sdk.arrow.column_types import ColumnType, column_type
+from kraft.sdk.arrow.own_avro import own_avro_array
 from kraft.sdk.arrow.parsing import parsed_array
 from kraft.sdk.arrow.raw_columns import RawColumns, Span, decoded_columns, raw_columns
 from kraft.sdk.arrow.untyped import UNFIT, NamedArrays, inferred_columns, joined, without_empty_structs
@@ -139,6 +140,8 @@ class FrameBuilder:
         serializer, values = self._source.value_serializer, None
         if serializer.nullable or not raw.values.null_count:
             values = parsed_array(serializer, self._value, raw.values)
+        if values is None and not raw.may_have_headers:  # a header may name another schema
+            values = own_avro_array(serializer, self._value, raw.values)
         if values is None:
             decoded = _decoded(self._source.decode_value, raw.values, partition, raw, self._id_headers(spans))
             if self._value is None:

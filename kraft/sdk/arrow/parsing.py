@@ -7,14 +7,13 @@ from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
-import pyarrow.json as pj
 
 from kraft.sdk.arrow.column_types import ColumnType, NeedsDecodingError
+from kraft.sdk.arrow.json_objects import parse_objects
 from kraft.sdk.arrow.untyped import may_be_rounded, without_times
 from kraft.sdk.serializers import Serializer
 
 _UNTYPED: tuple[object, ...] = (Any, dict, dict[str, Any], dict[str, object])
-_LINE_BREAK = pa.scalar(b"\n", pa.binary())
 
 
 def parsed_array(serializer: Serializer[Any], column: ColumnType | None, stored: pa.Array) -> pa.Array | None:
@@ -37,7 +36,7 @@ def _parsed(serializer: Serializer[Any], column: ColumnType | None, stored: pa.A
     if serializer.stored_form == "json" and column is None and kind in _UNTYPED:
         return _inferred(stored)
     if serializer.stored_form == "json" and column is not None and isinstance(column.parsed, pa.StructType):
-        return column.checked(_objects(stored, column.parsed))
+        return column.checked(parse_objects(stored, column.parsed))
     if serializer.stored_form != "plain":
         raise NeedsDecodingError
     if kind is bytes:
@@ -51,34 +50,14 @@ def _parsed(serializer: Serializer[Any], column: ColumnType | None, stored: pa.A
 
 def _inferred(stored: pa.Array) -> pa.Array:
     """Parse untyped objects. The first object shows which text would be taken for timestamps."""
-    first = _objects(stored.slice(0, 1), None).type
+    first = parse_objects(stored.slice(0, 1), None).type
     texts = pa.struct([(each.name, pa.string()) for each in first if pa.types.is_timestamp(each.type)])
-    objects = _objects(stored, texts or None, others="infer")
+    objects = parse_objects(stored, texts or None, others="infer")
     if texts:  # the parser has put these fields first
         names = list(dict.fromkeys(each.name for each in (*first, *objects.type)))
         objects = pa.StructArray.from_arrays([objects.field(name) for name in names], names)
     if (kind := without_times(objects.type)) != objects.type:
-        objects = _objects(stored, kind)
+        objects = parse_objects(stored, kind)
     if may_be_rounded(objects):
         raise NeedsDecodingError
     return objects
-
-
-def _objects(stored: pa.Array, kind: pa.DataType | None, others: str = "ignore") -> pa.Array:
-    """Parse one JSON object from each item. The parser reads all items as one text.
-
-    No object can span two items: a string cannot contain the line break between them, and `}` before `{` is
-    invalid anywhere else in an object. As many objects as items therefore means one object in each item.
-    """
-    if pc.starts_with(stored, "{").false_count or pc.ends_with(stored, "}").false_count:
-        raise NeedsDecodingError
-    text = pc.binary_join(pa.ListArray.from_arrays([0, len(stored)], stored), _LINE_BREAK)[0].as_buffer()
-    options = pj.ParseOptions(newlines_in_values=True)
-    if kind is not None:
-        options.explicit_schema, options.unexpected_field_behavior = pa.schema(list(kind)), others
-    table = pj.read_json(pa.BufferReader(text), pj.ReadOptions(False, len(text) + 1), options)
-    if table.num_rows != len(stored) or not table.num_columns:
-        raise NeedsDecodingError
-    table.validate(full=True)  # the parser takes invalid UTF-8
-    arrays = [each.chunk(0) if each.num_chunks == 1 else each.combine_chunks() for each in table.columns]
-    return pa.StructArray.from_arrays(arrays, table.column_names)

@@ -47,6 +47,7 @@ class RawColumns(NamedTuple):
     timestamps: pa.Array
     keys: pa.Array
     values: pa.Array
+    may_have_headers: bool = True
 
 
 class _IrregularError(Exception):
@@ -105,6 +106,7 @@ def _in_bulk(spans: Sequence[Span]) -> RawColumns:
         pc.add(_repeated(times, spans), time_deltas),
         _cut(payload, keys, key_ends, key_sizes),
         _cut(payload, values, value_ends, value_sizes),
+        bool(has_no_headers.false_count),
     )
 
 

@@ -115,15 +115,16 @@ def may_be_rounded(array: pa.Array) -> bool:
     """Whether the JSON parser may have rounded an integer: one beyond 64 bits, or one among floats."""
     return any(
         pa.types.is_floating(each.type) and (pc.max(pc.abs(each)).as_py() or 0) >= 2**53
-        for each in _leaves(array)
+        for each in leaves(array)
     )
 
 
-def _leaves(array: pa.Array) -> Iterator[pa.Array]:
+def leaves(array: pa.Array) -> Iterator[pa.Array]:
+    """The arrays of scalars inside structs and lists."""
     if pa.types.is_struct(array.type):
         for each in array.flatten():
-            yield from _leaves(each)
+            yield from leaves(each)
     elif pa.types.is_list(array.type):
-        yield from _leaves(array.values)
+        yield from leaves(array.values)
     else:
         yield array

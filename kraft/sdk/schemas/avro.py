@@ -128,9 +128,14 @@ class AvroFormat(_ResolvingFormat[T]):
         self._round_trip.check(record["$"], self._own.read(BytesIO(data)))
         return data
 
+    def derived_avro_schema(self, subject: str | None, schema_id: SchemaKey) -> ParsedAvro | None:
+        """See `SchemaFormat`."""
+        is_own = self._writers.entries.get((subject, schema_id)) == self._own.read
+        return self._own if is_own and self._is_derived else None
+
     def _reading(self, writer: ParsedAvro) -> _Read:
         if writer.types.root == self._own.types.root:
-            return writer.read
+            return (self._own if self._is_derived else writer).read
         read = resolving_decoder(writer.types, self._own.types, is_derived=self._is_derived)
         if writer.is_raw:
             return lambda stream: read(BytesIO(_with_length(stream.read())))

@@ -16,6 +16,7 @@ from kraft.sdk.schemas.cluster_transport import ClusterTransport
 from kraft.sdk.serializers import Serializer
 
 if TYPE_CHECKING:
+    from kraft.schemas.avro.codec import ParsedAvro
     from kraft.sdk.runtime import ClientRuntime
 
 T = TypeVar("T")
@@ -122,6 +123,10 @@ class SchemaFormat(ABC, Generic[T]):
     async def fetch_writers(self, api: RegistryApi, subject: str | None, payloads: Iterable[bytes]) -> None:
         """Fetch the writers' schemas, if the format needs them for decoding."""
 
+    def derived_avro_schema(self, subject: str | None, schema_id: SchemaKey) -> ParsedAvro | None:  # noqa: ARG002
+        """The Avro schema that was derived from the type, if the fetched `schema_id` names that schema."""
+        return None
+
     def enter_generation(self, generation: int) -> None:
         """See `WriterCache.enter_generation`."""
         for part in vars(self).values():
@@ -212,6 +217,9 @@ class RegistrySerializer(Serializer[T]):
     async def prepare_decoding(self, payloads: Iterable[bytes]) -> None:
         """Fetch the schemas that the payloads name. A malformed payload fails later, in `decode`."""
         await self._format.fetch_writers(self._api, self._options.get("subject"), payloads)
+
+    def _derived_avro_schema(self, schema_id: SchemaKey) -> ParsedAvro | None:
+        return self._format.derived_avro_schema(self._options.get("subject"), schema_id)
 
     def _encode(self, value: T) -> bytes:
         if not self._prefix:

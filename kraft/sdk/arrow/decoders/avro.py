@@ -1,0 +1,200 @@
+"""Avro: fastavro is the reference, and pyruhvro is the fast decoder if it is installed."""
+
+from __future__ import annotations
+
+import json
+import os
+from decimal import Context, Decimal
+from importlib.util import find_spec
+from io import BytesIO
+from typing import Any, Final
+
+import fastavro
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from kraft.schemas.avro.codec import ParsedAvro
+from kraft.schemas.avro.types import Definition, branch_name, logical_type, short_name
+from kraft.sdk.arrow.decoders.decoder import SchemaDecoder
+from kraft.sdk.arrow.decoders.shapes import (
+    MAX_DEPTH,
+    NUMBERS_AS_TIMES,
+    TEXTS_AS_TIMES,
+    FieldBudget,
+    Shape,
+    list_shape,
+    map_shape,
+    same,
+    struct_shape,
+)
+from kraft.sdk.arrow.untyped import as_text
+
+_PLAIN: Final = {
+    "null": Shape(pa.null(), is_fast=False),
+    "boolean": Shape(pa.bool_()),
+    "int": Shape(pa.int32()),
+    "long": Shape(pa.int64()),
+    "float": Shape(pa.float32()),
+    "double": Shape(pa.float64()),
+    "string": Shape(pa.string()),
+    "enum": Shape(pa.string()),
+    "bytes": Shape(pa.binary(), is_fast=False),
+    "fixed": Shape(pa.binary(), is_fast=False),
+}
+_AS_JSON: Final = Shape(pa.string(), plain=as_text, is_fast=False)
+_MOST_DIGITS: Final = 38
+"""The precision of Iceberg's decimals. Longer decimals become text."""
+_END_MARK: Final = os.urandom(8).hex()
+"""Follows each value as one more field. pyruhvro ignores surplus bytes, but then misreads this field."""
+_ENCODED_END_MARK: Final = bytes([2 * len(_END_MARK)]) + _END_MARK.encode()
+
+
+class AvroDecoder(SchemaDecoder):
+    """Decodes with the writer's schema. Raises ValueError for a schema that has no columns."""
+
+    def __init__(self, schema: ParsedAvro) -> None:
+        self._schema = schema
+        self._budget = FieldBudget()
+        self._names = 0
+        root = schema.types.root
+        shape = self._shape(root, ())
+        self._is_record = pa.types.is_struct(shape.stored)
+        self.shape = shape if self._is_record else struct_shape({"value": shape}, lambda value, _: value)
+        self._bare = fastavro.parse_schema(self._without_logical_types(root, {}))
+        self._fast_text: str | None = None
+        if shape.is_fast and schema.types.expand(root)["type"] == "record" and find_spec("pyruhvro"):
+            record = self._without_logical_types(root, None)
+            record["fields"].append({"name": f"end_{_END_MARK}", "type": "string"})
+            self._fast_text = json.dumps(record)
+
+    def read(self, body: bytes) -> object:
+        """See `SchemaDecoder`."""
+        if self._schema.is_raw:
+            return body
+        stream = BytesIO(body)
+        value = fastavro.schemaless_reader(stream, self._bare, None, return_record_name=True)
+        if surplus := len(body) - stream.tell():
+            raise ValueError(f"{surplus} bytes follow the value")
+        return value
+
+    def fast(self, bodies: pa.Array) -> pa.Array | None:
+        """See `Decoder`."""
+        if self._fast_text is None:
+            return None
+        import pyruhvro
+
+        marked = pc.binary_join_element_wise(bodies, _ENCODED_END_MARK, b"")
+        batch = pyruhvro.deserialize_array(marked.to_pylist(), self._fast_text)
+        marks = batch.column(batch.num_columns - 1)
+        if pc.equal(marks, _END_MARK).true_count != len(bodies):
+            return None
+        batch.validate(full=True)
+        return self.shape.finish(batch.to_struct_array())
+
+    def _without_logical_types(self, schema: Any, defined: dict[str, str] | None) -> Any:
+        """The bare encoding. Without `defined`, each use of a named type is written out under a new name."""
+        full = self._schema.types.expand(schema)
+        kind = full["type"]
+        if kind == "union":
+            return [self._without_logical_types(branch, defined) for branch in full["branches"]]
+        if kind in ("array", "map"):
+            inner = "items" if kind == "array" else "values"
+            return {"type": kind, inner: self._without_logical_types(full[inner], defined)}
+        if kind not in ("record", "enum", "fixed"):
+            return kind
+        if defined is not None and full["name"] in defined:
+            return defined[full["name"]]
+        self._names += 1
+        bare = {"type": kind, "name": f"T{self._names}" if defined is None else _flat(full["name"])}
+        if defined is not None:
+            defined[full["name"]] = bare["name"]
+        bare |= {key: full[key] for key in ("symbols", "size") if key in full}
+        if kind == "record":
+            bare["fields"] = [
+                {"name": field["name"], "type": self._without_logical_types(field["type"], defined)}
+                for field in full["fields"]
+            ]
+        return bare
+
+    def _shape(self, schema: Any, outer: tuple[str, ...]) -> Shape:
+        """`outer` names the enclosing types. A record inside itself becomes JSON text."""
+        self._budget.spend()
+        full = self._schema.types.expand(schema)
+        kind = full["type"]
+        if kind in _PLAIN:
+            return _scalar(full)
+        if len(outer) >= MAX_DEPTH or full.get("name") in outer:
+            return _AS_JSON._replace(plain=lambda value: as_text(_without_branch_names(value)))
+        if kind == "union":
+            return self._union(full["branches"], outer)
+        if kind == "map":
+            return map_shape(_PLAIN["string"], self._shape(full["values"], (*outer, "")))
+        if kind == "array":
+            item = self._shape(full["items"], (*outer, ""))
+            if _takes_no_bytes(item.stored):  # five bytes could then stand for a billion items
+                raise ValueError("the schema has an array whose items take no bytes")
+            return list_shape(item)
+        fields = {each["name"]: self._shape(each["type"], (*outer, full["name"])) for each in full["fields"]}
+        return struct_shape(fields, dict.get)
+
+    def _union(self, branches: list[Any], outer: tuple[str, ...]) -> Shape:
+        """An optional value is its type. Several records are a struct, and other unions are text."""
+        present = [branch for branch in branches if branch != "null"]
+        if len(present) == 1:
+            only = self._shape(present[0], outer)
+            return only._replace(
+                plain=lambda value: only.plain(value[1] if isinstance(value, tuple) else value),
+                is_fast=only.is_fast and len(branches) == 2,
+            )
+        if not present or any(self._schema.types.expand(each)["type"] != "record" for each in present):
+            return _AS_JSON._replace(plain=lambda value: as_text(_without_branch_names(value)))
+        names = [branch_name(branch) for branch in present]
+        is_unique = len(set(map(short_name, names))) == len(names)
+        labels = {(short_name(name) if is_unique else _flat(name)): _flat(name) for name in names}
+        fields = {label: self._shape(each, outer) for label, each in zip(labels, present, strict=True)}
+        shape = struct_shape(fields, lambda value, label: value[1] if value[0] == labels[label] else None)
+        return shape._replace(is_fast=False)
+
+
+def _flat(name: str) -> str:
+    return name.replace(".", "__")
+
+
+def _without_branch_names(value: Any) -> Any:
+    """fastavro returns a named branch of a union as a pair of its name and its value."""
+    if isinstance(value, tuple):
+        return _without_branch_names(value[1])
+    if isinstance(value, dict):
+        return {name: _without_branch_names(part) for name, part in value.items()}
+    return list(map(_without_branch_names, value)) if isinstance(value, list) else value
+
+
+def _takes_no_bytes(kind: pa.DataType) -> bool:
+    if pa.types.is_struct(kind):
+        return all(_takes_no_bytes(field.type) for field in kind)
+    return bool(pa.types.is_null(kind))
+
+
+def _scalar(full: Definition) -> Shape:
+    kind, shape = full["type"], _PLAIN[full["type"]]
+    meaning = logical_type(full) or str(full.get("connect.name"))
+    if kind in ("int", "long"):
+        return shape._replace(finish=NUMBERS_AS_TIMES.get(meaning, same))
+    if kind == "string":
+        return shape._replace(finish=TEXTS_AS_TIMES.get(meaning, same))
+    if kind in ("bytes", "fixed") and meaning == "decimal":
+        return decimal_shape(full["precision"], full.get("scale", 0))
+    return shape
+
+
+def decimal_shape(precision: int, scale: int) -> Shape:
+    """A decimal that is stored as the bytes of its unscaled value."""
+
+    def number(data: bytes) -> Decimal:
+        if len(data) > 1000:
+            raise ValueError("a decimal has more than 1000 bytes")
+        return Decimal(int.from_bytes(data, signed=True)).scaleb(-scale, Context(prec=2500))
+
+    if precision > _MOST_DIGITS:
+        return Shape(pa.string(), plain=lambda data: str(number(data)), is_fast=False)
+    return Shape(pa.decimal128(precision, scale), plain=number, is_fast=False)

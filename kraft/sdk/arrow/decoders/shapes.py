@@ -1,0 +1,176 @@
+"""The way from a schema's values to Arrow, which the reference decoder and the fast decoder share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final, NamedTuple
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+MAX_DEPTH: Final = 16
+"""Levels of nesting. Deeper values become JSON text."""
+MAX_FIELDS: Final = 500
+"""Fields of one table, at all levels together."""
+MOMENT: Final = pa.timestamp("us", "UTC")
+LOCAL_TIME: Final = pa.timestamp("us")
+
+
+def same(value: Any) -> Any:
+    """The value itself."""
+    return value
+
+
+class Shape(NamedTuple):
+    """One type of a schema. Both decoders make an array of the type `stored`, and `finish` completes it."""
+
+    stored: pa.DataType
+    finish: Callable[[pa.Array], pa.Array] = same
+    plain: Callable[[Any], Any] = same
+    """Turns a value of the reference decoder, other than None, into an item for `pa.array`."""
+    is_fast: bool = True
+
+    def item(self, value: Any) -> Any:
+        """The item for `pa.array`."""
+        return None if value is None else self.plain(value)
+
+
+class FieldBudget:
+    """Counts the fields of a schema. Named types that use each other twice would otherwise never end."""
+
+    def __init__(self) -> None:
+        self._left = MAX_FIELDS
+
+    def spend(self) -> None:
+        """Count a field. Raises ValueError beyond the limit."""
+        self._left -= 1
+        if self._left < 0:
+            raise ValueError(f"the schema has more than {MAX_FIELDS} fields")
+
+
+def struct_of(columns: Mapping[str, pa.Array], like: pa.Array) -> pa.Array:
+    """A struct array that is null where `like` is null."""
+    if not columns:
+        return pa.array([{} if it else None for it in like.is_valid().to_pylist()], pa.struct([]))
+    mask = like.is_null() if like.null_count else None
+    return pa.StructArray.from_arrays(list(columns.values()), list(columns), mask=mask)
+
+
+def fields_of(structs: pa.Array) -> dict[str, pa.Array]:
+    """The array of each field. A field is null where its struct is null."""
+    return {field.name: part for field, part in zip(structs.type, structs.flatten(), strict=True)}
+
+
+def entries_of(lists: pa.Array) -> tuple[pa.Array, pa.Array]:
+    """The offsets of lists or maps, counted from 0, and the items that these offsets select."""
+    offsets = lists.offsets
+    first, end = offsets[0], offsets[-1]
+    return pc.subtract(offsets, first), lists.values.slice(first.as_py(), end.as_py() - first.as_py())
+
+
+def with_items(lists: pa.Array, change: Callable[[pa.Array], pa.Array]) -> pa.Array:
+    """The lists with changed items."""
+    offsets, items = entries_of(lists)
+    return pa.ListArray.from_arrays(offsets, change(items), mask=lists.is_null())
+
+
+def with_entries(
+    maps: pa.Array, change_keys: Callable[[pa.Array], pa.Array], change_values: Callable[[pa.Array], pa.Array]
+) -> pa.Array:
+    """Maps with changed keys and values, from maps or from lists of pairs."""
+    offsets, entries = entries_of(maps)
+    keys, values = entries.flatten()
+    return pa.MapArray.from_arrays(offsets, change_keys(keys), change_values(values), mask=maps.is_null())
+
+
+def struct_shape(fields: Mapping[str, Shape], read: Callable[[Any, str], Any]) -> Shape:
+    """A record. `read` takes a field's value from a decoded record."""
+
+    def finish(structs: pa.Array) -> pa.Array:
+        parts = fields_of(structs)
+        return struct_of({name: shape.finish(parts[name]) for name, shape in fields.items()}, structs)
+
+    return Shape(
+        pa.struct([(name, shape.stored) for name, shape in fields.items()]),
+        finish,
+        lambda record: {name: shape.item(read(record, name)) for name, shape in fields.items()},
+        bool(fields) and all(shape.is_fast for shape in fields.values()),
+    )
+
+
+def list_shape(item: Shape) -> Shape:
+    """A list."""
+    return Shape(
+        pa.list_(item.stored),
+        lambda lists: with_items(lists, item.finish),
+        lambda items: list(map(item.item, items)),
+        item.is_fast,
+    )
+
+
+def map_shape(key: Shape, value: Shape) -> Shape:
+    """A map."""
+    return Shape(
+        pa.map_(key.stored, value.stored),
+        lambda maps: with_entries(maps, key.finish, value.finish),
+        lambda entries: [(name, value.item(entries[name])) for name in entries],
+        value.is_fast,
+    )
+
+
+def _microseconds(numbers: pa.Array, unit: str) -> pa.Array:
+    numbers = numbers.cast(pa.int64())
+    if unit == "ns":
+        return pc.divide(numbers, 1000)
+    return pc.multiply_checked(numbers, 1000) if unit == "ms" else numbers
+
+
+def _moments(unit: str, kind: pa.DataType) -> Callable[[pa.Array], pa.Array]:
+    return lambda numbers: _microseconds(numbers, unit).cast(kind)
+
+
+def _times_of_day(unit: str) -> Callable[[pa.Array], pa.Array]:
+    def finish(numbers: pa.Array) -> pa.Array:
+        times = _microseconds(numbers, unit).cast(pa.time64("us"))
+        times.validate(full=True)
+        return times.cast(pa.string())  # Spark cannot read Iceberg's type `time`
+
+    return finish
+
+
+def _dates(days: pa.Array) -> pa.Array:
+    return days.cast(pa.int32()).cast(pa.date32())
+
+
+def _parsed_moments(texts: pa.Array) -> pa.Array:
+    return pc.replace_substring_regex(pc.ascii_upper(texts), r"(\.\d{6})\d+", r"\1").cast(MOMENT)
+
+
+NUMBERS_AS_TIMES: Final[Mapping[str, Callable[[pa.Array], pa.Array]]] = {
+    "date": _dates,
+    "time-millis": _times_of_day("ms"),
+    "time-micros": _times_of_day("us"),
+    "timestamp-millis": _moments("ms", MOMENT),
+    "timestamp-micros": _moments("us", MOMENT),
+    "timestamp-nanos": _moments("ns", MOMENT),
+    "local-timestamp-millis": _moments("ms", LOCAL_TIME),
+    "local-timestamp-micros": _moments("us", LOCAL_TIME),
+    "local-timestamp-nanos": _moments("ns", LOCAL_TIME),
+    "io.debezium.time.Date": _dates,
+    "io.debezium.time.Time": _times_of_day("ms"),
+    "io.debezium.time.MicroTime": _times_of_day("us"),
+    "io.debezium.time.NanoTime": _times_of_day("ns"),
+    "io.debezium.time.Timestamp": _moments("ms", LOCAL_TIME),
+    "io.debezium.time.MicroTimestamp": _moments("us", LOCAL_TIME),
+    "io.debezium.time.NanoTimestamp": _moments("ns", LOCAL_TIME),
+    "org.apache.kafka.connect.data.Date": _dates,
+    "org.apache.kafka.connect.data.Time": _times_of_day("ms"),
+    "org.apache.kafka.connect.data.Timestamp": _moments("ms", MOMENT),
+}
+"""Conversions of integers, by Avro's logical type or by Kafka Connect's name of a type."""
+TEXTS_AS_TIMES: Final[Mapping[str, Callable[[pa.Array], pa.Array]]] = {
+    "date": lambda texts: texts.cast(pa.date32()),
+    "date-time": _parsed_moments,
+    "io.debezium.time.ZonedTimestamp": _parsed_moments,
+}
+"""Conversions of texts, by JSON Schema's format or by Kafka Connect's name of a type."""
