@@ -1,0 +1,13 @@
+"""Writes topics as Iceberg tables, and queries them. Needs the extra `iceberg`; no broker imports this.
+
+    reading     fetches committed records, and notices gaps and truncations
+    rows        decodes the records to rows, with the decoders of `kraft.sdk.arrow.decoders`
+    columns     lets a table's schema grow, and fits rows into that schema
+    table       one version of a table, and the files that make up a version
+    draft       the next version: appends, upserts, removals and merges
+    upkeep      decides what to merge, expire and delete
+    writer      the rounds of one table
+    sql         `kraft sql`
+
+`kraft.server.iceberg` runs the writers in a child of the broker.
+"""

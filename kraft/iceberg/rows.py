@@ -1,0 +1,196 @@
+"""Decodes fetched records to rows. A record that cannot be decoded becomes a row with an error."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+from uuid import UUID
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from kafkawire.errors import KafkaError
+from kafkawire.private.iceberg import TableSettings
+from kraft.iceberg.columns import OWN_COLUMNS
+from kraft.iceberg.debezium import decode_connect_json, open_envelopes
+from kraft.schemas.prefix import PREFIX_BYTES, VALUE_ID_HEADER, HeaderFramed, SchemaKey, schema_key_of
+from kraft.sdk.arrow.decoders.decoder import DecodedRows, Decoder
+from kraft.sdk.arrow.decoders.json_values import JsonDecoder
+from kraft.sdk.arrow.decoders.registered import MessageChooser, registered_decoder
+from kraft.sdk.arrow.decoders.shapes import MOMENT
+from kraft.sdk.arrow.raw_columns import Span, decoded_columns, raw_columns, row_numbers
+from kraft.sdk.schemas.api import RegistryApi
+
+_MAX_DECODERS: Final = 100
+_MAX_MISSING: Final = 200
+"""Missing schemas of one round. Binary values that begin with a zero byte would each cost a request."""
+_LAST_MS: Final = (2**63 - 1) // 1000
+_NO_PREFIX: Final = pa.scalar(b"", pa.binary())
+
+
+class Rows(NamedTuple):
+    """Records of one kind: their own columns, their stored values, and the decoded values as structs."""
+
+    own: dict[str, pa.Array]
+    stored: pa.Array
+    values: pa.Array | None = None
+    is_deletion: bool = False
+
+
+class Chunk:
+    """Some records of one partition. Raises KafkaError for a malformed batch."""
+
+    def __init__(self, partition: int, spans: Sequence[Span]) -> None:
+        raw = raw_columns(spans)
+        has_time = pc.and_(pc.not_equal(raw.timestamps, -1), pc.less_equal(pc.abs(raw.timestamps), _LAST_MS))
+        self.stored = self.bodies = raw.values
+        self.own = {
+            "_key": raw.keys,
+            "_partition": pa.repeat(pa.scalar(partition, pa.int32()), len(raw.offsets)),
+            "_offset": raw.offsets,
+            "_timestamp": pc.multiply(pc.if_else(has_time, raw.timestamps, None), 1000).cast(MOMENT),
+        }
+        is_framed = pc.and_(
+            pc.starts_with(self.stored, "\0"), pc.greater_equal(pc.binary_length(self.stored), PREFIX_BYTES)
+        )
+        self.prefixes = pc.if_else(is_framed, pc.binary_slice(self.stored, 0, PREFIX_BYTES), _NO_PREFIX)
+        """The bytes that name each value's schema: empty without a schema, and null without a value."""
+        if is_framed.true_count:
+            self.bodies = pc.if_else(is_framed, pc.binary_replace_slice(self.stored, 0, 5, b""), self.stored)
+        headers = [[]] * len(self.stored) if not raw.may_have_headers else self._take_headers(spans)
+        self.own["_headers"] = pa.array(headers, OWN_COLUMNS["_headers"])
+
+    def _take_headers(self, spans: Sequence[Span]) -> list[list[tuple[str, bytes | None]]]:
+        """A header may name the value's schema, in place of a prefix."""
+        headers = [list(pairs) for columns in decoded_columns(spans) for pairs in columns.headers]
+        named = [dict(pairs).get(VALUE_ID_HEADER) for pairs in headers]
+        if any(named):
+            prefixes = pa.array(
+                [it if it and _schema_key(it) is not None else None for it in named], "binary"
+            )
+            is_named = pc.and_(prefixes.is_valid(), self.stored.is_valid())
+            self.prefixes = pc.if_else(is_named, prefixes, self.prefixes)
+            self.bodies = pc.if_else(is_named, self.stored, self.bodies)
+        return headers
+
+    def select(self, rows: pa.Array) -> Rows:
+        """Some of the records, by their ascending numbers."""
+        if len(rows) == len(self.stored):
+            return Rows(dict(self.own), self.stored)
+        return Rows({name: column.take(rows) for name, column in self.own.items()}, self.stored.take(rows))
+
+
+def _schema_key(prefix: bytes) -> SchemaKey | None:
+    return schema_key_of(HeaderFramed(prefix))
+
+
+def chunks_of(partition: int, spans: Sequence[Span]) -> Iterator[Chunk | Rows]:
+    """One chunk, unless a batch is malformed. Such a batch becomes a row with the batch's bytes."""
+    try:
+        yield Chunk(partition, spans)
+    except (KafkaError, UnicodeError, OverflowError) as error:
+        if len(spans) > 1:
+            for span in spans:
+                yield from chunks_of(partition, [span])
+            return
+        batch, wanted = spans[0]
+        own = {"_key": None, "_partition": partition, "_offset": batch.offsets[wanted.start]}
+        cells = own | {"_error": f"the batch of {len(wanted)} records is malformed: {error}"}
+        columns = {name: pa.array([cell], OWN_COLUMNS[name]) for name, cell in cells.items()}
+        yield Rows(columns, pa.array([bytes(batch.payload)]))
+
+
+class RowDecoder:
+    """The decoders of one topic. With `is_careful`, only the reference decoders run."""
+
+    def __init__(self, topic: str, registry: RegistryApi, *, is_careful: bool = False) -> None:
+        self._subject = f"{topic}-value"
+        self._registry = registry
+        self.is_careful = is_careful
+        self._decoders: dict[bytes, Decoder | MessageChooser | str] = {}
+        """By prefix. The entry of an unusable schema is the reason."""
+        self.missing: set[bytes] = set()
+        """The prefixes whose schemas the registry has lacked in this round."""
+
+    def begin_round(self) -> None:
+        """Forget what may have changed: missing schemas, and a subject's latest version."""
+        self.missing.clear()
+        self._decoders.pop(b"", None)
+        if len(self._decoders) > _MAX_DECODERS:
+            self._decoders.clear()
+
+    async def prepare(self, chunk: Chunk, settings: TableSettings) -> None:
+        """Fetch the chunk's schemas. Raises RegistryError if the registry does not answer."""
+        for prefix in chunk.prefixes.drop_null().unique().to_pylist():
+            if prefix in self._decoders or prefix in self.missing:
+                continue
+            if not prefix and not settings.uses_latest_schema:
+                self._decoders[prefix] = JsonDecoder()
+                continue
+            key, stored = _schema_key(prefix), None
+            if not prefix:
+                stored = await self._registry.version(self._subject)
+            elif len(self.missing) >= _MAX_MISSING:
+                continue
+            elif key is not None:
+                stored = await self._registry.by_id(key, None if isinstance(key, UUID) else self._subject)
+            if stored is None:
+                self.missing.add(prefix)
+                continue
+            try:
+                self._decoders[prefix] = await registered_decoder(self._registry, stored)
+            except (ValueError, RecursionError) as error:
+                self._decoders[prefix] = f"the schema {key or self._subject} is unusable: {error}"
+            await asyncio.sleep(0)
+
+    def rows(self, chunk: Chunk, settings: TableSettings) -> Iterator[Rows]:
+        """The rows of a prepared chunk, in groups."""
+        numbers = row_numbers(len(chunk.stored))
+        if chunk.stored.null_count:
+            is_tombstone = chunk.stored.is_null()
+            yield chunk.select(numbers.filter(is_tombstone))._replace(is_deletion=settings.has_upserts)
+        prefixes = chunk.prefixes.drop_null().unique().to_pylist()
+        unknown = [prefix for prefix in prefixes if prefix not in self._decoders]
+        if unknown:
+            chosen = numbers.filter(pc.is_in(chunk.prefixes, pa.array(unknown, pa.binary())))
+            rows = chunk.select(chosen)
+            names = (_schema_key(it) or self._subject for it in chunk.prefixes.take(chosen).to_pylist())
+            rows.own["_error"] = pa.array([f"the registry has no schema {name}" for name in names])
+            yield rows
+        for prefix in prefixes:
+            if prefix in self._decoders:
+                chosen = numbers.filter(pc.equal(chunk.prefixes, pa.scalar(prefix, pa.binary())))
+                for part in self._decode(prefix, chunk.bodies.take(chosen), settings):
+                    yield from self._completed(chunk, part._replace(rows=chosen.take(part.rows)), settings)
+
+    def _decode(self, prefix: bytes, bodies: pa.Array, settings: TableSettings) -> Iterator[DecodedRows]:
+        decoder = self._decoders[prefix]
+        if isinstance(decoder, str):
+            parts = [DecodedRows(row_numbers(len(bodies)), error=decoder)]
+        elif isinstance(decoder, MessageChooser):
+            parts = list(decoder.decode(bodies, has_indexes=bool(prefix), is_careful=self.is_careful))
+        elif settings.opens_envelopes and not prefix and isinstance(decoder, JsonDecoder):
+            parts = list(decode_connect_json(bodies))
+        else:
+            parts = list(decoder.decode(bodies, is_careful=self.is_careful))
+        yield from (part for part in parts if part.error is None)
+        if bad := [(row, it.error) for it in parts if it.error is not None for row in it.rows.to_pylist()]:
+            rows, errors = zip(*sorted(bad), strict=True)
+            yield DecodedRows(pa.array(rows, pa.int64()), pa.array(errors, pa.string()), "several")
+
+    def _completed(self, chunk: Chunk, part: DecodedRows, settings: TableSettings) -> Iterator[Rows]:
+        """If `part` has an error, its `values` are the errors of its rows."""
+        rows = chunk.select(part.rows)
+        if part.error is not None:
+            rows.own["_error"] = part.values
+            yield rows
+        elif not settings.opens_envelopes:
+            yield rows._replace(values=part.values)
+        else:
+            for change in open_envelopes(part.values, rows.own["_key"]):
+                changed = chunk.select(part.rows.take(change.rows))
+                if change.error is not None:
+                    changed.own["_error"] = pa.repeat(change.error, len(change.rows))
+                is_deletion = change.values is None and change.error is None
+                yield changed._replace(values=change.values, is_deletion=is_deletion)

@@ -1,0 +1,306 @@
+"""One version of a table in Iceberg's format 2: its metadata file, its manifests, and its progress.
+
+A table has no partitions. Records arrive roughly in the order of their times, so the bounds of `_timestamp`
+let readers skip files, and scattered times make no small files. Each data file has at most one file of
+position deletes, which the next deletion replaces.
+"""
+
+from __future__ import annotations
+
+import io
+import os
+import uuid
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+import msgspec
+import pyarrow as pa
+from pyiceberg import manifest as manifests
+from pyiceberg.io import InputFile, OutputFile
+from pyiceberg.manifest import DataFile, DataFileContent, ManifestContent, ManifestEntry, ManifestFile
+from pyiceberg.partitioning import UNPARTITIONED_PARTITION_SPEC
+from pyiceberg.schema import Schema
+
+from kafkawire.private.iceberg import METADATA_SUFFIX, TableGap, location_of
+from kraft.iceberg.columns import Columns, from_iceberg, to_iceberg
+from kraft.iceberg.files import Files, read_whole, store_new
+
+PATH_ID: Final = 2147483546
+POSITION_ID: Final = 2147483545
+"""The ids of the two columns of a delete file."""
+_PROGRESS: Final = "kraft.progress"
+_MAX_GAPS: Final = 20
+_FULL_MANIFEST: Final = 100
+"""A manifest with this many files is kept until one of them goes. Smaller manifests are merged."""
+
+
+class Position(NamedTuple):
+    """A partition's next offset, the leader epoch before that offset, and the end of compaction's purges."""
+
+    offset: int = 0
+    epoch: int = -1
+    purged_to: int = 0
+
+
+class Progress(msgspec.Struct, frozen=True):
+    """The part of the topic that a snapshot has. The snapshot's summary stores this."""
+
+    positions: Mapping[int, Position] = {}
+    gaps: tuple[TableGap, ...] = ()
+    has_upserts: bool = False
+    bad_records: int = 0
+
+    def of(self, partition: int) -> Position:
+        """The position of a partition, which may be new."""
+        return self.positions.get(partition, Position())
+
+    def at(self, partition: int, position: Position) -> Progress:
+        """The progress with another position of one partition."""
+        return msgspec.structs.replace(self, positions={**self.positions, partition: position})
+
+    def counting(self, bad_records: int) -> Progress:
+        """The progress with further bad records."""
+        return msgspec.structs.replace(self, bad_records=self.bad_records + bad_records)
+
+    def with_gap(self, gap: TableGap) -> Progress:
+        """The progress with a further gap. The latest gaps are kept."""
+        return msgspec.structs.replace(self, gaps=(*self.gaps, gap)[-_MAX_GAPS:])
+
+
+class Table(NamedTuple):
+    """A version. `name` is its metadata file, and is empty before the first commit."""
+
+    folder: str
+    name: str
+    metadata: dict[str, Any]
+    manifests: Mapping[ManifestFile, Sequence[ManifestEntry]]
+
+    @property
+    def version(self) -> int:
+        return int(self.metadata["last-sequence-number"])
+
+    @property
+    def snapshots(self) -> list[dict[str, Any]]:
+        """Oldest first."""
+        return list(self.metadata["snapshots"])
+
+    @property
+    def progress(self) -> Progress:
+        stored = self.snapshots[-1]["summary"][_PROGRESS] if self.snapshots else "{}"
+        return msgspec.json.decode(stored, type=Progress)
+
+    def columns(self) -> Columns:
+        """The current schema, as a copy that may grow."""
+        schema = pa.schema(list(from_iceberg(self.metadata["schemas"][-1])))
+        return Columns(schema, self.metadata["last-column-id"])
+
+    def entries(self) -> Iterator[ManifestEntry]:
+        """The live data files and delete files."""
+        for entries in self.manifests.values():
+            yield from entries
+
+    def name_in_folder(self, path: str) -> str:
+        """The name of a file that the metadata name by its location."""
+        return path.removeprefix(f"{location_of(self.folder)}/")
+
+
+def new_table(folder: str) -> Table:
+    """A table before its first commit."""
+    columns = Columns()
+    metadata = {
+        "format-version": 2,
+        "table-uuid": str(uuid.uuid4()),
+        "location": location_of(folder),
+        "last-sequence-number": 0,
+        "last-column-id": columns.last_id,
+        "schemas": [to_iceberg(pa.struct(columns.schema)) | {"schema-id": 0}],
+        "partition-specs": [{"spec-id": 0, "fields": []}],
+        "default-spec-id": 0,
+        "last-partition-id": 999,
+        "sort-orders": [{"order-id": 0, "fields": []}],
+        "default-sort-order-id": 0,
+        "properties": {},
+        "snapshots": [],
+    }
+    return Table(folder, "", metadata, {})
+
+
+def load_table(files: Files, folder: str, name: str) -> Table:
+    """Read a version. Raises MissingFileError."""
+    table = Table(folder, name, msgspec.json.decode(read_whole(files, name)), {})
+    return table._replace(manifests=read_manifests(files, table, table.snapshots[-1]))
+
+
+def read_manifests(
+    files: Files, table: Table, snapshot: Mapping[str, Any]
+) -> dict[ManifestFile, list[ManifestEntry]]:
+    """The live files of a snapshot, by their manifests."""
+    reader: Any = _Reader(files, table)
+    listed = manifests.read_manifest_list(reader.new_input(snapshot["manifest-list"]))
+    return {manifest: manifest.fetch_manifest_entry(reader) for manifest in listed}
+
+
+def deleted_from(delete_file: DataFile) -> str:
+    """The location of the data file whose rows a delete file removes."""
+    return delete_file.lower_bounds[PATH_ID].decode()
+
+
+class Change(NamedTuple):
+    """The difference between two versions. `removed` has locations."""
+
+    columns: Columns
+    progress: Progress
+    added: Sequence[DataFile]
+    removed: frozenset[str]
+    operation: str
+
+
+def write_version(
+    files: Files, base: Table, change: Change | None, kept: list[dict[str, Any]], now_ms: int
+) -> Table:
+    """Store the version after `base`, with the `kept` snapshots. Without a change, no snapshot is added."""
+    version, schemas, written = base.version + 1, list(base.metadata["schemas"]), base.manifests
+    now_ms = max(now_ms, base.metadata.get("last-updated-ms", 0))  # Java refuses times that go back
+    snapshots = list(kept)
+    if change is not None:
+        schema = to_iceberg(pa.struct(change.columns.schema))
+        if schema["fields"] != schemas[-1]["fields"]:
+            schemas.append(schema | {"schema-id": schemas[-1]["schema-id"] + 1})
+        snapshot, written = _write_snapshot(files, base, change, schemas[-1])
+        snapshots.append(snapshot | {"timestamp-ms": now_ms})
+    used, current = {snapshot["schema-id"] for snapshot in snapshots}, snapshots[-1]["snapshot-id"]
+    metadata = base.metadata | {
+        "last-sequence-number": version,
+        "last-updated-ms": now_ms,
+        "last-column-id": change.columns.last_id if change else base.metadata["last-column-id"],
+        "schemas": [schema for schema in schemas if schema["schema-id"] in used],
+        "current-schema-id": schemas[-1]["schema-id"],
+        "current-snapshot-id": current,
+        "refs": {"main": {"snapshot-id": current, "type": "branch"}},
+        "snapshots": snapshots,
+        "snapshot-log": [{key: it[key] for key in ("snapshot-id", "timestamp-ms")} for it in snapshots],
+    }
+    name = store_new(files, version, METADATA_SUFFIX, msgspec.json.encode(metadata))
+    return Table(base.folder, name, metadata, written)
+
+
+def _write_snapshot(
+    files: Files, base: Table, change: Change, schema: dict[str, Any]
+) -> tuple[dict[str, Any], dict[ManifestFile, Sequence[ManifestEntry]]]:
+    version, snapshot_id = base.version + 1, int.from_bytes(os.urandom(8)) >> 1
+    written: dict[ManifestFile, Sequence[ManifestEntry]] = {}
+    loose: list[ManifestEntry] = []
+    for manifest, entries in base.manifests.items():
+        live = [entry for entry in entries if entry.data_file.file_path not in change.removed]
+        if len(live) == len(entries) >= _FULL_MANIFEST:
+            written[manifest] = entries
+        else:
+            loose += live
+    loose += [
+        ManifestEntry.from_args(
+            status=manifests.ManifestEntryStatus.ADDED,
+            snapshot_id=snapshot_id,
+            sequence_number=version,
+            file_sequence_number=version,
+            data_file=added,
+        )
+        for added in change.added
+    ]
+    parsed = Schema.model_validate(schema)
+    for content, kind in enumerate((manifests.ManifestWriterV2, _DeleteManifestWriter)):
+        if entries := [entry for entry in loose if entry.data_file.content == content]:
+            output = _Output(files, base)
+            with kind(UNPARTITIONED_PARTITION_SPEC, parsed, output, snapshot_id, "deflate") as writer:
+                for entry in entries:
+                    (writer.add_entry if entry.snapshot_id == snapshot_id else writer.existing)(entry)
+            manifest = writer.to_manifest_file()
+            manifest.sequence_number = version
+            written[manifest] = entries
+    parent, output = base.metadata.get("current-snapshot-id"), _Output(files, base)
+    with manifests.write_manifest_list(2, output, snapshot_id, parent, version, "deflate") as listing:
+        if written:
+            listing.add_manifests(list(written))
+    every = [entry.data_file for entries in written.values() for entry in entries]
+    data = [file for file in every if file.content == DataFileContent.DATA]
+    records = sum(file.record_count for file in data)
+    totals = {
+        "total-records": records,
+        "total-data-files": len(data),
+        "total-delete-files": len(every) - len(data),
+        "total-position-deletes": sum(file.record_count for file in every) - records,
+        "total-equality-deletes": 0,
+        "total-files-size": sum(file.file_size_in_bytes for file in every),
+    }
+    summary = {name: str(total) for name, total in totals.items()}
+    summary |= {"operation": change.operation, _PROGRESS: msgspec.json.encode(change.progress).decode()}
+    snapshot = {
+        "snapshot-id": snapshot_id,
+        "sequence-number": version,
+        "manifest-list": output.location,
+        "summary": summary,
+        "schema-id": schema["schema-id"],
+    }
+    return snapshot | ({} if parent is None else {"parent-snapshot-id": parent}), written
+
+
+class _DeleteManifestWriter(manifests.ManifestWriterV2):
+    def content(self) -> ManifestContent:
+        return ManifestContent.DELETES
+
+    @property
+    def _meta(self) -> dict[str, str]:
+        return super()._meta | {"content": "deletes"}
+
+
+class _Input(InputFile):
+    def __init__(self, location: str, data: bytes) -> None:
+        super().__init__(location)
+        self._data = data
+
+    def __len__(self) -> int:
+        return len(self._data)
+
+    def exists(self) -> bool:
+        return True
+
+    def open(self, seekable: bool = True) -> Any:  # noqa: ARG002
+        return io.BytesIO(self._data)
+
+
+class _Reader(NamedTuple):
+    """The part of PyIceberg's `FileIO` that reads manifests."""
+
+    files: Files
+    table: Table
+
+    def new_input(self, location: str) -> InputFile:
+        return _Input(location, read_whole(self.files, self.table.name_in_folder(location)))
+
+
+class _Output(OutputFile):
+    """A manifest or a manifest list. The file gets its name when it is closed, since a name has the size."""
+
+    def __init__(self, files: Files, base: Table) -> None:
+        super().__init__("")
+        self._files = files
+        self._base = base
+        self._data = bytearray()
+
+    def __len__(self) -> int:
+        return len(self._data)
+
+    def exists(self) -> bool:
+        return bool(self._location)
+
+    def to_input_file(self) -> InputFile:
+        return _Input(self._location, bytes(self._data))
+
+    def create(self, overwrite: bool = False) -> Any:  # noqa: ARG002
+        return self
+
+    def write(self, data: bytes) -> None:
+        self._data += data
+
+    def close(self) -> None:
+        name = store_new(self._files, self._base.version + 1, "avro", bytes(self._data))
+        self._location = f"{location_of(self._base.folder)}/{name}"

@@ -1,0 +1,105 @@
+"""Merges small files, removes old and deleted rows, expires snapshots, and deletes unused files."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from typing import Any, Final
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from kafkawire.private.iceberg import METADATA_SUFFIX, TableFileName
+from kraft.iceberg.draft import Draft
+from kraft.iceberg.files import Files, OwnedFiles
+from kraft.iceberg.table import Table, read_manifests
+
+MAX_SNAPSHOTS: Final = 100
+SNAPSHOT_MS: Final = 3_600_000
+"""The time for which a replaced snapshot stays, so that running queries keep their files."""
+DAY_MS: Final = 86_400_000
+LARGE_FILE: Final = 32 << 20
+"""Files of this many bytes are not merged."""
+FILES_PER_MERGE: Final = 8
+_TINY_FILE: Final = 16 << 10
+_MOST_DELETED: Final = 0.3
+"""The share of deleted rows at which a file is rewritten."""
+
+
+def kept_snapshots(table: Table, now_ms: int) -> list[dict[str, Any]]:
+    """The snapshots that the next version keeps, beside its own."""
+    snapshots = table.snapshots[1 - MAX_SNAPSHOTS :]
+    while len(snapshots) > 1 and snapshots[1]["timestamp-ms"] < now_ms - SNAPSHOT_MS:
+        del snapshots[0]
+    return snapshots
+
+
+def merge_some(draft: Draft, *, folds_all: bool) -> bool:
+    """Rewrite one group of files, and return whether there was any.
+
+    Files merge with files of a like size, so a row is rewritten only a few times. With `folds_all`, no file
+    keeps a deleted row.
+    """
+    for path, deletes in draft.deletes.items():
+        if folds_all or deletes.record_count >= _MOST_DELETED * draft.data[path].record_count:
+            draft.rewrite([path])
+            return True
+    tiers: defaultdict[int, list[str]] = defaultdict(list)
+    for path, file in draft.data.items():
+        if file.file_size_in_bytes < LARGE_FILE:
+            tier = int(math.log(max(1, file.file_size_in_bytes / _TINY_FILE), FILES_PER_MERGE))
+            paths = tiers[tier]
+            paths.append(path)
+            size = sum(draft.data[it].file_size_in_bytes for it in paths)
+            if len(paths) >= FILES_PER_MERGE or size >= LARGE_FILE:
+                draft.rewrite(paths)
+                return True
+    return False
+
+
+def expire_rows(draft: Draft, before_ms: int) -> None:
+    """Delete the rows whose records are older than a time."""
+    limit = max(-(2**63), before_ms * 1000)
+    for path, file in list(draft.data.items()):
+        bounds = draft.bounds(file, "_timestamp")
+        if bounds is not None and bounds[0] < limit:
+            draft.remove_rows(path, ["_timestamp"], lambda rows: pc.less(rows[0].cast(pa.int64()), limit))
+
+
+def cut_rows(draft: Draft, partition: int, offset: int) -> None:
+    """Delete a partition's rows from an offset on."""
+
+    def is_cut(rows: pa.RecordBatch) -> pa.Array:
+        return pc.and_(pc.equal(rows["_partition"], partition), pc.greater_equal(rows["_offset"], offset))
+
+    for path, file in list(draft.data.items()):
+        bounds = draft.bounds(file, "_offset")
+        if bounds is not None and bounds[1] >= offset:
+            draft.remove_rows(path, ["_partition", "_offset"], is_cut)
+
+
+def files_of(files: Files, table: Table, snapshot: dict[str, Any]) -> set[str]:
+    """The names of all files that a snapshot needs."""
+    paths = {snapshot["manifest-list"]}
+    for manifest, entries in read_manifests(files, table, snapshot).items():
+        paths |= {manifest.manifest_path, *(entry.data_file.file_path for entry in entries)}
+    return set(map(table.name_in_folder, paths))
+
+
+def unused_files(files: OwnedFiles, table: Table) -> list[str]:
+    """The files that neither this committed version nor any later version can name.
+
+    A version names only its predecessor's files, and files that were written for the version itself. So a
+    file for a version up to the oldest snapshot's is unused for good, unless that snapshot names the file.
+    This needs no clock, and holds even if another writer has taken over meanwhile.
+    """
+    oldest = table.snapshots[0]
+    needed = files_of(files, table, oldest) | {table.name}
+
+    def is_unused(name: str) -> bool:
+        parsed = TableFileName.parse(name)
+        if parsed is None or name in needed:
+            return False
+        return bool(parsed.version <= oldest["sequence-number"] - (parsed.suffix == METADATA_SUFFIX))
+
+    return list(filter(is_unused, files.names()))
