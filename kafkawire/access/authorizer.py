@@ -1,6 +1,6 @@
 """Decides whether a principal may do something, as Kafka's StandardAuthorizer does.
 
-1. A super user may do everything.
+1. A super user may do everything. The brokers' own writer of Iceberg tables may read each topic, and no more.
 2. A matching denial decides. No pattern outranks another, so a denial of `*` beats a grant by name.
 3. A matching grant decides. Some grants imply DESCRIBE or DESCRIBE_CONFIGS; denials imply nothing.
 4. If no ACL at all covers the resource, `allow.everyone.if.no.acl.found` decides.
@@ -30,6 +30,8 @@ _IMPLIED_BY: Final = {
     AclOperation.DESCRIBE: (AclOperation.READ, AclOperation.WRITE, AclOperation.DELETE, AclOperation.ALTER),
     AclOperation.DESCRIBE_CONFIGS: (AclOperation.ALTER_CONFIGS,),
 }
+TABLE_WRITER: Final = ("Node:iceberg-writer", "0.0.0.0")
+"""The principal and the host of the brokers' writers of Iceberg tables. No client has this address."""
 _ARBITRARY_NAME: Final = "hardcode"
 """The resource that Kafka tries first in `authorizeByResourceType`."""
 
@@ -38,6 +40,7 @@ class Reason(Enum):
     """The step that decided."""
 
     SUPER_USER = "super user"
+    TABLE_WRITER = "the writer of Iceberg tables may read topics"
     DENIED_BY_ACL = "denied by an ACL"
     ALLOWED_BY_ACL = "allowed by an ACL"
     OPEN_RESOURCE = "the resource has no ACL"
@@ -73,6 +76,12 @@ class Authorizer(msgspec.Struct, frozen=True, eq=False):
         """Decide one operation on one resource."""
         if principal in self.super_users:
             return _SUPER_USER
+        if (principal, host) == TABLE_WRITER:
+            reads = resource_type is ResourceType.TOPIC and operation in (
+                AclOperation.READ,
+                AclOperation.DESCRIBE,
+            )
+            return Verdict(reads, Reason.TABLE_WRITER)
         patterns = self.acls.patterns_covering(resource_type, name)
         if not patterns and self.allow_everyone:
             return _OPEN_RESOURCE

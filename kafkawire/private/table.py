@@ -16,6 +16,7 @@ from kafkawire.private.backups import (
 from kafkawire.private.call import PrivateCall
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
+from kafkawire.private.iceberg import ICEBERG_CALLS
 from kafkawire.private.joining import ROTATE_JOIN_TOKEN
 from kafkawire.private.mirrors import MIRROR_CALLS
 from kafkawire.private.queues import DESCRIBE_TASKS, FINISHED_TASKS
@@ -47,6 +48,7 @@ _CALLS: Final[list[PrivateCall[Any, Any]]] = [
     DESCRIBE_TASKS,
     FINISHED_TASKS,
     *MIRROR_CALLS,
+    *ICEBERG_CALLS,
     ASK_REGISTRY,
 ]
 

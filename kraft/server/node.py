@@ -47,6 +47,7 @@ from kraft.server.format_marker import FormatMarker
 from kraft.server.gateway.node_routes import add_console_routes
 from kraft.server.gateway.node_view import LocalClusterView
 from kraft.server.http_api.node_routes import Drain, add_http_api
+from kraft.server.iceberg.node_routes import add_catalog, supervise_writer
 from kraft.server.joining.errors import JoinError
 from kraft.server.ports import Bind, ListenError, NodePorts, local_address
 from kraft.server.quorum.config import QuorumConfig
@@ -455,6 +456,8 @@ class Node:
             return _Starts(start)
         callers = cache(partial(self._http_callers, broker, authenticator))
         api, drain = add_http_api(server, broker, callers)
+        api = add_catalog(server, broker, callers, api)
+        self._spawn(stack, supervise_writer(broker, callers, config))
         registry = add_registry_routes(server.routes, broker.context.registry, callers)
         return _Starts(
             start, partial(server.start_beside, registry), partial(server.start_beside, api), drain

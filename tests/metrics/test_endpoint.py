@@ -16,6 +16,7 @@ from kraft.server.metrics.catalogue import (
     BucketMetrics,
     CertificateMetrics,
     ClusterMetrics,
+    IcebergMetrics,
     LoginMetrics,
     MirrorMetrics,
     QueueMetrics,
@@ -34,11 +35,13 @@ HERE = Path(__file__).parent
 PLAIN_SECTIONS = [
     each
     for each in SECTIONS
-    if each not in {CertificateMetrics, LoginMetrics, QueueMetrics, MirrorMetrics, BucketMetrics}
+    if each
+    not in {CertificateMetrics, LoginMetrics, QueueMetrics, MirrorMetrics, BucketMetrics, IcebergMetrics}
 ]
 """tests/cli/test_certificate_expiry.py has a node with certificates, and tests/security/sasl/ has logins.
 
-tests/admin/queues/ has queues, tests/admin/mirror_views/ has mirrors, and tests/bucket/admin/ has a bucket.
+tests/admin/queues/ has queues, tests/admin/mirror_views/ has mirrors, tests/bucket/admin/ has a bucket, and
+tests/iceberg/ has tables.
 """
 CATALOGUE = [metric for section in PLAIN_SECTIONS for metric in metrics_of(section).values()]
 

@@ -57,6 +57,7 @@ from kraft.server.broker.disks.stray_expiry import expire_strays
 from kraft.server.broker.disks.watched_loads import WatchedLoads
 from kraft.server.broker.groups.coordinator import GroupCoordinator
 from kraft.server.broker.groups.wiring import group_coordinator
+from kraft.server.broker.iceberg.iceberg import Iceberg
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.metadata.feed import MetadataFeed
 from kraft.server.broker.metadata.suspected_leaders import SuspectedLeaders
@@ -363,6 +364,7 @@ def _context(
     coordination: _Coordination,
     maintenance: _Maintenance,
     bucket: Bucket,
+    iceberg: Iceberg,
     network: BrokerNetwork,
 ) -> BrokerContext:
     configuration, topics = base.configuration, coordination.internal_topics
@@ -399,6 +401,7 @@ def _context(
         ),
         registry=registry,
         bucket=bucket,
+        iceberg=iceberg,
     )
 
 
@@ -489,7 +492,8 @@ class BrokerServer:
         self._latest: MetadataImage | None = None
 
         # The parts that the node, its status and its metrics use.
-        self.context = _context(base, self._coordination, self._maintenance, bucket, network)
+        iceberg = Iceberg(self, base, bucket)
+        self.context = _context(base, self._coordination, self._maintenance, bucket, iceberg, network)
         self._clients = ClientService(self.context, self._coordination.producer_ids, network.clients)
         self.dispatcher, self.listeners = self._clients.dispatcher, self._clients.listeners
         self.metadata = base.metadata
@@ -537,6 +541,7 @@ class BrokerServer:
             replication.followers,
             self._liveness.contact,
             self.context.bucket,
+            self.context.iceberg,
             replication.changes,  # may publish an image at once, so the parts that prepare stand before
             replication.isr_updates,
             maintenance.durability,

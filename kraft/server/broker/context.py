@@ -16,6 +16,7 @@ from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_moves import LogMoves
 from kraft.server.broker.disks.stalls import StallDetector
 from kraft.server.broker.groups.coordinator import GroupCoordinator
+from kraft.server.broker.iceberg.iceberg import Iceberg
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.metadata.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.mirrors.mirrors import Mirrors
@@ -57,6 +58,7 @@ class BrokerContext(AdminContext, frozen=True):
     mirrors: Mirrors
     registry: Registry
     bucket: Bucket
+    iceberg: Iceberg
     transactions: Transactions
     traffic: BrokerTraffic
     quotas: ClientQuotas

@@ -100,11 +100,16 @@ class LazyPart(Part, Generic[Group]):
                 part.register(of_parts)
         return of_parts.calls[method](link, value)
 
+    async def when_loaded(self) -> Group:
+        """Wait until something else has built the parts."""
+        await self._is_loaded.wait()
+        return self.service
+
     async def run(self) -> None:
         """Run the parts once they are built, each from its own stage on."""
-        await self._is_loaded.wait()
+        group = await self.when_loaded()
         async with asyncio.TaskGroup() as tasks:
-            for part in self.service.parts:
+            for part in group.parts:
                 tasks.create_task(self._run_part(part))
 
     async def _run_part(self, part: Part) -> None:

@@ -17,6 +17,7 @@ from kraft.server.http_api.call import HEADERS, JSON, RestCall
 from kraft.server.http_api.clients import CallerClients
 from kraft.server.http_api.consumers.service import HttpConsumers
 from kraft.server.http_api.errors import FAILURES, RestError, failure_of, status_of
+from kraft.server.http_api.opening import check_open
 from kraft.server.http_api.page import DOCUMENTS
 from kraft.server.http_api.producing.schemas import SchemaWriters
 from kraft.server.http_api.queues.service import HttpQueues
@@ -25,10 +26,7 @@ from kraft.server.http_api.relay.serving import RelayedCaller
 from kraft.server.http_api.table import RestServices, find_route
 from kraft.server.security.http_callers import HttpCallers
 from kraft.server.stepping.owned_tasks import OwnedTasks
-from metadata.image import BrokerState
-from metadata.levels import Level, allows
 
-ENABLE_KEY: Final = "http.api.enable"
 DRAIN_SECONDS: Final = 3.0
 
 
@@ -93,26 +91,7 @@ class HttpApi:
                 end.set_result(None)
 
     def _check_available(self) -> None:
-        image = self._broker.metadata.image
-        own = image.brokers.get(self._broker.context.node_id)
-        # A record that a stopping broker takes may end with an unknown outcome.
-        is_leaving = own is None or own.state is BrokerState.SHUTTING_DOWN
-        if is_leaving or not self._broker.serving or self.services.stopping.is_set():
-            raise RestError(503, "This broker does not serve now. Try another.", {"Retry-After": "1"})
-        is_on = self._broker.context.configuration.current_value(image, ENABLE_KEY)
-        if is_on is None and not self._callers.has_logins():
-            reason = (
-                f"The HTTP API is off, since the cluster has no logins. Set {ENABLE_KEY}=true to open it."
-            )
-            raise RestError(403, reason)
-        if is_on is None and self._callers.lacks_tls():
-            reason = "The HTTP API is off, since clients have TLS and node.listener has none."
-            raise RestError(403, f"{reason} Give node.listener TLS, or set {ENABLE_KEY}=true.")
-        if is_on is False:
-            raise RestError(403, f"The HTTP API is off: {ENABLE_KEY} is false.")
-        if not allows(image, Level.SCHEMAS):
-            reason = f"The HTTP API needs cluster.version {Level.SCHEMAS:d}. Run `kraft features upgrade`."
-            raise RestError(503, reason)
+        check_open(self._broker, self._callers, is_stopping=self.services.stopping.is_set())
 
     async def drain(self) -> None:
         """Refuse new requests, and give open requests DRAIN_SECONDS, so that no outcome stays unknown."""

@@ -511,6 +511,29 @@ class BucketMetrics:
     LAG = plain("kraft_backup_lag", "Offsets of the led partitions that are not uploaded yet.", "topic")
 
 
+class IcebergMetrics:
+    """Iceberg tables.
+
+    Scope `partitions`. Each leader has its share of the lag, and a table's writer has the other series.
+    """
+
+    LAG = plain("kraft_iceberg_lag", "Offsets of the led partitions that the table lacks.", "topic")
+    FAILING = plain(
+        "kraft_iceberg_failing", "1 if the table has a problem, as in `kraft iceberg status`.", "topic"
+    )
+    CURRENT_TIME = plain(
+        "kraft_iceberg_current_timestamp_seconds",
+        "The last time at which the table had all committed records. An idle table renews it hourly.",
+        "topic",
+    )
+    ROWS = plain("kraft_iceberg_rows", "Rows of the current snapshot.", "topic")
+    SIZE = plain("kraft_iceberg_size_bytes", "Bytes of the current snapshot's files.", "topic")
+    BAD_RECORDS = plain("kraft_iceberg_bad_records", "Records that were written with an `_error`.", "topic")
+    GAP_TIME = plain(
+        "kraft_iceberg_gap_timestamp_seconds", "The time at which the last gap was found, or 0.", "topic"
+    )
+
+
 class RegistryMetrics:
     """Schema registry.
 
@@ -540,6 +563,7 @@ SECTIONS: Final = (
     QueueMetrics,
     MirrorMetrics,
     BucketMetrics,
+    IcebergMetrics,
     RegistryMetrics,
 )
 

@@ -23,6 +23,7 @@ from kraft.server.metrics.collectors.certificates import collect_certificates
 from kraft.server.metrics.collectors.clients import collect_clients
 from kraft.server.metrics.collectors.controller import ControllerCollector, collect_cluster
 from kraft.server.metrics.collectors.groups import collect_groups
+from kraft.server.metrics.collectors.iceberg import collect_iceberg
 from kraft.server.metrics.collectors.logins import collect_logins
 from kraft.server.metrics.collectors.mirrors import collect_mirrors
 from kraft.server.metrics.collectors.process import LoopCollector, collect_process
@@ -88,6 +89,7 @@ class Exporter:
             partitions.collectors.append(partial(collect_partitions, broker.replicas))
             partitions.collectors.append(partial(collect_mirrors, broker))
             partitions.collectors.append(partial(collect_remote_logs, broker))
+            partitions.collectors.append(partial(collect_iceberg, broker))
             groups.collectors.append(partial(collect_groups, broker))
             clients.collectors.append(partial(collect_clients, broker.context))
 

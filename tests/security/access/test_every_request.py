@@ -190,7 +190,9 @@ def test_each_private_call_needs_describe_and_each_that_changes_needs_more(node:
         name for name, call in PRIVATE_CALLS.items() if not call.is_checked_by_handler
     }
     _, describer = node.user(("DESCRIBE", "CLUSTER"))
-    assert refused(describer) == {name for name, call in PRIVATE_CALLS.items() if call.changes}
+    assert refused(describer) == {name for name, call in PRIVATE_CALLS.items() if call.changes} - {
+        "iceberg.drop"  # needs DELETE on its topic: see tests/iceberg/test_catalog.py
+    }
 
 
 def test_the_verification_of_a_backup_needs_alter_on_the_cluster(node: GuardedNode) -> None:

@@ -45,7 +45,7 @@ class BucketService:
         self.backup = BackupState(access, calls, scrubber)
         self._log_starts = LogStarts(access)
         self.reads = RemoteReads(access)
-        guard = DeletionGuard(access)
+        guard = self.guard = DeletionGuard(access)
         self.restores = TopicRestores(access)
         self.last_rounds = LastRounds(access, calls)
         self._mender = Mender(access, calls)

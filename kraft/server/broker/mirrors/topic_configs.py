@@ -16,6 +16,7 @@ _OF_THE_SOURCE: Final = (
     "remote.",
     "local.retention.",
     "backup.",
+    "iceberg.",
 )
 """Keys that refer to the source's brokers and its bucket."""
 _OF_A_TIERED_COPY: Final = ("segment.ms", "segment.bytes")

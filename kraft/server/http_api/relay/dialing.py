@@ -32,7 +32,13 @@ class Relay:
 
     async def dial(self, caller: RelayedCaller, make: Callable[[], Connection], host: str, _: int) -> None:
         """With a bound `caller`, a `Dial`."""
-        broker_id, connection = int(host), make()
+        connection = make()
+        connection.on_lost.append(self.connect(caller, connection, int(host)))
+
+    def connect(
+        self, caller: RelayedCaller, connection: asyncio.BufferedProtocol, broker_id: int
+    ) -> Callable[[], None]:
+        """Connect a protocol to a broker. Call the result when the connection is lost. Raises OSError."""
         if self._open[broker_id] >= MAX_TO_ONE_BROKER:
             raise ConnectionRefusedError(f"{MAX_TO_ONE_BROKER} connections to broker {broker_id} are open")
         if broker_id == self._broker.context.node_id:
@@ -42,10 +48,10 @@ class Relay:
         else:
             raise ConnectionRefusedError(f"no link to broker {broker_id}")
         self._open[broker_id] += 1
-        connection.on_lost.append(lambda: self._open.subtract([broker_id]))
+        return lambda: self._open.subtract([broker_id])
 
 
-def _connect(connection: Connection, peer: Peer, caller: RelayedCaller) -> None:
+def _connect(connection: asyncio.BufferedProtocol, peer: Peer, caller: RelayedCaller) -> None:
     draining: asyncio.Task[None] | None = None
 
     def is_busy() -> bool:

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from msgspec.structs import replace
+
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.backups import NewerData
 from kraft.process.events import Events
@@ -20,8 +22,9 @@ from logstore.remote.extents import BucketError
 from metadata.configs.restore_keys import RESTORE_BROKERS, RESTORE_POINT, RESTORE_URL, WITHOUT_SECRETS
 from metadata.configs.topic_keys import BACKUP_ENABLE
 from metadata.controller.commands.bucket_commands import BucketReply
-from metadata.controller.commands.restore_commands import CompleteRestore, RestoreCommand
+from metadata.controller.commands.restore_commands import CompleteRestore, ImportMetadata, RestoreCommand
 from metadata.replay import replay
+from metadata.serde import encode_record
 from replication.backups.catalog import Catalog
 from replication.backups.choice import choose_catalog, number_in, time_of
 from replication.backups.names import CatalogName
@@ -89,6 +92,10 @@ class ClusterRestore:
         defaults = inherited_defaults(catalog.defaults, self._base.configuration.layers(image).static)
         image = replay(image, defaults, image.next_offset)
         for command in import_commands(source_of(url, catalog), image):
+            await self._base.controller.call(command, TIMEOUT)
+        for table in image.iceberg_tables.values():  # the writers copy the files once there is a new bucket
+            record = replace(table, url=url) if table.url == image.bucket.url else table
+            command = ImportMetadata(source_of(url, catalog), records=(encode_record(record),))
             await self._base.controller.call(command, TIMEOUT)
         await self._send(CompleteRestore())
         for name in (name for name, mirror in image.mirrors.items() if not mirror.is_stopped):

@@ -1,7 +1,7 @@
 """PrivateCall (key 10000): the calls of `kafkawire.private`. Version 0.
 
-The broker answers the calls in `_OWN_CALLS`, MIRROR_CALLS, ASK_REGISTRY, and those of queues and backups.
-It forwards every other call to the active controller.
+The broker answers the calls in `_OWN_CALLS`, MIRROR_CALLS, ASK_REGISTRY, and those of queues, backups and
+Iceberg tables. It forwards every other call to the active controller.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from kafkawire.private.backups import (
 from kafkawire.private.call import Nothing
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS, UnsupportedClient
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
+from kafkawire.private.iceberg import ICEBERG_CALLS
 from kafkawire.private.mirrors import MIRROR_CALLS
 from kafkawire.private.queues import DESCRIBE_TASKS, FINISHED_TASKS, FinishedTasks, GroupTasks
 from kafkawire.private.registry import ASK_REGISTRY
@@ -34,6 +35,7 @@ from kafkawire.protocol.cluster.private_call import PrivateCallRequest, PrivateC
 from kraft.server.broker.access.rights import caller_of
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.cluster.disk_calls import describe_space, list_strays, remove_strays
+from kraft.server.broker.handlers.cluster.iceberg_calls import answer_iceberg_call
 from kraft.server.broker.handlers.cluster.mirror_calls import MirrorCalls
 from kraft.server.broker.handlers.cluster.restore_call import restore_topic
 from kraft.server.broker.handlers.cluster.restore_point_calls import answer_point_call
@@ -97,6 +99,9 @@ class PrivateCallHandler:
             return msgspec.json.encode(
                 await self._context.bucket.glance(self._context.rights.topic_filter(request))
             )
+        if call in ICEBERG_CALLS:
+            reply = await answer_iceberg_call(self._context, request, call, call.decode_argument(argument))
+            return msgspec.json.encode(reply)
         if call in MIRROR_CALLS:
             calls = MirrorCalls(self._context, request)
             return msgspec.json.encode(await calls.answer(call.name, call.decode_argument(argument)))

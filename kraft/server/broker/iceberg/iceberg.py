@@ -1,0 +1,35 @@
+"""The broker's part for Iceberg tables, which loads the rest when the cluster first needs it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.bucket.bucket import Bucket
+from kraft.server.broker.lazy_part import LazyPart, PartHost
+from metadata.controller.settings.iceberg import wants_iceberg_table
+from metadata.image import MetadataImage
+
+if TYPE_CHECKING:
+    from kraft.server.broker.iceberg.service import IcebergService
+
+PEER_CALLS: Final = ("iceberg.problems", "iceberg.flush", "iceberg.may_delete")
+
+
+class Iceberg(LazyPart["IcebergService"]):
+    """A cluster without tables loads nothing."""
+
+    def __init__(self, host: PartHost, base: BrokerBase, bucket: Bucket) -> None:
+        def build() -> IcebergService:
+            from kraft.server.broker.iceberg.service import IcebergService
+
+            return IcebergService(base, bucket)
+
+        super().__init__(host, build, PEER_CALLS)
+
+    def is_needed(self, before: MetadataImage, image: MetadataImage) -> bool:
+        """Whether a topic has a table, or wants one."""
+        if image.iceberg_tables:
+            return True
+        has_new_configs = image.configs is not before.configs
+        return has_new_configs and any(map(wants_iceberg_table, image.configs.by_resource.values()))

@@ -1,0 +1,234 @@
+"""The loop of one table in the writer's process: a round in each interval, and after each flush."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Coroutine, Sequence
+from typing import Any, Final, Protocol, TypeVar
+
+from msgspec.structs import replace
+
+from kafkawire.errors import KafkaError
+from kafkawire.private.iceberg import IDLE_COMMIT_MS, TABLES_FOLDER
+from kafkawire.private.registry import RegistryRequest
+from kraft.client.cluster import ClusterClient
+from kraft.client.connections import CONNECTION_FAILURES, failure_reason
+from kraft.iceberg.files import MissingFileError
+from kraft.iceberg.reading import TableError, TopicReader
+from kraft.iceberg.rows import RowDecoder
+from kraft.iceberg.table import Table, load_table, new_table
+from kraft.iceberg.writer import TableWriter, copy_table
+from kraft.process.clock import SystemClock
+from kraft.process.events import Events
+from kraft.sdk.schemas.api import RegistryApi
+from kraft.sdk.schemas.cluster_transport import ask_registry
+from kraft.server.iceberg import messages
+from kraft.server.iceberg.messages import Assign, MessageLink
+from kraft.server.object_store.store import ObjectStore
+from kraft.server.stepping.backoff import Backoff
+from logstore.remote.extents import BucketError, MissingObjectError
+from metadata.controller.commands.bucket_commands import CommitIcebergTable
+from metadata.records import IcebergGap, IcebergTableRecord
+
+T = TypeVar("T")
+
+FIRST_PAUSE: Final = 0.2
+LONGEST_PAUSE: Final = 20.0
+"""Seconds after a failed round. A flush does not shorten the pause."""
+
+
+class Host(Protocol):
+    """The process, as a table sees it. A round takes one of the `turns`."""
+
+    cluster: ClusterClient
+    turns: asyncio.Semaphore
+    link: MessageLink
+    bucket_url: str
+
+    async def store(self, url: str) -> ObjectStore:
+        """Raises BucketError."""
+
+    async def ask(self, question: messages.Question) -> bool:
+        """The broker's answer. Raises TableError."""
+
+
+class _FolderFiles:
+    """A table's folder in a bucket; see `kraft.iceberg.files.OwnedFiles`."""
+
+    def __init__(self, host: Host, url: str, folder: str) -> None:
+        self.url = url
+        self._host = host
+        self._prefix = f"{TABLES_FOLDER}/{folder}"
+        self._loop = asyncio.get_running_loop()
+
+    def _run(self, work: Coroutine[Any, Any, T]) -> T:
+        return asyncio.run_coroutine_threadsafe(work, self._loop).result()
+
+    def _store(self) -> ObjectStore:
+        return self._run(self._host.store(self.url))
+
+    def put(self, name: str, data: bytes) -> None:
+        self._run(self._store().put(f"{self._prefix}/{name}", data))
+
+    def get(self, name: str, position: int, size: int) -> bytes:
+        try:
+            return bytes(self._run(self._store().get(f"{self._prefix}/{name}", position, size)))
+        except MissingObjectError as error:
+            raise MissingFileError(str(error)) from None
+
+    def names(self) -> Sequence[str]:
+        async def listed(store: ObjectStore) -> list[str]:
+            return [stored.name.removeprefix(f"{self._prefix}/") async for stored in store.list(self._prefix)]
+
+        return self._run(listed(self._store()))
+
+    def delete(self, names: Sequence[str]) -> None:
+        is_allowed: bool = bool(names) and self._run(self._host.ask(messages.AskToDelete()))
+        if is_allowed:  # otherwise the next sweep asks again
+            self._run(self._store().delete([f"{self._prefix}/{name}" for name in names]))
+
+
+class _ClusterRegistry:
+    """A `RegistryTransport` without retries, since a failed round is repeated."""
+
+    def __init__(self, cluster: ClusterClient) -> None:
+        self._cluster = cluster
+
+    async def exchange(self, method: str, path: str, body: bytes | None) -> tuple[int, bytes]:
+        response = await ask_registry(self._cluster, RegistryRequest(method, path, body or b""))
+        return response.status, response.body
+
+
+class TableRounds:
+    """With `is_careful`, the fast decoders rest until a round has succeeded."""
+
+    def __init__(self, host: Host, assigned: Assign, *, is_careful: bool) -> None:
+        self._host = host
+        self._assigned = assigned
+        self._record = assigned.record
+        """The pointer on which `_writer` builds."""
+        self._writer: TableWriter | None = None
+        self._url = ""
+        self._flush_number = 0
+        self._is_due = asyncio.Event()
+        self._wall_ms = SystemClock().wall_ms
+        decoder = RowDecoder(
+            assigned.topic, RegistryApi(_ClusterRegistry(host.cluster)), is_careful=is_careful
+        )
+        self._reader = TopicReader(host.cluster, assigned.topic, assigned.record.topic_id.bytes, decoder)
+
+    def reassign(self, assigned: Assign) -> None:
+        """Take new settings, or a newer pointer."""
+        if assigned.settings != self._assigned.settings:
+            self._is_due.set()
+        self._assigned = assigned
+
+    def flush(self, number: int) -> None:
+        """Begin a round soon, and report this number with it."""
+        self._flush_number = number
+        self.wake()
+
+    def wake(self) -> None:
+        """Begin a round soon."""
+        self._is_due.set()
+
+    async def run(self) -> None:
+        """Work until cancelled."""
+        backoff, now = Backoff(FIRST_PAUSE, LONGEST_PAUSE), asyncio.get_running_loop().time
+        while True:
+            async with self._host.turns:
+                self._is_due.clear()
+                began, flushed = now(), self._flush_number
+                has_more, problem = await self._guarded_round()
+            self._host.link.send(messages.Report(self._record.folder, flushed, problem))
+            if problem is not None:
+                await asyncio.sleep(backoff.next())
+                continue
+            backoff.reset()
+            if not has_more:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout_at(
+                        began + min(self._assigned.settings.interval_ms, IDLE_COMMIT_MS) / 1000
+                    ):
+                        await self._is_due.wait()
+
+    async def _guarded_round(self) -> tuple[bool, str | None]:
+        """Whether more records wait, and the round's problem."""
+        try:
+            has_more = await self._round()
+        except MissingFileError as error:
+            self._writer = None  # another writer may have replaced this version
+            advice = (
+                f"Put the file back, or build the table anew: `kraft iceberg drop {self._assigned.topic}`"
+            )
+            return False, f"{error}. {advice}"
+        except (TableError, BucketError, KafkaError) as error:
+            return False, str(error)
+        except CONNECTION_FAILURES as error:
+            return False, f"the topic cannot be read: {failure_reason(error)}"
+        except Exception as error:  # noqa: BLE001  the root of a table's work: one table must not stop the others
+            Events("iceberg").error("iceberg.failed", failure=error, topic=self._assigned.topic)
+            return False, f"the writer has failed: {type(error).__name__}. The broker's log has the details"
+        self._reader.decoder.is_careful = False
+        offline = self._reader.offline
+        return has_more, f"{self._assigned.topic}-{offline[0]} has no leader" if offline else None
+
+    async def _round(self) -> bool:
+        settings, began_ms = self._assigned.settings, self._wall_ms()
+        await self._host.ask(messages.CheckStore())
+        if self._writer is None or self._url != self._host.bucket_url:
+            self._writer = await self._open()
+        writer = self._writer
+        has_more = await writer.take_records(self._reader, settings)
+        is_quiet = began_ms - self._record.current_ms >= min(IDLE_COMMIT_MS, settings.max_lag_ms // 4)
+        if is_quiet and not has_more and not self._reader.offline:
+            await self._swap(writer.table, current_ms=began_ms)
+        await writer.keep_up(settings)
+        return has_more
+
+    async def _open(self) -> TableWriter:
+        """Load the version that the metadata name. A table in another bucket is copied into this bucket."""
+        self._writer, self._url = None, self._host.bucket_url
+        record = self._record = self._assigned.record
+        files = _FolderFiles(self._host, self._url, record.folder)
+        if not record.metadata:
+            table = new_table(record.folder)
+        elif record.url == self._url:
+            table = await asyncio.to_thread(load_table, files, record.folder, record.metadata)
+        else:
+            origin = _FolderFiles(self._host, record.url, record.folder)
+            table = await asyncio.to_thread(copy_table, origin, files, record.folder, record.metadata)
+        writer = TableWriter(table, files, self._swap, self._wall_ms)
+        if record.metadata and record.url != self._url:
+            # The origin may have records beyond a restored log, which no reader may see.
+            await writer.take_records(self._reader, self._assigned.settings, must_commit=True)
+        return writer
+
+    async def _swap(self, table: Table, current_ms: int | None) -> None:
+        """See `kraft.iceberg.writer.Swap`."""
+        record = _pointer_to(table, self._record, self._wall_ms())
+        record = replace(record, url=self._url, current_ms=current_ms or record.current_ms)
+        try:
+            await self._host.ask(messages.Commit(CommitIcebergTable(self._record.metadata, record)))
+        except TableError:
+            self._writer = None  # the outcome is unknown, so the metadata decide
+            raise
+        self._record = record
+
+
+def _pointer_to(table: Table, before: IcebergTableRecord, now_ms: int) -> IcebergTableRecord:
+    progress, totals = table.progress, table.snapshots[-1]["summary"]
+    gaps = tuple(IcebergGap(gap.partition, gap.start, gap.end) for gap in progress.gaps)
+    partitions = range(1 + max(progress.positions, default=-1))
+    return replace(
+        before,
+        metadata=table.name,
+        offsets=tuple(progress.of(partition).offset for partition in partitions),
+        rows=int(totals["total-records"]) - int(totals["total-position-deletes"]),
+        files=int(totals["total-data-files"]) + int(totals["total-delete-files"]),
+        size=int(totals["total-files-size"]),
+        bad_records=progress.bad_records,
+        gaps=gaps,
+        gap_ms=before.gap_ms if gaps == before.gaps else now_ms,
+    )
