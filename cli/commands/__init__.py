@@ -29,6 +29,10 @@ SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
             "cli.commands.mirrors.mirrors", "Follow another cluster with the same offsets; move or fail over."
         ),
         "schemas": NounEntry("cli.commands.schemas", "List, register and delete a registry's schemas."),
+        "sql": NounEntry("cli.commands.iceberg.sql", "Query topics with SQL."),
+        "iceberg": NounEntry(
+            "cli.commands.iceberg.iceberg", "Show, flush and drop the topics' Iceberg tables."
+        ),
         "bench": NounEntry("cli.commands.records.bench", "Measure throughput and latency."),
     },
     "Clients and access": {

@@ -15,6 +15,8 @@ from kafkawire.private.mirrors import MirrorSettings, MirrorSource
 from kafkawire.protocol.cluster.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
 from kraft.admin.operations.cluster.quorum import describe_quorum
 from kraft.admin.operations.cluster.voters import add_voter
+from kraft.admin.operations.configs.changes import apply_config_change, plan_config_change
+from kraft.admin.operations.configs.reading import ConfigScope
 from kraft.admin.operations.groups.offsets import commit_offsets
 from kraft.admin.operations.mirrors.calls import wait_until_listed
 from kraft.admin.operations.mirrors.changes import put_mirror
@@ -139,6 +141,12 @@ class Stage:
     async def add_bucket(self) -> None:
         await turn_on(self._target, self.addresses["file:///tmp/bucket"])
 
+    async def add_table(self) -> None:
+        await self.add_bucket()
+        enable = {"iceberg.enable": "true"}
+        plan = await plan_config_change(self._target, ConfigScope.TOPIC, ["orders"], enable)
+        await apply_config_change(self._target, plan)
+
     async def add_founded_cluster(self) -> None:
         self._stack.push_async_callback(self._founder.kill)
         await self._founder.start("--init")
@@ -206,6 +214,7 @@ PREPARATIONS: dict[str, Callable[[Stage], Awaitable[None]]] = {
     "a cluster made by --init": Stage.add_founded_cluster,
     "a source cluster": Stage.add_source_cluster,
     "a mirror": Stage.add_mirror,
+    "a table": Stage.add_table,
     "a bucket": Stage.add_bucket,
     "two contexts": Stage.add_second_cluster,
     "a fourth broker": Stage.add_loaded_broker,

@@ -71,6 +71,10 @@ backups describe:
 backups verify:
 backups repair: --execute
 backups restore: orders --as restored --execute
+iceberg flush: orders  # needs a table
+iceberg status:
+sql: 'select 1 as one'
+iceberg drop: orders --execute --yes
 bench: --records 1 --samples 1
 groups list:
 groups describe: billing

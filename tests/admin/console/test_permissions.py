@@ -77,6 +77,7 @@ async def test_routes_need_the_permissions_of_kafkas_requests(api: ApiClient, se
         ("backups", None, "DESCRIBE on TOPIC *"),
         ("backups/points", None, "DESCRIBE on CLUSTER kafka-cluster"),
         ("backups/points", {}, "ALTER on CLUSTER kafka-cluster"),
+        ("iceberg", None, "DESCRIBE on TOPIC *"),
         ("mirrors", None, "DESCRIBE on TOPIC *"),
         ("mirrors/m", None, "DESCRIBE on GROUP *"),
         ("mirrors/m/pause", {"is_paused": True}, "ALTER on CLUSTER kafka-cluster"),

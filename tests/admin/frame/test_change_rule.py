@@ -38,14 +38,14 @@ UNCHANGING = {
     "schemas settings",
     *("cluster", "doctor", "autopilot", "log-dirs", "quorum", "export", "join-token create"),
     *("run", "dev", "top", "console", "queues dead-letters", "queues depth", "queues scheduled"),
-    *("mirrors verify", "backups verify"),
+    *("mirrors verify", "backups verify", "iceberg flush", "sql"),
 }
 """Commands that only read or print, and those that run a program."""
 DESTROYING = {
     *("topics delete", "topics truncate", "groups reset", "groups delete", "groups delete-offsets"),
     *("transactions abort", "quotas delete", "users delete", "quorum remove", "join-token rotate"),
     *("brokers unregister", "context delete", "schemas delete", "queues purge", "queues delete"),
-    *("queues cancel", "mirrors reverse", "mirrors delete"),
+    *("queues cancel", "mirrors reverse", "mirrors delete", "iceberg drop"),
 }
 WITHOUT_PATTERNS = {
     *("topics create name", "users set user", "produce topic", "replay destination"),

@@ -36,6 +36,7 @@ class Source(Enum):
     QUEUES = auto()
     BACKUP = auto()
     MIRRORS = auto()
+    ICEBERG = auto()
 
 
 class Coverage:

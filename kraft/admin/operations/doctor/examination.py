@@ -29,6 +29,7 @@ from kraft.admin.operations.doctor import (
     backup_rules,
     client_rules,
     damage_rules,
+    iceberg_rules,
     mirror_rules,
     node_rules,
     queue_rules,
@@ -40,6 +41,7 @@ from kraft.admin.operations.groups.listing import GroupList, list_groups
 from kraft.admin.operations.groups.members import SHARE, Roster, fetch_rosters
 from kraft.admin.operations.groups.observation import observe_groups
 from kraft.admin.operations.groups.stalls import StallTracker
+from kraft.admin.operations.iceberg.tables import visible_tables
 from kraft.admin.operations.mirrors.status import MirrorList, list_mirrors, with_late_changes
 from kraft.admin.operations.queues.depths import count_records, count_unopened
 from kraft.admin.operations.queues.listing import QueueReader
@@ -90,6 +92,7 @@ RULES: Final = {
     "backups": _check(backup_rules.backup, Source.BACKUP),
     "passwords in backups": _check(backup_rules.secrets, Source.BACKUP),
     "restored topics": _check(backup_rules.origins, Source.BACKUP),
+    "Iceberg tables": _check(iceberg_rules.tables, Source.ICEBERG),
     "mirrors": _check(mirror_rules.problems, Source.MIRRORS),
     "mirror lag": _check(mirror_rules.lag, Source.MIRRORS),
     "mirrored keys": _check(mirror_rules.stale_keys, Source.MIRRORS),
@@ -219,7 +222,7 @@ async def _with_details(
 
 
 async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Coverage) -> Evidence:
-    """Add the evidence that each reachable broker has for itself, the backup, and the mirrors."""
+    """Add the evidence that each reachable broker has for itself, the backup, mirrors and Iceberg tables."""
     attempt = coverage.attempt
     reachable = sorted(target.cluster.brokers.keys() - evidence.unreachable.keys())
     if any(each.node_id not in reachable for each in evidence.overview.brokers):
@@ -240,6 +243,8 @@ async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Covera
     )
     mirrors = await attempt(Source.MIRRORS, lambda: _mirrors(target)) or MirrorList()
     coverage.note(Source.MIRRORS, mirrors.gaps)
+    iceberg = await attempt(Source.ICEBERG, lambda: visible_tables(target, min(reachable, default=None)))
+    coverage.note(Source.ICEBERG, iceberg.gaps if iceberg else ())
     if HIDDEN_QUORUM in coverage.gaps:  # the same permission hides these two without an error
         coverage.skip(Source.BACKUP, Source.MIRRORS)
     return replace(
@@ -249,6 +254,7 @@ async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Covera
         unsupported_clients=[it for each in clients.responses.values() for it in each] if clients else (),
         backup=backup or BackupStatus(),
         mirrors=mirrors.mirrors,
+        iceberg_tables=iceberg.tables if iceberg else (),
     )
 
 

@@ -17,6 +17,7 @@ from kraft.admin.operations.cluster.log_dirs import BrokerDirectory
 from kraft.admin.operations.cluster.overview import ClusterOverview
 from kraft.admin.operations.groups.listing import GroupDetails
 from kraft.admin.operations.groups.stalls import SHORTEST_WATCH_MS, STUCK_AFTER_MS
+from kraft.admin.operations.iceberg.tables import IcebergTable
 from kraft.admin.operations.mirrors.status import MirrorStatus
 from kraft.admin.operations.queues.figures import QueueDetails
 from kraft.admin.operations.reassignment.status import PartitionMove
@@ -92,6 +93,7 @@ class Evidence(msgspec.Struct, frozen=True):
     has_autopilot: bool = False
     mirrors: Sequence[MirrorStatus] = ()
     backup: BackupStatus = BackupStatus()
+    iceberg_tables: Sequence[IcebergTable] = ()
     knows_moves: bool = True
     """Whether an empty `moves` means that nothing moves."""
 

@@ -73,6 +73,9 @@ export const queueDepth = (queue) => resource(apiUrl("queues", { queue }, "depth
 export const scheduledTasks = (queue, search) =>
   resource(apiUrl("queues", { queue }, "scheduled") + queryString({ search }).replace("?", "&"), OFTEN_MS);
 
+/** @type {() => Resource<Api.IcebergTables>} */
+export const icebergTables = () => resource(apiUrl("iceberg"), OFTEN_MS);
+
 /** @type {() => Resource<Api.BackupsPage>} */
 export const backupsPage = () => resource(apiUrl("backups"), OFTEN_MS);
 

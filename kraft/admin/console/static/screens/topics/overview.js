@@ -23,6 +23,7 @@ import { badge, facts, figures, muted, notice, panel } from "../../parts/page.js
 import { gapNotice, loaded } from "../../parts/states.js";
 import { numbers, table } from "../../parts/table.js";
 import { openAlteration, openDeletion } from "./changes.js";
+import { icebergPanel } from "./iceberg.js";
 import { topicBadges } from "./list.js";
 import { openTruncation } from "./truncation.js";
 
@@ -59,7 +60,14 @@ export function overviewTab(topic) {
       "div.columns",
       {},
       partitionsPanel(topic, page),
-      h("div.stack", {}, ratePanel(page.rates, page.times), groupsPanel(page), configsPanel(topic, page)),
+      h(
+        "div.stack",
+        {},
+        ratePanel(page.rates, page.times),
+        icebergPanel(topic, page),
+        groupsPanel(page),
+        configsPanel(topic, page),
+      ),
     ),
   ]);
   return { badges: data && topicBadges(data.summary), actions, content };

@@ -1,0 +1,1 @@
+"""`kraft iceberg` and `kraft sql`."""

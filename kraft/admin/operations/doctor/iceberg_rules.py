@@ -1,0 +1,39 @@
+"""Rules on Iceberg tables."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from kraft.admin.operations.doctor.findings import Evidence, Finding
+from kraft.admin.operations.iceberg.tables import gap_line
+from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.units import format_age
+
+GAP_WARNING_MS: Final = 7 * 86_400_000
+"""The time for which a gap is a warning. It is a note afterwards."""
+_STATUS: Final = "kraft iceberg status"
+
+
+def tables(evidence: Evidence) -> Iterator[Finding]:
+    """Finds tables that fail, that are far behind, or that lack records."""
+    found, now_ms = evidence.iceberg_tables, evidence.now_ms
+    if failing := tuple(f"{table.topic}: {table.problem}" for table in found if table.problem):
+        summary = f"{counted(len(failing), 'Iceberg table')} cannot be written."
+        advice = "Remove the cause: the writers retry by themselves. Retention waits for iceberg.max.lag.ms."
+        yield Finding("iceberg-problem", "warning", summary, failing, advice, _STATUS)
+    behind = tuple(
+        f"{table.topic} ({counted(table.lag or 0, 'offset')}, {format_age(now_ms - (table.current_ms or 0))})"
+        for table in found
+        if table.is_overdue(now_ms) and not table.problem
+    )
+    if behind:
+        summary = f"{counted(len(behind), 'Iceberg table')} cannot keep up."
+        advice = "A writer has one core, at a low priority. A large topic's first load takes its time."
+        yield Finding("iceberg-behind", "warning", summary, behind, advice, _STATUS)
+    if incomplete := [table for table in found if table.gaps]:
+        is_new = any(now_ms - (table.gap_ms or 0) < GAP_WARNING_MS for table in incomplete)
+        summary = f"Records are missing in {counted(len(incomplete), 'Iceberg table')}."
+        advice = "A backup may have the records. To let retention wait longer, raise iceberg.max.lag.ms."
+        subjects = tuple(gap_line(table.topic, table.gaps) for table in incomplete)
+        yield Finding("iceberg-gap", "warning" if is_new else "note", summary, subjects, advice, _STATUS)

@@ -1,0 +1,1 @@
+"""Iceberg tables of topics, and SQL over topics."""

@@ -1,0 +1,170 @@
+"""Lists, flushes and drops Iceberg tables."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+import msgspec
+
+from kafkawire.private.call import A, Nothing, PrivateCall, R
+from kafkawire.private.iceberg import (
+    DROP_TABLE,
+    FLUSH_TABLE,
+    IDLE_COMMIT_MS,
+    LIST_TABLES,
+    FlushTable,
+    TableGap,
+    TableStatus,
+)
+from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.private_calls import ask_private
+from kraft.admin.operations.requests import repeat_until, retry_while_unavailable
+from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.lookup import fetch_topics, require_topic
+from kraft.admin.operations.topics.offsets import list_offsets
+from kraft.client.consuming.offset_lookup import EARLIEST, LATEST
+
+_PAUSE: Final = 0.1
+
+
+class IcebergTable(TableStatus, frozen=True):
+    """A table with its `lag`: the committed offsets that the table lacks. None if some leader did not say."""
+
+    lag: int | None = None
+
+    def is_overdue(self, now_ms: int) -> bool:
+        """Whether records have waited for longer than a writer that keeps up would let them."""
+        age_ms = now_ms - (self.current_ms or now_ms)
+        return self.is_enabled and bool(self.lag) and age_ms > IDLE_COMMIT_MS + 2 * self.interval_ms
+
+
+class IcebergTables(msgspec.Struct, frozen=True):
+    """The tables of the topics that the user may describe. `gaps` says why a lag is unknown."""
+
+    tables: tuple[IcebergTable, ...] = ()
+    gaps: tuple[str, ...] = ()
+
+
+def turn_on(topic: str) -> str:
+    """The sentence that says how a topic gets a table."""
+    return f"`kraft configs set --topic {topic} iceberg.enable=true` makes a table."
+
+
+def gap_line(topic: str, gaps: Sequence[TableGap]) -> str:
+    """Names the records that a table lacks for good."""
+    ranges = ", ".join(f"{gap.start}-{gap.end - 1} of partition {gap.partition}" for gap in gaps)
+    return f"the table {topic} lacks the offsets {ranges}, which left the topic before they were written"
+
+
+async def _ask(target: Target, call: PrivateCall[A, R], argument: A, broker_id: int | None = None) -> R:
+    try:
+        return await ask_private(target, call, argument, subject="Iceberg tables", broker_id=broker_id)
+    except OperationError as error:
+        if error.kind is FailureKind.UNSUPPORTED and call.name in error.reason:
+            error.reason = "Iceberg tables need kraft-node 0.12.0"
+            error.next_step = "Upgrade all nodes, then run `kraft features upgrade`."
+        raise
+
+
+async def list_tables(target: Target, broker_id: int | None = None) -> IcebergTables:
+    """All tables, by name. Raises OperationError."""
+    statuses = await _ask(target, LIST_TABLES, Nothing(), broker_id)
+    if not statuses:
+        return IcebergTables()
+    topics = await fetch_topics(target, (status.topic for status in statuses))
+    starts = await list_offsets(target, topics, EARLIEST)
+    ends = await list_offsets(target, topics, LATEST, committed_only=True)
+    lags = {topic.name: 0 for topic in topics}
+    offsets = {status.topic: dict(enumerate(status.offsets)) for status in statuses}
+    for key in starts.offsets.keys() & ends.offsets.keys():
+        name, partition = key
+        lags[name] += max(0, ends.offsets[key] - max(starts.offsets[key], offsets[name].get(partition, 0)))
+    for name, _ in (*starts.failures, *ends.failures):
+        lags.pop(name, None)
+    tables = (IcebergTable(**msgspec.structs.asdict(it), lag=lags.get(it.topic)) for it in statuses)
+    return IcebergTables(tuple(tables), tuple(dict.fromkeys((*starts.gaps, *ends.gaps))))
+
+
+async def visible_tables(target: Target, broker_id: int | None = None) -> IcebergTables:
+    """As `list_tables`, and empty on Apache Kafka and on older nodes."""
+    try:
+        return await list_tables(target, broker_id)
+    except OperationError as error:
+        if error.kind in (
+            FailureKind.UNSUPPORTED,
+            FailureKind.DENIED,
+        ):  # an older node denies an unknown call
+            return IcebergTables()
+        raise
+
+
+async def find_table(target: Target, topic: str, broker_id: int | None = None) -> TableStatus | None:
+    """A topic's table as one broker knows it."""
+    statuses = await _ask(target, LIST_TABLES, Nothing(), broker_id)
+    return next((status for status in statuses if status.topic == topic), None)
+
+
+async def require_table(target: Target, topic: str) -> TableStatus:
+    """Raises OperationError for a topic without a table. A new key may not have reached the broker yet."""
+    await require_topic(target, topic)
+    status = await repeat_until(lambda: find_table(target, topic), bool, min(2.0, target.broker_timeout))
+    if status is None:
+        raise OperationError(FailureKind.NOT_FOUND, f"the topic {topic} has no Iceberg table", turn_on(topic))
+    return status
+
+
+async def flush_table(
+    target: Target, topic: str, patience: float, on_look: Callable[[TableStatus], None]
+) -> TableStatus:
+    """Return when each broker's catalog has all records that are committed now. Raises OperationError.
+
+    Gives up after `patience` seconds without progress.
+    """
+    status = await require_table(target, topic)
+    found = await list_offsets(target, [await require_topic(target, topic)], LATEST, committed_only=True)
+    ends = {partition: end for (_, partition), end in found.complete().items()}
+    now = asyncio.get_running_loop().time
+    progressed_at, ticket = now(), secrets.randbits(62)
+    while True:
+        if not status.is_enabled:
+            reason = f"the table {topic} is switched off"
+            raise OperationError(FailureKind.CONFLICT, reason, "Set iceberg.enable=true for the topic.")
+        # Without a new round, the table's offsets could stand for records that an unclean election has cut.
+        has_run = await _ask(target, FLUSH_TABLE, FlushTable(topic, ticket))
+        before, status = status, await retry_while_unavailable(target, lambda: require_table(target, topic))
+        on_look(status)
+        if has_run and _has_reached(status, ends) and await _is_known_everywhere(target, topic, ends):
+            return status
+        if has_run:  # a large backlog takes several rounds
+            ticket += 1
+        if status.offsets != before.offsets:
+            progressed_at = now()
+        if now() - progressed_at >= patience:
+            reason = status.problem or "the table makes no progress"
+            raise OperationError(FailureKind.UNAVAILABLE, reason, "The writer keeps trying.")
+        await asyncio.sleep(_PAUSE)
+
+
+def _has_reached(status: TableStatus | None, ends: Mapping[int, int]) -> bool:
+    offsets = dict(enumerate(status.offsets if status else ()))
+    return all(offsets.get(partition, -1) >= end for partition, end in ends.items())
+
+
+async def _is_known_everywhere(target: Target, topic: str, ends: Mapping[int, int]) -> bool:
+    async def knows(broker_id: int) -> bool:
+        try:
+            return _has_reached(await find_table(target, topic, broker_id), ends)
+        except OperationError as error:
+            if error.kind is not FailureKind.UNAVAILABLE:
+                raise
+            return True  # a broker that does not answer serves no catalog either
+
+    return all(await asyncio.gather(*map(knows, list(target.cluster.brokers))))
+
+
+async def drop_table(target: Target, topic: str) -> None:
+    """End a table. While `iceberg.enable` is true, a new table begins from the topic's records."""
+    await _ask(target, DROP_TABLE, topic)
