@@ -161,6 +161,7 @@ LIBRARY_TESTS := $(addprefix tests/, \
 	$(addprefix admin/,frame as_code records/test_decoding.py top console) \
 	$(addprefix sdk/,schemas celery telemetry reading/test_arrow.py sending/test_value_types.py) \
 	$(addprefix bucket/store/,test_cloud.py test_secrets.py) \
+	$(addprefix iceberg/,test_columns_of_records.py test_fast_decoders.py test_upkeep.py) \
 	chaos/test_report.py cluster/test_cluster_failover.py::test_sigterm_moves_leaderships_first)
 
 # The chords need the databases' libraries of test-full.

@@ -4,7 +4,8 @@ Every client runs the same steps; see interop/README.md. The exit status is 1 if
 - an outcome differs from Apache Kafka's and interop/known_differences.toml gives no reason,
 - a client of the schema registry fails a step,
 - Connect, Streams or MirrorMaker loses or repeats a record,
-- the move from Apache Kafka and back loses or repeats a record, or a step of the move fails, or
+- the move from Apache Kafka and back loses or repeats a record, or a step of the move fails,
+- a reader of an Iceberg table does not find exactly the committed records, or
 - no client could be run, or a named client could not be run.
 """
 
@@ -24,6 +25,7 @@ from rich.console import Console
 from interop import apache_kafka, page
 from interop.clients import CACHE, Client, InstallError, every_client, prepare
 from interop.execution import Report, run
+from interop.iceberg import run as iceberg
 from interop.judgement import Difference, differences, known_differences
 from interop.move import run as move
 from interop.recording import KAFKA, OURS, Recording
@@ -36,7 +38,8 @@ from kraft.admin.operations.errors import OperationError
 from kraft.launch.children import StartError
 
 _CONSOLE = Console(highlight=False, soft_wrap=True)
-_TRIALS = (*PROGRAMS, move.NAME)
+_OWN_RUNS = {move.NAME: move.run_move, iceberg.NAME: iceberg.run_readers}
+_TRIALS = (*PROGRAMS, move.NAME, iceberg.NAME)
 
 
 def arguments() -> argparse.Namespace:
@@ -160,7 +163,7 @@ def main() -> int:
         status |= _run_registry(chosen, selected, may_skip=runs_all)
     for name in () if chosen.list else stack:
         try:
-            status |= move.run_move() if name == move.NAME else _run_program(name)
+            status |= _OWN_RUNS[name]() if name in _OWN_RUNS else _run_program(name)
         except Unavailable as reason:
             _CONSOLE.print(f"left out: {name}: {reason}", markup=False)
             status |= bool(named)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.formats import bucket_sample, managed_sample, queue_sample, registry_sample
+from tests.formats import bucket_sample, iceberg_sample, managed_sample, queue_sample, registry_sample
 from tests.formats.test_versions import HERE, WRITERS
 
 
@@ -47,3 +47,11 @@ async def test_a_registry_opens_whole(number: int, tmp_path: Path) -> None:
 async def test_a_bucket_and_its_clusters_open_whole(number: int, tmp_path: Path) -> None:
     unpack(number, tmp_path)
     await bucket_sample.check(tmp_path, number)
+
+
+@pytest.mark.cluster
+@pytest.mark.skipif(sys.platform != "linux", reason="the bucket's path leads through /proc")
+@pytest.mark.parametrize("number", [each for each in sorted(WRITERS) if each >= 13])
+async def test_iceberg_tables_open_whole(number: int, tmp_path: Path) -> None:
+    unpack(number, tmp_path)
+    await iceberg_sample.check(tmp_path)

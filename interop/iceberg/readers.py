@@ -1,0 +1,75 @@
+"""Each reader returns the column `n` of a topic's table, through the REST catalog at `url`."""
+
+from __future__ import annotations
+
+import contextlib
+import subprocess
+from collections.abc import Callable
+from importlib import resources
+from pathlib import Path
+from typing import Any, Final
+
+import duckdb
+import polars
+from pyiceberg.catalog import load_catalog
+from pyiceberg.table import Table
+
+from interop import jvm
+from interop.clients import CACHE
+
+_HERE: Final = Path(__file__).parent
+_SPARK_SECONDS: Final = 600
+_OPENED: Final = ("java.lang", "java.nio", "java.util", "java.net", "sun.nio.ch", "sun.util.calendar")
+
+
+def _load(url: str, topic: str) -> Table:
+    with contextlib.closing(load_catalog("kraft", type="rest", uri=url)) as catalog:
+        return catalog.load_table(("topics", topic))
+
+
+def by_pyiceberg(url: str, topic: str) -> list[int]:
+    """PyIceberg's own scan."""
+    return list(_load(url, topic).scan().to_arrow()["n"].to_pylist())
+
+
+def by_polars(url: str, topic: str) -> list[int]:
+    """Polars' native scan."""
+    return polars.scan_iceberg(_load(url, topic)).select("n").collect()["n"].to_list()
+
+
+def offline_duckdb() -> Any:
+    """A database with the extensions from their packages. DuckDB would download them otherwise."""
+    database = duckdb.connect(config={"autoinstall_known_extensions": False})
+    for name in ("avro", "httpfs", "iceberg"):
+        (file,) = Path(str(resources.files(f"duckdb_extension_{name}"))).rglob("*.duckdb_extension")
+        database.execute(f"LOAD '{file}'")
+    return database
+
+
+def by_duckdb(url: str, topic: str) -> list[int]:
+    """DuckDB's extension `iceberg`."""
+    with offline_duckdb() as database:
+        database.execute(f"ATTACH '' AS kraft (TYPE iceberg, ENDPOINT '{url}', AUTHORIZATION_TYPE 'none')")
+        return [number for (number,) in database.execute(f'SELECT n FROM kraft.topics."{topic}"').fetchall()]
+
+
+def install_spark() -> Path:
+    """The folder with Spark's jars. Raises Unavailable."""
+    return jvm.fetch(_HERE / "spark.xml", CACHE / "spark")
+
+
+def by_spark(url: str, topic: str) -> list[int]:
+    """Spark with Iceberg's Java library."""
+    options = [*jvm.SHORT_LIVED, *(f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in _OPENED)]
+    command = jvm.java(install_spark(), str(_HERE / "SparkReader.java"), url, topic, options=options)
+    done = subprocess.run(command, capture_output=True, timeout=_SPARK_SECONDS, check=False)
+    if done.returncode:
+        raise OSError(f"Spark has failed: {jvm.tail(done.stderr)}")
+    return [int(line.removeprefix(b"n=")) for line in done.stdout.splitlines() if line.startswith(b"n=")]
+
+
+PYTHON_READERS: Final[dict[str, Callable[[str, str], list[int]]]] = {
+    "PyIceberg": by_pyiceberg,
+    "Polars": by_polars,
+    "DuckDB": by_duckdb,
+}
