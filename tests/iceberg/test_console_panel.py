@@ -33,4 +33,3 @@ async def test_the_topics_page_has_the_rows_the_lag_and_the_problem(tmp_path):
             panel = page.locator(".panel", has_text="Iceberg table")
             await expect(panel).to_contain_text("failing")
             await expect(panel.locator("dd")).to_contain_text(["each record", "2", "1 offset", "1"])
-            await page.screenshot(path="/tmp/panel.png")
