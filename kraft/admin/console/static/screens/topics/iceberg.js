@@ -22,7 +22,7 @@ function tablePanel(table) {
     "Iceberg table",
     table.is_enabled ? table.problem && badge("failing", "bad") : badge("off"),
     h(
-      "div.padded",
+      "div.padded.stack",
       {},
       table.problem && notice("bad", prose(sentence(table.problem))),
       lost.length > 0 && notice("warn", `The table lacks the offsets ${lost.join(", ")}.`),
