@@ -11,6 +11,7 @@ import json
 import sys
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
+from itertools import chain, count
 from pathlib import Path
 from typing import Any, Final
 
@@ -53,6 +54,7 @@ class _OverlaidFiles:
         self._topic = topic
         self._folder = folder
         self._loop = asyncio.get_running_loop()
+        self.failure: MissingFileError | None = None
 
     def put(self, name: str, data: bytes) -> None:
         (self._folder / Path(name).name).write_bytes(data)
@@ -71,7 +73,8 @@ class _OverlaidFiles:
             try:
                 parts.append(await ask(self._cluster, READ_TABLE_FILE, asked))
             except KafkaError as error:
-                raise MissingFileError(f"cannot read the table {self._topic}: {error.message}") from None
+                self.failure = MissingFileError(f"cannot read the table {self._topic}: {error.message}")
+                raise self.failure from None
         return b"".join(parts)
 
 
@@ -172,24 +175,41 @@ class Query:
                 self._database.execute(f"CREATE SCHEMA IF NOT EXISTS {'.'.join(names[:-1])}")
             self._database.execute(f"CREATE VIEW {'.'.join(names)} AS {' UNION ALL BY NAME '.join(selects)}")
         except duckdb.Error as error:
-            raise QueryError(_first_line(error)) from None
+            raise self._file_system.folders[draft.base.folder].failure or QueryError(
+                _first_line(error)
+            ) from None
 
     def run(self) -> pa.Table:
         """The result."""
         try:
             return pa.table(self._database.sql(self._text))
         except (duckdb.Error, pa.ArrowException, OSError) as error:
+            for files in self._file_system.folders.values():
+                if files.failure is not None:  # DuckDB keeps only the text of an exception
+                    raise files.failure from None
             raise QueryError(_first_line(error)) from None
 
     def as_texts(self, result: pa.Table) -> list[tuple[str | None, ...]]:
         """The rows as DuckDB prints them. Python's own types end in the year 9999."""
-        numbered = result.rename_columns([f"c{number}" for number in range(result.num_columns)])
-        return self._database.from_arrow(numbered).project("COLUMNS(*)::VARCHAR").fetchall()
+        return self._numbered(result).project("COLUMNS(*)::VARCHAR").fetchall()
 
     def as_documents(self, result: pa.Table) -> list[Any]:
         """The rows as JSON objects."""
-        rows = self._database.from_arrow(result).query("result", "SELECT to_json(result) FROM result")
-        return [_document(text) for (text,) in rows.fetchall()]
+        names: list[str] = []
+        for name in result.column_names:  # a join repeats names
+            candidates = chain([name], (f"{name}_{number}" for number in count(1)))
+            names.append(next(it for it in candidates if it not in names))
+        cells = (
+            f"c{number}::VARCHAR" if pa.types.is_decimal(field.type) else f"to_json(c{number})"
+            for number, field in enumerate(result.schema)
+        )
+        rows = self._numbered(result).project(", ".join(cells)).fetchall()
+        return [dict(zip(names, map(_document, row), strict=True)) for row in rows]
+
+    def _numbered(self, result: pa.Table) -> duckdb.DuckDBPyRelation:
+        return self._database.from_arrow(
+            result.rename_columns([f"c{it}" for it in range(result.num_columns)])
+        )
 
 
 def is_number(kind: pa.DataType) -> bool:
@@ -197,8 +217,10 @@ def is_number(kind: pa.DataType) -> bool:
     return bool(pa.types.is_integer(kind) or pa.types.is_floating(kind) or pa.types.is_decimal(kind))
 
 
-def _document(text: str) -> object:
-    """DuckDB's own text keeps all digits of a decimal. But NaN and Infinity are no JSON, and become text."""
+def _document(text: str | None) -> object:
+    """The text keeps all digits of a decimal. But NaN and Infinity are no JSON, and become strings."""
+    if text is None:
+        return None
     try:
         return msgspec.json.decode(text, type=msgspec.Raw)
     except msgspec.DecodeError:

@@ -263,6 +263,11 @@ def test_sql_finds_topics_by_the_parser_and_needs_no_table(lake):
         select name from shop.items union all select name from mixed where name <> 'from topic0' order by 1"""
     assert [row["name"] for row in lake.sql(query)] == ["Mixed", "shop.items", "shop.new-orders"]
     assert lake.kraft("sql", "select 1.50 as price, null as other").rows == ["price other", "1.50 NULL"]
+    joined = (
+        "select * from (select a.name, b.name, 12345678901234567890.123456789 as d from mixed a, Mixed b)"
+    )
+    assert "12345678901234567890.123456789" in lake.kraft("sql -o json", joined).stdout
+    assert lake.sql("select 1 as a, 'nan'::double as a") == [{"a": 1, "a_1": "NaN"}]
     for query, words in (
         ("select * from absent", "kraft topics list"),
         ("select * from shop.new-orders", "Quote a name"),

@@ -9,8 +9,9 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.iceberg import NO_EXTRA
-from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
+from kraft.admin.operations.errors import FailureKind, OperationError, denial, invalid, translated
 from kraft.admin.operations.iceberg.tables import gap_line
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import fetch_topics
@@ -46,24 +47,44 @@ async def run_query(target: Target, text: str, *, as_documents: bool) -> QueryRe
     ):
         query = Query(text, Path(scratch))
         try:
-            for parts in query.named_tables():
-                topic = _topic_named(".".join(parts), topics)  # other names belong to WITH, or to DuckDB
-                if topic is not None and (
-                    gaps := await query.add_topic(parts, topic, target.cluster, target.registry)
-                ):
+            for parts, topic in _topics_of(query.named_tables(), topics):
+                try:
+                    gaps = await query.add_topic(parts, topic, target.cluster, target.registry)
+                except KafkaError as error:
+                    if error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+                        raise denial(error.code, "READ", topic.name) from None
+                    raise
+                if gaps:
                     warnings.append(gap_line(topic.name, gaps))
             result = await asyncio.to_thread(query.run)
             rows = await asyncio.to_thread(query.as_documents if as_documents else query.as_texts, result)
         except QueryError as error:
             is_about_names = "Table with name" in str(error) or 'at or near "-"' in str(error)
             raise invalid(str(error).rstrip("!"), _NAMING if is_about_names else "") from None
-        except (TableError, MissingFileError) as error:
-            raise OperationError(FailureKind.UNAVAILABLE, str(error), "See `kraft iceberg status`.") from None
+        except TableError as error:
+            raise OperationError(FailureKind.UNAVAILABLE, str(error), "See `kraft cluster`.") from None
+        except MissingFileError as error:
+            advice = "Try again. If a file is lost for good, `kraft iceberg drop` builds the table anew."
+            raise OperationError(FailureKind.UNAVAILABLE, str(error), advice) from None
         finally:
             query.close()
     return QueryResult(
         result.column_names, [is_number(field.type) for field in result.schema], rows, warnings
     )
+
+
+def _topics_of(
+    names: Sequence[tuple[str, ...]], topics: Sequence[CachedTopic]
+) -> list[tuple[tuple[str, ...], CachedTopic]]:
+    """The topic of each name, once. The other names belong to WITH, or to DuckDB."""
+    found: dict[tuple[str, ...], CachedTopic] = {}
+    for parts in names:
+        if (topic := _topic_named(".".join(parts), topics)) is None:
+            continue
+        other = found.setdefault(tuple(part.lower() for part in parts), topic)
+        if other is not topic:
+            raise invalid(f"SQL cannot tell {other.name} from {topic.name}", "Query these topics one by one.")
+    return list(found.items())
 
 
 def _topic_named(name: str, topics: Sequence[CachedTopic]) -> CachedTopic | None:
