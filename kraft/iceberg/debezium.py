@@ -15,7 +15,7 @@ import pyarrow.compute as pc
 from kraft.sdk.arrow.decoders.avro import decimal_shape
 from kraft.sdk.arrow.decoders.decoder import DecodedRows
 from kraft.sdk.arrow.decoders.json_values import Declared, JsonDecoder, declared_object
-from kraft.sdk.arrow.decoders.shapes import fields_of
+from kraft.sdk.arrow.decoders.shapes import MAX_DEPTH, fields_of
 from kraft.sdk.arrow.raw_columns import row_numbers
 
 _KINDS = {"boolean": bool, "string": str, "bytes": str, "float": float, "double": float}
@@ -59,17 +59,21 @@ def decode_connect_json(bodies: pa.Array) -> Iterator[DecodedRows]:
             groups[b"null"][row] = body
     for schema, payloads in groups.items():
         try:
-            declared = _declared(msgspec.json.decode(schema))
-        except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+            declared = _declared(msgspec.json.decode(schema), 0)
+        except (ValueError, LookupError, OverflowError, TypeError, AttributeError, RecursionError):
             declared = Declared()  # the values give the types
         yield from JsonDecoder(declared).reference(pa.array(payloads.values(), pa.binary()), list(payloads))
 
 
-def _declared(schema: Any) -> Declared:
+def _declared(schema: Any, depth: int) -> Declared:
+    if depth >= MAX_DEPTH:
+        return Declared()
     if schema["type"] == "struct":
-        return declared_object({str(field["field"]): _declared(field) for field in schema["fields"]})
+        return declared_object(
+            {str(field["field"]): _declared(field, depth + 1) for field in schema["fields"]}
+        )
     if schema["type"] == "array":
-        item = _declared(schema["items"])
+        item = _declared(schema["items"], depth + 1)
         return Declared([item.kind], [item.meanings])
     if schema.get("name") == "org.apache.kafka.connect.data.Decimal":
         given = schema["parameters"]

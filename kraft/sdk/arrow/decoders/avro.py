@@ -12,12 +12,14 @@ from typing import Any, Final
 import fastavro
 import pyarrow as pa
 import pyarrow.compute as pc
+from fastavro import _read_py
 
 from kraft.schemas.avro.codec import ParsedAvro
-from kraft.schemas.avro.types import Definition, branch_name, logical_type, short_name
+from kraft.schemas.avro.types import AvroTypes, Definition, branch_name, logical_type, short_name
 from kraft.sdk.arrow.decoders.decoder import SchemaDecoder
 from kraft.sdk.arrow.decoders.shapes import (
     MAX_DEPTH,
+    MAX_FIELDS,
     NUMBERS_AS_TIMES,
     TEXTS_AS_TIMES,
     FieldBudget,
@@ -44,6 +46,7 @@ _PLAIN: Final = {
 _AS_JSON: Final = Shape(pa.string(), plain=as_text, is_fast=False)
 _MOST_DIGITS: Final = 38
 """The precision of Iceberg's decimals. Longer decimals become text."""
+_LARGEST_SCALE: Final = 100_000
 _END_MARK: Final = os.urandom(8).hex()
 """Follows each value as one more field. pyruhvro ignores surplus bytes, but then misreads this field."""
 _ENCODED_END_MARK: Final = bytes([2 * len(_END_MARK)]) + _END_MARK.encode()
@@ -56,7 +59,9 @@ class AvroDecoder(SchemaDecoder):
         self._schema = schema
         self._budget = FieldBudget()
         self._names = 0
-        root = schema.types.root
+        root, survey = schema.types.root, _Survey(schema.types)
+        # The compiled reader has no limit of depth, so a deep value would end the process.
+        self._read: Any = _read_py.schemaless_reader if survey.is_recursive else fastavro.schemaless_reader
         shape = self._shape(root, ())
         self._is_record = pa.types.is_struct(shape.stored)
         self.shape = shape if self._is_record else struct_shape({"value": shape}, lambda value, _: value)
@@ -72,7 +77,7 @@ class AvroDecoder(SchemaDecoder):
         if self._schema.is_raw:
             return body
         stream = BytesIO(body)
-        value = fastavro.schemaless_reader(stream, self._bare, None, return_record_name=True)
+        value = self._read(stream, self._bare, None, return_record_name=True)
         if surplus := len(body) - stream.tell():
             raise ValueError(f"{surplus} bytes follow the value")
         return value
@@ -130,10 +135,7 @@ class AvroDecoder(SchemaDecoder):
         if kind == "map":
             return map_shape(_PLAIN["string"], self._shape(full["values"], (*outer, "")))
         if kind == "array":
-            item = self._shape(full["items"], (*outer, ""))
-            if _takes_no_bytes(item.stored):  # five bytes could then stand for a billion items
-                raise ValueError("the schema has an array whose items take no bytes")
-            return list_shape(item)
+            return list_shape(self._shape(full["items"], (*outer, "")))
         fields = {each["name"]: self._shape(each["type"], (*outer, full["name"])) for each in full["fields"]}
         return struct_shape(fields, dict.get)
 
@@ -156,6 +158,46 @@ class AvroDecoder(SchemaDecoder):
         return shape._replace(is_fast=False)
 
 
+class _Survey:
+    """Visits all types of a schema, also those that become JSON text.
+
+    Raises ValueError if a few bytes could stand for countless values, as five bytes do for a billion nulls.
+    """
+
+    def __init__(self, types: AvroTypes) -> None:
+        self.is_recursive = False
+        self._types = types
+        self._records: dict[str, int | None] = {}
+        """The result for each record, or None during the record's visit."""
+        self._free_values(types.root)
+
+    def _free_values(self, schema: Any) -> int:
+        """The number of values in a type that takes no bytes, and 0 for any other type."""
+        full = self._types.expand(schema)
+        match full["type"]:
+            case "record":
+                return self._of_record(full)
+            case "array" if self._free_values(full["items"]):
+                raise ValueError("the schema has an array whose items take no bytes")
+            case "map":
+                self._free_values(full["values"])
+            case "union":
+                for branch in full["branches"]:
+                    self._free_values(branch)
+        return int(full["type"] == "null" or (full["type"] == "fixed" and full["size"] == 0))
+
+    def _of_record(self, record: Definition) -> int:
+        name = record["name"]
+        if name not in self._records:
+            self._records[name] = None
+            counts = [self._free_values(field["type"]) for field in record["fields"]]
+            if sum(counts) > MAX_FIELDS:
+                raise ValueError(f"the schema has more than {MAX_FIELDS} fields that take no bytes")
+            self._records[name] = 1 + sum(counts) if all(counts) else 0
+        self.is_recursive |= self._records[name] is None
+        return self._records[name] or 0
+
+
 def _flat(name: str) -> str:
     return name.replace(".", "__")
 
@@ -167,12 +209,6 @@ def _without_branch_names(value: Any) -> Any:
     if isinstance(value, dict):
         return {name: _without_branch_names(part) for name, part in value.items()}
     return list(map(_without_branch_names, value)) if isinstance(value, list) else value
-
-
-def _takes_no_bytes(kind: pa.DataType) -> bool:
-    if pa.types.is_struct(kind):
-        return all(_takes_no_bytes(field.type) for field in kind)
-    return bool(pa.types.is_null(kind))
 
 
 def _scalar(full: Definition) -> Shape:
@@ -188,13 +224,15 @@ def _scalar(full: Definition) -> Shape:
 
 
 def decimal_shape(precision: int, scale: int) -> Shape:
-    """A decimal that is stored as the bytes of its unscaled value."""
+    """A decimal that is stored as the bytes of its unscaled value. Raises ValueError for an absurd scale."""
+    if abs(scale) > _LARGEST_SCALE:
+        raise ValueError(f"a decimal has a scale beyond {_LARGEST_SCALE}")
 
     def number(data: bytes) -> Decimal:
         if len(data) > 1000:
             raise ValueError("a decimal has more than 1000 bytes")
         return Decimal(int.from_bytes(data, signed=True)).scaleb(-scale, Context(prec=2500))
 
-    if precision > _MOST_DIGITS:
+    if not 0 <= scale <= precision <= _MOST_DIGITS:  # Kafka Connect allows any scale, and Parquet does not
         return Shape(pa.string(), plain=lambda data: str(number(data)), is_fast=False)
     return Shape(pa.decimal128(precision, scale), plain=number, is_fast=False)
