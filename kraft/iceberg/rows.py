@@ -15,7 +15,7 @@ from kafkawire.private.iceberg import TableSettings
 from kraft.iceberg.columns import OWN_COLUMNS
 from kraft.iceberg.debezium import decode_connect_json, open_envelopes
 from kraft.schemas.prefix import PREFIX_BYTES, VALUE_ID_HEADER, HeaderFramed, SchemaKey, schema_key_of
-from kraft.sdk.arrow.decoders.decoder import DecodedRows, Decoder
+from kraft.sdk.arrow.decoders.decoder import DecodedRows, Decoder, SchemaDecoder
 from kraft.sdk.arrow.decoders.json_values import JsonDecoder
 from kraft.sdk.arrow.decoders.registered import MessageChooser, registered_decoder
 from kraft.sdk.arrow.decoders.shapes import MOMENT
@@ -43,7 +43,8 @@ class Chunk:
 
     def __init__(self, partition: int, spans: Sequence[Span]) -> None:
         raw = raw_columns(spans)
-        has_time = pc.and_(pc.not_equal(raw.timestamps, -1), pc.less_equal(pc.abs(raw.timestamps), _LAST_MS))
+        fits = pc.and_(pc.greater_equal(raw.timestamps, -_LAST_MS), pc.less_equal(raw.timestamps, _LAST_MS))
+        has_time = pc.and_(pc.not_equal(raw.timestamps, -1), fits)
         self.stored = self.bodies = raw.values
         self.own = {
             "_key": raw.keys,
@@ -73,6 +74,19 @@ class Chunk:
             self.prefixes = pc.if_else(is_named, prefixes, self.prefixes)
             self.bodies = pc.if_else(is_named, self.stored, self.bodies)
         return headers
+
+    def unframe(self, decoder: SchemaDecoder) -> None:
+        """Take a value as having no id if the decoder reads all of it, with its seeming prefix.
+
+        Avro without an id begins with a zero byte whenever its first field is 0, false, empty or null.
+        """
+        has_prefix = pc.not_equal(pc.binary_length(self.bodies), pc.binary_length(self.stored))
+        rows = pc.indices_nonzero(has_prefix).to_pylist()
+        parts = decoder.decode(self.stored.take(pa.array(rows, pa.int64())), is_careful=True)
+        bare = [rows[at] for part in parts if part.error is None for at in part.rows.to_pylist()]
+        is_bare = pc.is_in(row_numbers(len(self.stored)), pa.array(bare, pa.int64()))
+        self.prefixes = pc.if_else(is_bare, _NO_PREFIX, self.prefixes)
+        self.bodies = pc.if_else(is_bare, self.stored, self.bodies)
 
     def select(self, rows: pa.Array) -> Rows:
         """Some of the records, by their ascending numbers."""
@@ -122,7 +136,14 @@ class RowDecoder:
 
     async def prepare(self, chunk: Chunk, settings: TableSettings) -> None:
         """Fetch the chunk's schemas. Raises RegistryError if the registry does not answer."""
-        for prefix in chunk.prefixes.drop_null().unique().to_pylist():
+        if settings.uses_latest_schema and not chunk.bodies.equals(chunk.stored):
+            await self._fetch([b""], settings)
+            if isinstance(latest := self._decoders.get(b""), SchemaDecoder):
+                await asyncio.to_thread(chunk.unframe, latest)
+        await self._fetch(chunk.prefixes.drop_null().unique().to_pylist(), settings)
+
+    async def _fetch(self, prefixes: Sequence[bytes], settings: TableSettings) -> None:
+        for prefix in prefixes:
             if prefix in self._decoders or prefix in self.missing:
                 continue
             if not prefix and not settings.uses_latest_schema:
