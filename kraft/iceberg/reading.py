@@ -87,11 +87,20 @@ class TopicReader:
     async def align(self, draft: Draft, settings: TableSettings, partitions: Sequence[int]) -> None:
         """Remove the rows that the log contradicts, so that reading may go on from the draft's positions.
 
-        An unclean election or a restore can cut records that the table has. In an upsert table, such a record
-        has replaced an older row, and a purged tombstone would leave a deleted row. So a partition of an
-        upsert table is then read again from its start.
+        An unclean election or a restore can cut records that the table has. The rows before the cut stay,
+        unless they may be wrong too. Then the partition is read again from its start:
+
+        - In an upsert table, a cut record has replaced an older row. A purged tombstone leaves a deleted row.
+        - A transaction whose commit marker was cut may be aborted now.
+        - A log without the epoch of the last row may diverge anywhere in an earlier epoch (KIP-279).
         """
         progress = draft.progress
+        begins_upserts = settings.has_upserts and not progress.has_upserts
+        absent = [
+            it for it, position in progress.positions.items() if position.offset and it not in partitions
+        ]
+        if begins_upserts and absent:  # no later round would know that this partition has replaced rows
+            raise TableError(f"{self._topic}-{absent[0]} has no leader")
         epochs = {TopicPartition(self._topic, it): progress.of(it).epoch for it in partitions}
         async with asyncio.timeout(PATIENCE):
             ends = await self._lookup.epoch_ends({key: it for key, it in epochs.items() if it >= 0})
@@ -99,18 +108,18 @@ class TopicReader:
             starts = await self._offsets(partitions, EARLIEST)
         for partition in partitions:
             position, purged_to = progress.of(partition), purges.get(partition, 0)
-            end = ends.get(TopicPartition(self._topic, partition), Found(position.offset))
-            is_cut = end.offset < position.offset
+            end = ends.get(TopicPartition(self._topic, partition), Found(*position[:2]))
+            has_epoch = end.epoch == position.epoch
+            is_cut = end.offset < position.offset or not has_epoch
             has_missed_purges = position.offset < purged_to != position.purged_to
-            begins_upserts = settings.has_upserts and not progress.has_upserts
             if position.offset and (is_cut or has_missed_purges or begins_upserts):
-                is_exact = not settings.has_upserts and end.offset >= 0
+                is_exact = has_epoch and not (settings.has_upserts or progress.has_transactions)
                 again = end if is_exact else Found(min(starts[partition], position.offset))
                 first = min(again.offset, end.offset) if end.offset >= 0 else again.offset
                 await asyncio.to_thread(cut_rows, draft, partition, first)
                 position = Position(first, again.epoch)
             if position.offset < starts[partition]:
-                if partition in progress.positions:  # records from before the table are no gap
+                if progress.positions:  # records from before the table are no gap
                     draft.progress = draft.progress.with_gap(
                         TableGap(partition, position.offset, starts[partition])
                     )
@@ -169,6 +178,8 @@ class TopicReader:
                 draft.append(rows)
 
         for spans in _in_chunks(records):
+            if any(batch.header.is_transactional for batch, _ in spans):
+                draft.progress = msgspec.structs.replace(draft.progress, has_transactions=True)
             for chunk in await asyncio.to_thread(list, chunks_of(partition, spans)):
                 if not isinstance(chunk, Rows):
                     await self.decoder.prepare(chunk, settings)

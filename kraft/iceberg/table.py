@@ -49,6 +49,7 @@ class Progress(msgspec.Struct, frozen=True):
     gaps: tuple[TableGap, ...] = ()
     has_upserts: bool = False
     bad_records: int = 0
+    has_transactions: bool = False
 
     def of(self, partition: int) -> Position:
         """The position of a partition, which may be new."""
