@@ -8,6 +8,8 @@ dropped or renamed. A field takes the first of these names that is free, or that
 3. that name with a number, such as `price_string_2`
 
 A name is not free if another column differs only in case, since DuckDB and Spark would refuse the table.
+Nor are both `a.b` and a nested column `a` allowed, since Iceberg joins nested names with dots, and Spark
+refuses two fields of one full name. The names with a type have `_` for each dot.
 """
 
 from __future__ import annotations
@@ -38,6 +40,9 @@ OWN_COLUMNS: Final = {
     "_value": pa.binary(),
 }
 """The columns of each table. Their types never change."""
+
+MAX_NAME_CHARACTERS: Final = 1000
+"""Each version's metadata repeat all names, for ever."""
 
 _ID: Final = b"PARQUET:field_id"
 _NAMES: Final = {
@@ -94,33 +99,36 @@ class Columns:
         return placed, left_out
 
     def _place(
-        self, fields: list[pa.Field], structs: pa.Array, reserved: Mapping[str, object]
+        self, fields: list[pa.Field], structs: pa.Array, reserved: Mapping[str, pa.DataType]
     ) -> tuple[dict[str, pa.Array], list[pa.Array]]:
         placed: dict[str, pa.Array] = {}
         left_out = []
         positions = {field.name.casefold(): number for number, field in enumerate(fields)}
         for name, values in fields_of(structs).items():
-            if _is_untyped(values.type):
-                continue  # nulls and empty lists get their column with the first value
-            if values.type == pa.struct([]):
-                values = pc.if_else(values.is_valid(), "{}", pa.scalar(None, pa.string()))  # noqa: PLW2901
-            for candidate in _candidates(name, values.type):
+            is_untyped = _is_untyped(values.type)  # nulls and empty lists make no column, but may use one
+            if not is_untyped and (len(name) > MAX_NAME_CHARACTERS or "\0" in name):
+                left_out.append(values)  # a zero byte would end the name on its way to DuckDB
+                continue
+            for candidate in [name] if is_untyped else _candidates(name, values.type):
                 at = positions.get(candidate.casefold())
                 is_other_case = at is not None and fields[at].name != candidate
                 if candidate.casefold() in reserved or candidate in placed or is_other_case:
                     continue
+                if at is None and (is_untyped or _shares_a_path(candidate, values.type, fields, reserved)):
+                    continue
                 before = self.last_id
                 try:
-                    if at is None:
-                        fields.append(self._new(candidate, values))
-                        at = positions[candidate.casefold()] = len(fields) - 1
-                    fields[at], placed[candidate] = self._fit(fields[at], values)
+                    field = self._new(candidate, values) if at is None else fields[at]
+                    field, placed[candidate] = self._fit(field, values)
                 except _MisfitError:
                     self.last_id = before
                     continue
                 except _FullError:
                     self.last_id = before
                     left_out.append(values)
+                    break
+                at = positions.setdefault(candidate.casefold(), len(fields))
+                fields[at : at + 1] = [field]
                 break
         return placed, left_out
 
@@ -146,7 +154,9 @@ class Columns:
         have, new = field.type, values.type
         if have == new and not have.num_fields:
             return field, values
-        if pa.types.is_struct(new) and _is_empty(new) and have == pa.string():
+        if pa.types.is_null(new):
+            return field, pa.nulls(len(values), have)
+        if new == pa.struct([]) and have == pa.string():
             return field, pc.if_else(values.is_valid(), "{}", pa.scalar(None, pa.string()))
         if pa.types.is_struct(have) and pa.types.is_struct(new):
             fields = list(have)
@@ -193,14 +203,25 @@ def _is_untyped(kind: pa.DataType) -> bool:
     return _is_untyped(kind.value_type) if pa.types.is_list(kind) else bool(pa.types.is_null(kind))
 
 
-def _is_empty(struct: pa.DataType) -> bool:
-    return all(_is_untyped(field.type) for field in struct)
+def _shares_a_path(
+    name: str, kind: pa.DataType, fields: list[pa.Field], reserved: Mapping[str, pa.DataType]
+) -> bool:
+    """Whether a new column and one of its neighbours are named like a nested column and a part of it."""
+
+    def encloses(outer: str, outer_kind: pa.DataType, inner: str) -> bool:
+        return inner.casefold().startswith(f"{outer.casefold()}.") and bool(outer_kind.num_fields)
+
+    others = {**reserved, **{field.name: field.type for field in fields}}
+    return any(encloses(name, kind, other) or encloses(other, others[other], name) for other in others)
 
 
 def _candidates(name: str, kind: pa.DataType) -> Iterator[str]:
     if name:
         yield name
-    typed = f"{name}_{_NAMES.get(kind) or str(kind).partition('<')[0].partition('128')[0]}"
+    if kind == pa.struct([]):  # Parquet has no struct without fields
+        kind = pa.string()
+    kind_name = _NAMES.get(kind) or str(kind).partition("<")[0].partition("128")[0]
+    typed = f"{name.replace('.', '_')}_{kind_name}"
     yield typed
     yield from (f"{typed}_{number}" for number in itertools.count(2))
 

@@ -20,6 +20,8 @@ from kraft.sdk.arrow.raw_columns import row_numbers
 
 ROW_GROUP_BYTES: Final = 16 << 20
 """Bytes of rows in memory at which they are encoded."""
+_CELLS_AT_ONCE: Final = 2_000_000
+"""Rows times fields that a merge converts at once. Each null of a later column takes memory too."""
 _BOUNDED: Final = {"_partition": 4, "_offset": 8, "_timestamp": 8}
 """The columns whose bounds the manifests have, with the bytes of a bound."""
 _DELETES: Final = pa.schema(
@@ -67,7 +69,7 @@ class Draft:
                 is_cut = pa.repeat(False, count)
                 for values in left_out:
                     is_cut = pc.or_(is_cut, values.is_valid())
-                reason = "the table has no room for further columns"
+                reason = "the table has no room for further columns, or a name is unfit for a column"
                 columns["_error"] = pc.if_else(is_cut, reason, pa.scalar(None, pa.string()))
         if "_error" in columns:
             columns["_value"] = pc.if_else(columns["_error"].is_valid(), rows.stored, None)
@@ -122,10 +124,12 @@ class Draft:
     def rewrite(self, paths: Sequence[str]) -> None:
         """Replace data files by one file without their deleted rows."""
 
+        most_rows = _CELLS_AT_ONCE // self.columns.last_id
+
         def live_rows() -> Iterator[pa.RecordBatch]:
             for path in paths:
                 deleted, start = self._deleted(path), 0
-                for batch in self._batches(path, None):
+                for batch in self._batches(path, None, most_rows):
                     columns = dict(zip(batch.schema.names, batch.columns, strict=True))
                     rows = as_batch(columns, self.columns.schema, len(batch))
                     if len(deleted):
@@ -158,12 +162,14 @@ class Draft:
         for path in list(self.data):
             self.remove_rows(path, ["_partition", "_key", "_offset"], is_replaced)
 
-    def _batches(self, path: str, columns: list[str] | None) -> Iterator[pa.RecordBatch]:
+    def _batches(
+        self, path: str, columns: list[str] | None, most_rows: int | None = None
+    ) -> Iterator[pa.RecordBatch]:
         name, is_small = self.base.name_in_folder(path), self.data[path].file_size_in_bytes < 1 << 20
         source = pa.BufferReader(read_whole(self._files, name)) if is_small else RangeFile(self._files, name)
         file = pq.ParquetFile(source, pre_buffer=False)
         for group in range(file.num_row_groups):
-            yield from file.read_row_group(group, columns, use_threads=False).to_batches()
+            yield from file.read_row_group(group, columns, use_threads=False).to_batches(most_rows)
 
     def _deleted(self, path: str) -> pa.Array:
         if path not in self.deletes:
