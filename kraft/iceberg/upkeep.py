@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
+from collections.abc import Container
 from typing import Any, Final
 
 import pyarrow as pa
@@ -34,14 +35,14 @@ def kept_snapshots(table: Table, now_ms: int) -> list[dict[str, Any]]:
     return snapshots
 
 
-def merge_some(draft: Draft, *, folds_all: bool) -> bool:
+def merge_some(draft: Draft, *, due: Container[str]) -> bool:
     """Rewrite one group of files, and return whether there was any.
 
-    Files merge with files of a like size, so a row is rewritten only a few times. With `folds_all`, no file
-    keeps a deleted row.
+    Files merge with files of a like size, so a row is rewritten only a few times. The data files in `due`
+    lose their deleted rows, however few these are.
     """
     for path, deletes in draft.deletes.items():
-        if folds_all or deletes.record_count >= _MOST_DELETED * draft.data[path].record_count:
+        if path in due or deletes.record_count >= _MOST_DELETED * draft.data[path].record_count:
             draft.rewrite([path])
             return True
     tiers: defaultdict[int, list[str]] = defaultdict(list)

@@ -43,6 +43,8 @@ class TableWriter:
         self._wall_ms = wall_ms
         self._swept = table.version, -_SWEEP_MS
         self._cleaned_ms = -upkeep.DAY_MS
+        self._due: frozenset[str] = frozenset()
+        """The data files that had deleted rows at the daily look. Later deletions wait for the next day."""
         self._lacks_schema_since: int | None = None
 
     async def take_records(
@@ -96,13 +98,13 @@ class TableWriter:
             if change.added or change.removed:
                 await self.commit(change)
         draft, merges = Draft(self._files, self.table), 0
-        merge = partial(upkeep.merge_some, draft, folds_all=is_daily)
+        if is_daily:
+            self._due, self._cleaned_ms = frozenset(draft.deletes), now_ms
+        merge = partial(upkeep.merge_some, draft, due=self._due)
         while merges < _MERGES_PER_ROUND and await asyncio.to_thread(merge):
             merges += 1
         if merges:
             await self.commit(await asyncio.to_thread(draft.finish, is_merge=True))
-        if is_daily and not draft.deletes:
-            self._cleaned_ms = now_ms
         version, swept_ms = self._swept
         if self.table.version - version >= _COMMITS_PER_SWEEP or abs(now_ms - swept_ms) >= _SWEEP_MS:
             if upkeep.kept_snapshots(self.table, now_ms)[0] != self.table.snapshots[0]:
