@@ -87,6 +87,24 @@ def test_a_tombstone_that_was_purged_meanwhile_still_deletes_its_row(lake):
     assert lake.rows(topic) == numbers(2, 3)
 
 
+def test_the_cleaner_keeps_the_tombstones_that_the_table_lacks(lake):
+    """Otherwise each purge would send a table that is behind back to the partition's start."""
+    compacting = ("cleanup.policy=compact", "delete.retention.ms=0", "min.cleanable.dirty.ratio=0")
+    topic, control = (lake.topic(RARELY, *compacting, *TINY_SEGMENTS, enabled=it) for it in (True, False))
+    lake.flush(topic)
+
+    def keys(name):
+        return lake.kraft("consume --exit -o json", name).stdout
+
+    def write(key, value):
+        for name in (topic, control):
+            lake.produce(name, (key, value))
+
+    write(b"gone", None)
+    eventually(lambda: write(b"later", {"n": 3}) or keys(control), lambda found: "gone" not in found)
+    assert "gone" in keys(topic)
+
+
 def test_a_recreated_topic_gets_a_new_table_and_the_old_files_go(lake):
     """redpanda 25139."""
     topic = lake.topic()

@@ -165,7 +165,11 @@ class _Maintenance(msgspec.Struct, frozen=True):
 
 
 def _maintenance(
-    base: BrokerBase, syncs: LogSyncs, find_spared: Callable[[], Awaitable[SparedRecords]], bucket: Bucket
+    base: BrokerBase,
+    syncs: LogSyncs,
+    find_spared: Callable[[], Awaitable[SparedRecords]],
+    bucket: Bucket,
+    iceberg: Iceberg,
 ) -> _Maintenance:
     configuration = base.configuration
     durability = Durability(
@@ -189,6 +193,7 @@ def _maintenance(
         base.clock,
         lambda: CleanerSettings.of(configuration, base.metadata.image),
         durability.syncs.sync,
+        iceberg.needed_from,
         base.on_failure,
     )
     scrubber = LogScrubber(
@@ -485,14 +490,14 @@ class BrokerServer:
         )
         self._replication = _replication(base, self._publish, self._roles_changed, self._fetcher_changed)
         bucket = Bucket(self, base, self._replication.syncs, network.open_store)
-        self._maintenance = _maintenance(base, self._replication.syncs, self._find_spared, bucket)
+        iceberg = Iceberg(self, base, bucket)
+        self._maintenance = _maintenance(base, self._replication.syncs, self._find_spared, bucket, iceberg)
         self._liveness = _liveness(base, self._replication, self._roles_changed)
         self._coordination = _coordination(base, self._liveness.lease, self._share_states_pending)
         self._feed = MetadataFeed(links.peers, self, self._leader_changed, links.follow)
         self._latest: MetadataImage | None = None
 
         # The parts that the node, its status and its metrics use.
-        iceberg = Iceberg(self, base, bucket)
         self.context = _context(base, self._coordination, self._maintenance, bucket, iceberg, network)
         self._clients = ClientService(self.context, self._coordination.producer_ids, network.clients)
         self.dispatcher, self.listeners = self._clients.dispatcher, self._clients.listeners

@@ -23,6 +23,7 @@ from logstore.log import Log
 from logstore.steps import BlockingCall, LogSteps, run
 from metadata.delta import MetadataDelta
 from metadata.image import ConfigsImage, MetadataImage
+from replication.holds import NO_LIMIT
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
@@ -90,6 +91,7 @@ class Broker:
             clock or CountingClock(),
             lambda: self.settings,
             self.sync,
+            lambda replica: NO_LIMIT,
             self.failures.append,
         )
 

@@ -65,7 +65,8 @@ class CleanerSettings(msgspec.Struct, frozen=True):
 class LogCleaner(Part):
     """Cleans one log at a time, in rounds. A round serves each due log once, the dirtiest first.
 
-    `settings` returns the current settings; `sync` makes logs durable.
+    `settings` returns the current settings; `sync` makes logs durable. `needed_from` gives the offset
+    from which a reader inside the cluster still needs a log's tombstones and markers.
     """
 
     runs_from = Stage.STARTED
@@ -77,6 +78,7 @@ class LogCleaner(Part):
         clock: Clock,
         settings: Callable[[], CleanerSettings],
         sync: Callable[[Iterable[LocalReplica]], Awaitable[None]],
+        needed_from: Callable[[LocalReplica], int],
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self._replicas = replicas
@@ -84,6 +86,7 @@ class LogCleaner(Part):
         self._clock = clock
         self._settings = settings
         self._sync = sync
+        self._needed_from = needed_from
         self._on_failure = on_failure
         self._uncleanable: dict[tuple[bytes, int], int | None] = {}
         """The logs whose cleaning has failed: None after damage, else the first segment's offset then."""
@@ -241,7 +244,7 @@ class LogCleaner(Part):
             self._directories.expiry.now_ms(),
             memory=settings.memory,
             chunk=settings.chunk,
-            purge_below=purgeable_end(partition),
+            purge_below=min(purgeable_end(partition), self._needed_from(partition)),
         )
         with contextlib.closing(steps):
             await spread(steps, self._clock, lambda: self._settings().bytes_per_second, check)

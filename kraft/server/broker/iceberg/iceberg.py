@@ -9,6 +9,8 @@ from kraft.server.broker.bucket.bucket import Bucket
 from kraft.server.broker.lazy_part import LazyPart, PartHost
 from metadata.controller.settings.iceberg import wants_iceberg_table
 from metadata.image import MetadataImage
+from replication.holds import NO_LIMIT
+from replication.partition import LocalReplica
 
 if TYPE_CHECKING:
     from kraft.server.broker.iceberg.service import IcebergService
@@ -26,6 +28,10 @@ class Iceberg(LazyPart["IcebergService"]):
             return IcebergService(base, bucket)
 
         super().__init__(host, build, PEER_CALLS)
+
+    def needed_from(self, replica: LocalReplica) -> int:
+        """The offset from which a table still needs the replica's records."""
+        return NO_LIMIT if self.loaded is None else self.loaded.tables.hold.deletable_end(replica)
 
     def is_needed(self, before: MetadataImage, image: MetadataImage) -> bool:
         """Whether a topic has a table, or wants one."""

@@ -43,7 +43,7 @@ class Tables(Part):
         self._base = base
         self._enabled_names: set[str] = set()
         self._held: set[bytes] = set()
-        self._hold = _TableHold(self, base)
+        self.hold = _TableHold(self, base)
 
     def metadata_received(self, image: MetadataImage) -> None:
         """See `Part`."""
@@ -71,9 +71,9 @@ class Tables(Part):
     def replica_added(self, replica: LocalReplica) -> None:
         """See `Part`."""
         if replica.key[0] in self._held:
-            replica.holds.place(self._hold)
+            replica.holds.place(self.hold)
         else:
-            replica.holds.release(self._hold)
+            replica.holds.release(self.hold)
 
     def named(self, name: str) -> TopicTable | None:
         """The table of the topic with this name."""
@@ -86,7 +86,7 @@ class Tables(Part):
 
 
 class _TableHold(Hold[LocalReplica]):
-    """Keeps the records that the table lacks.
+    """Keeps the records that the table lacks. The cleaner keeps their tombstones too.
 
     No table may stop a producer. So the hold ends when the table has been behind for `iceberg.max.lag.ms`,
     and on a disk that is nearly full. The writer then finds a gap, and reports the gap.
@@ -101,7 +101,11 @@ class _TableHold(Hold[LocalReplica]):
         """See `Hold`."""
         topic_id, partition = replica.key
         table, directories = self._tables.by_id.get(topic_id), self._directories
-        if table is None or directories.reserve.volume_of(replica.log.directory).is_tight:
+        if (
+            table is None
+            or not table.is_enabled
+            or directories.reserve.volume_of(replica.log.directory).is_tight
+        ):
             return NO_LIMIT
         if table.record is None:
             return 0 if self._tables.image.bucket.url else NO_LIMIT  # with a bucket, the table begins at once
