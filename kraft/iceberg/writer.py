@@ -87,6 +87,15 @@ class TableWriter:
         await self._swap(table, current_ms)
         self.table = table
 
+    async def check_files(self) -> None:
+        """Raise MissingFileError unless the folder has each file of the current snapshot."""
+        table = self.table
+        paths = [table.snapshots[-1]["manifest-list"], *(it.manifest_path for it in table.manifests)]
+        paths += (entry.data_file.file_path for entry in table.entries())
+        present = await asyncio.to_thread(self._files.names)
+        if missing := {table.name, *map(table.name_in_folder, paths)}.difference(present):
+            raise MissingFileError(f"{min(missing)} of the table's folder {table.folder} is missing")
+
     async def keep_up(self, settings: TableSettings) -> None:
         """Do the upkeep that is due. Old and deleted rows leave the files at the start, and then daily."""
         now_ms = self._wall_ms()
@@ -107,6 +116,7 @@ class TableWriter:
             await self.commit(await asyncio.to_thread(draft.finish, is_merge=True))
         version, swept_ms = self._swept
         if self.table.version - version >= _COMMITS_PER_SWEEP or abs(now_ms - swept_ms) >= _SWEEP_MS:
+            await self.check_files()
             if upkeep.kept_snapshots(self.table, now_ms)[0] != self.table.snapshots[0]:
                 await self.commit(None)
             await asyncio.to_thread(lambda: self._files.delete(upkeep.unused_files(self._files, self.table)))

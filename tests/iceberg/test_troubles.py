@@ -91,3 +91,22 @@ async def test_without_the_extra_each_command_names_it(site, monkeypatch):  # no
     await until(lambda: find_table(site, "events"), lambda table: table and table.problem == NO_EXTRA)
     for line in ("iceberg flush events --wait 1ms", "sql 'from events'"):
         assert NO_EXTRA in (await CommandRunner().run(line, status=None)).stderr.splitlines()[-1]
+
+
+def test_a_lost_file_fails_a_flush_until_its_advice_is_followed(lake):
+    topic = lake.topic()
+    before = set(lake.folder.glob("iceberg/*/data/*"))
+    lake.produce(topic, {"n": 1}, {"n": 2})
+    lake.flush(topic)
+    lake.produce(topic, {"n": 2.5})
+    assert (lake.column(topic, "n"), lake.sql(f"select sum(n) as n from {topic}")) == (
+        [1, 2, 2.5],
+        [{"n": 5.5}],
+    )
+    for path in set(lake.folder.glob("iceberg/*/data/*")) - before:
+        path.unlink()
+    assert lake.kraft("iceberg flush --wait 1ms", topic, status=None).status != 0
+    (advice,) = re.findall("`kraft (.+)`", lake.problem(topic))
+    assert "kraft iceberg drop" in lake.kraft("sql", f"from {topic}", status=None).stderr
+    lake.kraft(advice, "--execute", "--yes")
+    assert lake.column(topic, "n") == [1, 2, 2.5]

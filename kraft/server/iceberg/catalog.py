@@ -67,7 +67,9 @@ class RestCatalog:
         try:
             return await self._serve(request)
         except MissingObjectError:
-            return _refusal(HttpRefusalError(404, "The file is not in the bucket. Load the table again."))
+            return _refusal(
+                HttpRefusalError(404, "The file has expired, or is lost. See `kraft iceberg status`.")
+            )
         except (BucketError, OSError) as error:
             return _refusal(HttpRefusalError(503, f"The table cannot be read: {error}."))
         except HttpRefusalError as error:

@@ -110,7 +110,7 @@ class TableRounds:
         """The pointer on which `_writer` builds."""
         self._writer: TableWriter | None = None
         self._url = ""
-        self._flush_number = 0
+        self._flush_number = self._checked_flush = 0
         self._is_due = asyncio.Event()
         self._wall_ms = SystemClock().wall_ms
         decoder = RowDecoder(
@@ -175,7 +175,7 @@ class TableRounds:
         return has_more, f"{self._assigned.topic}-{offline[0]} has no leader" if offline else None
 
     async def _round(self) -> bool:
-        settings, began_ms = self._assigned.settings, self._wall_ms()
+        settings, began_ms, flush_number = self._assigned.settings, self._wall_ms(), self._flush_number
         await self._host.ask(messages.CheckStore())
         if self._writer is None or self._url != self._host.bucket_url:
             self._writer = await self._open()
@@ -185,6 +185,9 @@ class TableRounds:
         if is_quiet and not has_more and not self._reader.offline:
             await self._swap(writer.table, current_ms=began_ms)
         await writer.keep_up(settings)
+        if self._checked_flush < flush_number:  # a flush promises a table that can be read
+            await writer.check_files()
+            self._checked_flush = flush_number
         return has_more
 
     async def _open(self) -> TableWriter:
