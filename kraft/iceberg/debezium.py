@@ -62,7 +62,9 @@ def decode_connect_json(bodies: pa.Array) -> Iterator[DecodedRows]:
             declared = _declared(msgspec.json.decode(schema), 0)
         except (ValueError, LookupError, OverflowError, TypeError, AttributeError, RecursionError):
             declared = Declared()  # the values give the types
-        yield from JsonDecoder(declared).reference(pa.array(payloads.values(), pa.binary()), list(payloads))
+        rows = pa.array(list(payloads), pa.int64())
+        for part in JsonDecoder(declared).decode(pa.array(payloads.values(), pa.binary()), is_careful=True):
+            yield part._replace(rows=rows.take(part.rows))
 
 
 def _declared(schema: Any, depth: int) -> Declared:

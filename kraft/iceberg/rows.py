@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 from uuid import UUID
 
@@ -187,16 +187,22 @@ class RowDecoder:
 
     def _decode(self, prefix: bytes, bodies: pa.Array, settings: TableSettings) -> Iterator[DecodedRows]:
         decoder = self._decoders[prefix]
+        parts: Iterable[DecodedRows]
         if isinstance(decoder, str):
             parts = [DecodedRows(row_numbers(len(bodies)), error=decoder)]
         elif isinstance(decoder, MessageChooser):
-            parts = list(decoder.decode(bodies, has_indexes=bool(prefix), is_careful=self.is_careful))
+            parts = decoder.decode(bodies, has_indexes=bool(prefix), is_careful=self.is_careful)
         elif settings.opens_envelopes and not prefix and isinstance(decoder, JsonDecoder):
-            parts = list(decode_connect_json(bodies))
+            parts = decode_connect_json(bodies)
         else:
-            parts = list(decoder.decode(bodies, is_careful=self.is_careful))
-        yield from (part for part in parts if part.error is None)
-        if bad := [(row, it.error) for it in parts if it.error is not None for row in it.rows.to_pylist()]:
+            parts = decoder.decode(bodies, is_careful=self.is_careful)
+        bad: list[tuple[int, str]] = []
+        for part in parts:  # one by one, since all parts together may take much memory
+            if part.error is None:
+                yield part
+            else:
+                bad += ((row, part.error) for row in part.rows.to_pylist())
+        if bad:
             rows, errors = zip(*sorted(bad), strict=True)
             yield DecodedRows(pa.array(rows, pa.int64()), pa.array(errors, pa.string()), "several")
 

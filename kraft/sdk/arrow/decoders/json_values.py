@@ -32,6 +32,7 @@ Kind = Any
 
 _ARROW: Final = {None: pa.null(), bool: pa.bool_(), int: pa.int64(), float: pa.float64(), str: pa.string()}
 _DECLARED: Final = {"boolean": bool, "integer": int, "number": float, "string": str}
+MAX_OBJECTS: Final = 50_000
 _MAX_GROUPS: Final = 16
 _SAMPLE: Final = 32
 _EXACT: Final = 2**53
@@ -53,6 +54,19 @@ class JsonDecoder(Decoder):
 
     def __init__(self, declared: Declared | None = None) -> None:
         self._declared = declared if declared and isinstance(declared.kind, dict) else Declared({})
+
+    def decode(self, bodies: pa.Array, *, is_careful: bool = False) -> Iterator[DecodedRows]:
+        """See `Decoder`. Each object may take a cell of every column, so MAX_OBJECTS go at a time."""
+        objects = pc.sum(pc.count_substring(bodies, "{")).as_py() or 0
+        if objects <= MAX_OBJECTS:
+            yield from super().decode(bodies, is_careful=is_careful)
+        elif len(bodies) == 1:
+            yield bad_row(0, f"it has more than {MAX_OBJECTS:,} opening braces", "the value is too large")
+        else:
+            half = len(bodies) // 2
+            yield from self.decode(bodies.slice(0, half), is_careful=is_careful)
+            for part in self.decode(bodies.slice(half), is_careful=is_careful):
+                yield part._replace(rows=pc.add(part.rows, half))
 
     def fast(self, bodies: pa.Array) -> pa.Array | None:
         """See `Decoder`. The parser never guesses: endless keys would make endless columns."""
