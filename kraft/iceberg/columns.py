@@ -7,6 +7,10 @@ dropped or renamed. A field takes the first of these names that is free, or that
 2. its name with its type, such as `price_string`
 3. that name with a number, such as `price_string_2`
 
+There is one exception. JSON writes the price 10.0 as `10`, so a field may show its first fraction only after
+some commits. Iceberg cannot widen `long` to `double`. A small table therefore replaces the field by a new
+field of the same name, and rewrites its files.
+
 A name is not free if another column differs only in case, since DuckDB and Spark would refuse the table.
 Nor are both `a.b` and a nested column `a` allowed, since Iceberg joins nested names with dots, and Spark
 refuses two fields of one full name. The names with a type have `_` for each dot.
@@ -15,7 +19,7 @@ refuses two fields of one full name. The names with a type have `_` for each dot
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
 import pyarrow as pa
@@ -85,6 +89,10 @@ class Columns:
 
     def __init__(self, schema: pa.Schema | None = None, last_id: int = 0) -> None:
         self.last_id = last_id
+        self.may_become_double: Callable[[str], bool] = lambda _: False
+        """Whether the whole numbers of a field, by its name, may be stored again as doubles."""
+        self.has_replaced_field = False
+        """Whether a field has a new id. Its values in the existing files are then lost, unless rewritten."""
         own = schema or [self._new(name, pa.nulls(0, kind)) for name, kind in OWN_COLUMNS.items()]
         self.schema = pa.schema(own)
 
@@ -181,6 +189,12 @@ class Columns:
             return field.with_type(pa.list_(*grown)), values
         if (have, new) in _WIDER or _is_longer_decimal(new, have):
             return field.with_type(new), values
+        if pa.types.is_integer(have) and new == pa.float64() and self.may_become_double(field.name):
+            replacement, self.has_replaced_field = (
+                self._new(field.name, values, nullable=field.nullable),
+                True,
+            )
+            return replacement, values
         is_whole_number = pa.types.is_integer(new) and have == pa.float64()
         if (new, have) in _WIDER or _is_longer_decimal(have, new) or is_whole_number:
             try:

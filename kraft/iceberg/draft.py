@@ -20,6 +20,8 @@ from kraft.sdk.arrow.raw_columns import row_numbers
 
 ROW_GROUP_BYTES: Final = 16 << 20
 """Bytes of rows in memory at which they are encoded."""
+SMALL_TABLE_BYTES: Final = 32 << 20
+_EXACT_IN_DOUBLE: Final = 2**53
 _CELLS_AT_ONCE: Final = 2_000_000
 """Rows times fields that a merge converts at once. Each null of a later column takes memory too."""
 _BOUNDED: Final = {"_partition": 4, "_offset": 8, "_timestamp": 8}
@@ -38,6 +40,7 @@ class Draft:
     def __init__(self, files: Files, base: Table) -> None:
         self.base = base
         self.columns = base.columns()
+        self.columns.may_become_double = self._may_become_double
         self.progress = base.progress
         self.data: dict[str, DataFile] = {}
         self.deletes: dict[str, DataFile] = {}
@@ -85,6 +88,8 @@ class Draft:
     def finish(self, *, is_merge: bool = False) -> Change:
         """Store the remaining rows, and apply the upserts."""
         self._store_waiting()
+        if self.columns.has_replaced_field:
+            self.rewrite(list(self.data))
         self._remove_replaced()
         before = {entry.data_file.file_path for entry in self.base.entries()}
         live = {file.file_path: file for file in (*self.data.values(), *self.deletes.values())}
@@ -143,6 +148,23 @@ class Draft:
         for path in paths:
             self._drop(path)
 
+    def _may_become_double(self, name: str) -> bool:
+        """Whether the table is small, and a double holds each whole number of the fields with this name."""
+        self._store_waiting()
+        if sum(file.file_size_in_bytes for file in self.data.values()) > SMALL_TABLE_BYTES:
+            return False
+        for path in self.data:
+            footer = self._open(path).metadata
+            groups = map(footer.row_group, range(footer.num_row_groups))
+            for column in (group.column(at) for group in groups for at in range(group.num_columns)):
+                is_named = column.physical_type == "INT64" and f".{column.path_in_schema}".endswith(
+                    f".{name}"
+                )
+                found = column.statistics if is_named else None
+                if found and found.has_min_max and max(-found.min_raw, found.max_raw) > _EXACT_IN_DOUBLE:
+                    return False
+        return True
+
     def _drop(self, path: str) -> None:
         del self.data[path]
         self.deletes.pop(path, None)
@@ -162,12 +184,15 @@ class Draft:
         for path in list(self.data):
             self.remove_rows(path, ["_partition", "_key", "_offset"], is_replaced)
 
+    def _open(self, path: str) -> pq.ParquetFile:
+        name, is_small = self.base.name_in_folder(path), self.data[path].file_size_in_bytes < 1 << 20
+        source = pa.BufferReader(read_whole(self._files, name)) if is_small else RangeFile(self._files, name)
+        return pq.ParquetFile(source, pre_buffer=False)
+
     def _batches(
         self, path: str, columns: list[str] | None, most_rows: int | None = None
     ) -> Iterator[pa.RecordBatch]:
-        name, is_small = self.base.name_in_folder(path), self.data[path].file_size_in_bytes < 1 << 20
-        source = pa.BufferReader(read_whole(self._files, name)) if is_small else RangeFile(self._files, name)
-        file = pq.ParquetFile(source, pre_buffer=False)
+        file = self._open(path)
         for group in range(file.num_row_groups):
             yield from file.read_row_group(group, columns, use_threads=False).to_batches(most_rows)
 

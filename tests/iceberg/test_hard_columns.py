@@ -18,6 +18,7 @@ from kraft.iceberg.draft import Draft
 from kraft.iceberg.reading import TableError, TopicReader
 from kraft.iceberg.rows import RowDecoder
 from kraft.iceberg.table import Position
+from kraft.sdk.arrow.decoders import json_values
 from kraft.sdk.schemas.api import RegistryApi
 from tests.iceberg.test_upkeep import Scene
 
@@ -290,3 +291,33 @@ async def test_random_documents_keep_their_values_through_growth_and_a_merge(see
         await topic.write(*values)
     found = [sorted(leaves([row[name] for name in row if name not in OWN_COLUMNS])) for row in topic.rows()]
     assert found == [sorted(leaves(document)) for document in documents]
+
+
+@pytest.mark.parametrize(
+    ("first", "later", "expected"),
+    [
+        (10, 9.5, [10.0, 9.5]),
+        ([{"cents": 10}], [{"cents": 9.5}], [[{"cents": 10.0}], [{"cents": 9.5}]]),
+        ([10], [9.5], [[10.0], [9.5]]),
+        (2**53 + 1, 9.5, [2**53 + 1, None]),
+        ([-(2**53) - 1], [9.5], [[-(2**53) - 1], None]),
+    ],
+)
+async def test_a_first_fraction_joins_the_whole_numbers_unless_they_would_be_rounded(first, later, expected):
+    topic = Topic()
+    await topic.write({"price": first, "id": 2**60})
+    await topic.write({"price": later})
+    assert len(list(topic.writer.table.entries())) == (2 if None in expected else 1)
+    assert topic.column("price") == expected
+
+
+async def test_sparse_objects_are_decoded_in_parts(monkeypatch):
+    monkeypatch.setattr(json_values, "MAX_OBJECTS", 4)
+    topic = Topic()
+    await topic.write(*({"n": count, "parts": [{"a": 1}] * count} for count in (1, 2, 9, 3)))
+    assert [(row["n"], bool(row["_error"])) for row in topic.rows()] == [
+        (1, False),
+        (2, False),
+        (None, True),
+        (3, False),
+    ]
