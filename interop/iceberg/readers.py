@@ -64,7 +64,10 @@ def by_spark(url: str, topic: str) -> list[int]:
     command = jvm.java(install_spark(), str(_HERE / "SparkReader.java"), url, topic, options=options)
     done = subprocess.run(command, capture_output=True, timeout=_SPARK_SECONDS, check=False)
     if done.returncode:
-        raise OSError(f"Spark has failed: {jvm.tail(done.stderr)}")
+        causes = (
+            line for line in done.stderr.splitlines() if b" INFO " not in line and not line.startswith(b"\t")
+        )
+        raise OSError("Spark has failed: " + jvm.tail(b"\n".join(causes)))
     return [int(line.removeprefix(b"n=")) for line in done.stdout.splitlines() if line.startswith(b"n=")]
 
 

@@ -36,7 +36,7 @@ from kraft.sdk.arrow.decoders.shapes import (
 
 OWN_COLUMNS: Final = {
     "_key": pa.binary(),
-    "_partition": pa.int32(),
+    "_kafka_partition": pa.int32(),
     "_offset": pa.int64(),
     "_timestamp": MOMENT,
     "_headers": pa.list_(pa.struct([("name", pa.string()), ("value", pa.binary())])),
@@ -44,6 +44,17 @@ OWN_COLUMNS: Final = {
     "_value": pa.binary(),
 }
 """The columns of each table. Their types never change."""
+_OF_SPARK: Final = (
+    "_partition",
+    "_file",
+    "_pos",
+    "_deleted",
+    "_spec_id",
+    "_row_id",
+    "_last_updated_sequence_number",
+)
+"""Iceberg's metadata columns. Spark refuses to read a table's column of such a name."""
+_RESERVED: Final = dict.fromkeys(_OF_SPARK, pa.null()) | OWN_COLUMNS
 
 MAX_NAME_CHARACTERS: Final = 1000
 """Each version's metadata repeat all names, for ever."""
@@ -102,7 +113,7 @@ class Columns:
         Returns the values by the names of their columns, and the fields for which the table has no room.
         """
         fields = [field for field in self.schema if field.name not in OWN_COLUMNS]
-        placed, left_out = self._place(fields, values, reserved=OWN_COLUMNS)
+        placed, left_out = self._place(fields, values, reserved=_RESERVED)
         self.schema = pa.schema([*fields, *map(self.schema.field, OWN_COLUMNS)])
         return placed, left_out
 

@@ -24,7 +24,7 @@ SMALL_TABLE_BYTES: Final = 32 << 20
 _EXACT_IN_DOUBLE: Final = 2**53
 _CELLS_AT_ONCE: Final = 2_000_000
 """Rows times fields that a merge converts at once. Each null of a later column takes memory too."""
-_BOUNDED: Final = {"_partition": 4, "_offset": 8, "_timestamp": 8}
+_BOUNDED: Final = {"_kafka_partition": 4, "_offset": 8, "_timestamp": 8}
 """The columns whose bounds the manifests have, with the bytes of a bound."""
 _DELETES: Final = pa.schema(
     [
@@ -182,7 +182,7 @@ class Draft:
             return pc.less(batch["_offset"], offsets.take(pc.index_in(_row_keys(batch), keys)))
 
         for path in list(self.data):
-            self.remove_rows(path, ["_partition", "_key", "_offset"], is_replaced)
+            self.remove_rows(path, ["_kafka_partition", "_key", "_offset"], is_replaced)
 
     def _open(self, path: str) -> pq.ParquetFile:
         name, is_small = self.base.name_in_folder(path), self.data[path].file_size_in_bytes < 1 << 20
@@ -266,5 +266,5 @@ def _row_groups(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.Table]:
 
 def _row_keys(columns: Any) -> pa.Array:
     """The partition and the key in one value, which is null without a key."""
-    partitions = columns["_partition"].cast(pa.string()).cast(pa.binary())
+    partitions = columns["_kafka_partition"].cast(pa.string()).cast(pa.binary())
     return pc.binary_join_element_wise(partitions, columns["_key"], b":")

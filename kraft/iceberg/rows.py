@@ -48,7 +48,7 @@ class Chunk:
         self.stored = self.bodies = raw.values
         self.own = {
             "_key": raw.keys,
-            "_partition": pa.repeat(pa.scalar(partition, pa.int32()), len(raw.offsets)),
+            "_kafka_partition": pa.repeat(pa.scalar(partition, pa.int32()), len(raw.offsets)),
             "_offset": raw.offsets,
             "_timestamp": pc.multiply(pc.if_else(has_time, raw.timestamps, None), 1000).cast(MOMENT),
         }
@@ -109,7 +109,7 @@ def chunks_of(partition: int, spans: Sequence[Span]) -> Iterator[Chunk | Rows]:
                 yield from chunks_of(partition, [span])
             return
         batch, wanted = spans[0]
-        own = {"_key": None, "_partition": partition, "_offset": batch.offsets[wanted.start]}
+        own = {"_key": None, "_kafka_partition": partition, "_offset": batch.offsets[wanted.start]}
         cells = own | {"_error": f"the batch of {len(wanted)} records is malformed: {error}"}
         columns = {name: pa.array([cell], OWN_COLUMNS[name]) for name, cell in cells.items()}
         yield Rows(columns, pa.array([bytes(batch.payload)]))

@@ -71,12 +71,14 @@ def cut_rows(draft: Draft, partition: int, offset: int) -> None:
     """Delete a partition's rows from an offset on."""
 
     def is_cut(rows: pa.RecordBatch) -> pa.Array:
-        return pc.and_(pc.equal(rows["_partition"], partition), pc.greater_equal(rows["_offset"], offset))
+        return pc.and_(
+            pc.equal(rows["_kafka_partition"], partition), pc.greater_equal(rows["_offset"], offset)
+        )
 
     for path, file in list(draft.data.items()):
         bounds = draft.bounds(file, "_offset")
         if bounds is not None and bounds[1] >= offset:
-            draft.remove_rows(path, ["_partition", "_offset"], is_cut)
+            draft.remove_rows(path, ["_kafka_partition", "_offset"], is_cut)
 
 
 def files_of(files: Files, table: Table, snapshot: dict[str, Any]) -> set[str]:

@@ -24,7 +24,7 @@ QUICK = {
     "log.retention.check.interval.ms": "100",
     "log.cleaner.backoff.ms": "100",
 }
-OWN = ("_key", "_partition", "_offset", "_timestamp", "_headers", "_error", "_value")
+OWN = ("_key", "_kafka_partition", "_offset", "_timestamp", "_headers", "_error", "_value")
 
 
 def running_lake(directory, brokers=1, settings=(), *, secure=False):
@@ -117,7 +117,7 @@ class Lake:
             self.load(topic)
             .scan()
             .to_arrow()
-            .sort_by([("_partition", "ascending"), ("_offset", "ascending")])
+            .sort_by([("_kafka_partition", "ascending"), ("_offset", "ascending")])
         )
 
     def rows(self, topic, *own):

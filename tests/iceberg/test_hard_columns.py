@@ -311,6 +311,11 @@ async def test_a_first_fraction_joins_the_whole_numbers_unless_they_would_be_rou
     assert topic.column("price") == expected
 
 
+async def test_no_column_has_a_name_that_spark_reserves():
+    await (topic := Topic()).write({"_partition": 1, "_deleted": True})
+    assert topic.rows()[0].keys() - OWN_COLUMNS.keys() == {"_partition_long", "_deleted_boolean"}
+
+
 async def test_sparse_objects_are_decoded_in_parts(monkeypatch):
     monkeypatch.setattr(json_values, "MAX_OBJECTS", 4)
     topic = Topic()

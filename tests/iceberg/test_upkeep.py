@@ -47,7 +47,12 @@ class Scene:
         draft = Draft(self.files, self.writer.table)
         draft.progress = Progress(has_upserts=self.settings.has_upserts)
         for key, text in pairs:
-            cells = {"_key": key, "_partition": 0, "_offset": self.offset, "_timestamp": self.now_ms * 1000}
+            cells = {
+                "_key": key,
+                "_kafka_partition": 0,
+                "_offset": self.offset,
+                "_timestamp": self.now_ms * 1000,
+            }
             own = {name: pa.array([cell], OWN_COLUMNS[name]) for name, cell in cells.items()}
             draft.append(Rows(own, pa.array([b""]), pa.array([{"text": text}]), is_deletion=text is None))
             self.offset += 1
