@@ -38,7 +38,8 @@ class DamageInvariants(ReplicationInvariants):
         partitions = list(partitions)
         for each in partitions:
             directory = log_directory(each.topic, each.index)
-            self._cluster.storage(each).forget_appended(directory, each.log.end_offset)
+            if each.log.changes.next_kind is None:  # a thread writes a batch before the log's end moves
+                self._cluster.storage(each).forget_appended(directory, each.log.end_offset)
             if each.log.start_offset and each.topic != SHARE_GROUP_STATE and not self._is_harmed(each):
                 raise ViolationError(f"an intact copy has deleted up to {each.log.start_offset}: {each!r}")
         super().observe(partitions, after_power_loss=after_power_loss)
