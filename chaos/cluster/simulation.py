@@ -11,6 +11,7 @@ Controllers, brokers and clients run the production code.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, Protocol
@@ -491,9 +492,14 @@ class ClusterHistory:
         )
         return next((each.node_id for each in active if len(each.voters.ids) >= 3), None)
 
+    def _inside(self, broker_id: int) -> AbstractContextManager[None]:
+        process = self._machines[broker_id].process
+        assert process is not None, "all brokers run"
+        return process.loop.as_running()
+
     def _converge(self) -> None:
         """Wait until the replicas have converged, and compare their answers under `read_committed`."""
-        compare = partial(compare_replicas, self, self.invariants, self._faults.exercised)
+        compare = partial(compare_replicas, self, self.invariants, self._faults.exercised, self._inside)
         deadline = self.simulator.now + CONVERGENCE_TIMEOUT
         while found := [*self._missing(), *problems(self, self.invariants)] or compare():
             if self.simulator.now >= deadline:

@@ -9,7 +9,8 @@ offset, as for a consumer.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager
 from typing import NamedTuple
 
 from chaos.cluster.checks.invariants import CheckedCluster, ReplicationInvariants, ViolationError
@@ -33,11 +34,15 @@ class StoredRecord(NamedTuple):
 
 
 def compare_replicas(
-    view: CheckedCluster, invariants: ReplicationInvariants, exercised: Counter[str]
+    view: CheckedCluster,
+    invariants: ReplicationInvariants,
+    exercised: Counter[str],
+    inside: Callable[[int], AbstractContextManager[None]],
 ) -> list[str]:
     """Compare the replicas of a converged cluster. Raises ViolationError for a wrong answer.
 
-    Returns the replicas that give no answer, because they wait for a repair.
+    Returns the replicas that give no answer, because they wait for a repair. The reads run `inside` their
+    broker's process, since a read may rebuild an index, and queue its sync.
     """
     unreadable = []
     for entry in view.image.topics.partitions():
@@ -51,9 +56,9 @@ def compare_replicas(
             name = f"{entry.topic.name}-{entry.number} on {broker_id}"
             is_cleaned = invariants.cleaner_runs and replica.log.config.compacts
             try:
-                problems = list(
-                    _problems(replica, expected, start, invariants.committed(key), is_cleaned=is_cleaned)
-                )
+                with inside(broker_id):
+                    end = invariants.committed(key)
+                    problems = list(_problems(replica, expected, start, end, is_cleaned=is_cleaned))
             except KafkaError as error:
                 if error.code is not ErrorCode.CORRUPT_MESSAGE:
                     raise

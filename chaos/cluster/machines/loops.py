@@ -7,9 +7,10 @@ even its `finally` blocks. A paused process defers its callbacks.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from asyncio import events
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextvars import Context
 from enum import Enum, auto
 from heapq import heappop, heappush
@@ -188,6 +189,16 @@ class ProcessLoop:
     """
 
     virtual_time = True
+
+    @contextlib.contextmanager
+    def as_running(self) -> Iterator[None]:
+        """Let a judge call the process's objects between two runs. Such a call may start a task."""
+        events._set_running_loop(self._self)
+        try:
+            yield
+        finally:
+            events._set_running_loop(None)
+
     """Tells the client to start no thread."""
 
     def __init__(self, simulator: Simulator, name: str, executor: Executor | None = None) -> None:
