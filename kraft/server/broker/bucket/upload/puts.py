@@ -7,16 +7,25 @@ from typing import Final
 
 from kraft.server.object_store.store import ObjectStore
 from kraft.server.stepping.disk_threads import in_disk_thread
-from logstore.remote.extents import BucketError
+from logstore.remote.extents import BucketError, StoreFullError
 from logstore.remote.upload.packing import LARGE_BYTES, NewObject, Packer
 
 MAX_IN_FLIGHT: Final = 4
 
 
 class Puts:
-    """Uploads the objects that `packer` closes, in tasks of `group`. `failure` is the first error."""
+    """Uploads the objects that `packer` closes, in tasks of `group`. `failure` is the first error.
 
-    def __init__(self, store: ObjectStore, packer: Packer, group: asyncio.TaskGroup) -> None:
+    Shared objects usually close last. A log advances only up to its first missing object, so a backlog that
+    begins with a small segment would get nowhere if its large segments filled the store first. Therefore,
+    while the store `is_short_of_room`, the shared objects go out with the next large object.
+    """
+
+    def __init__(
+        self, store: ObjectStore, packer: Packer, group: asyncio.TaskGroup, *, is_short_of_room: bool
+    ) -> None:
+        self._is_short_of_room = is_short_of_room
+        self.found_store_full = False
         self._store = store
         self._group = group
         self._in_flight = 0
@@ -27,6 +36,8 @@ class Puts:
 
     async def send(self) -> None:
         """Begin to put the closed objects. Waits while too many are in flight."""
+        if self._is_short_of_room and self.packer.closed:
+            self.packer.close_all()
         while self.packer.closed:
             await self._at_most(MAX_IN_FLIGHT - 1)
             self._in_flight += 1
@@ -51,6 +62,7 @@ class Puts:
             self.stored.add(new.name)
         except BucketError as error:
             self.failure = self.failure or str(error)
+            self.found_store_full |= isinstance(error, StoreFullError)
         finally:
             self._in_flight -= 1
             self._has_ended.set()

@@ -61,6 +61,7 @@ class Uploader:
         self._clock = access.base.clock
         self._turns = UploadTurns(access)
         self._lock = asyncio.Lock()
+        self._found_store_full = False
         self._producer_layers: dict[Extent, bytes] = {}
         """The bytes of the producers' layers in the last round's results."""
         self._attempt: tuple[str, str, int] | None = None
@@ -112,7 +113,8 @@ class Uploader:
             async with self._lock, asyncio.TaskGroup() as group:
                 if attempt != self._attempt:
                     self._attempt, self._uncommitted = attempt, {}
-                puts = Puts(store, Packer(lambda: data_name(number, access.token())), group)
+                packer = Packer(lambda: data_name(number, access.token()))
+                puts = Puts(store, packer, group, is_short_of_room=self._found_store_full)
                 pace = Pace(self._clock.monotonic, SHORTEST_UPLOAD_TURN, BACKGROUND_TURN)
                 context = UploadContext(access, puts, pace, self._producer_layers)
                 works = {
@@ -120,6 +122,7 @@ class Uploader:
                     async for replica, remote in in_turns(logs.items(), self._clock)
                 }
                 await self._run(context, works, deadline)
+                self._found_store_full = puts.found_store_full
                 results = await self._collect(works)
         except* BucketError as errors:
             access.note_problem(PROBLEM, str(errors.exceptions[0]))
