@@ -43,7 +43,7 @@ def avro(lake, topic, schema, *values):
 
 def test_old_records_arrive_with_the_own_columns(lake):
     """iceberg 13536, and redpanda 27877: the types of these columns must never change."""
-    topic = lake.topic(enabled=False)
+    topic = lake.topic("retention.ms=-1", enabled=False)
     lake.produce(topic, (b"k", {"n": 1}), timestamp=1_700_000_000_123, headers=[("h", b"v")])
     lake.set(topic, "iceberg.enable=true")
     time = datetime(2023, 11, 14, 22, 13, 20, 123000, UTC)

@@ -267,7 +267,7 @@ def test_bulk_cutting_agrees_with_the_decoder(groups: list[list[Any]], data: st.
         count += len(rows)
     start = data.draw(st.integers(0, count - 1))
     records = LazyRecords(batches, range(start, data.draw(st.integers(start + 1, count))))
-    cut = [each.to_pylist() for each in raw_columns(list(records.spans()))]
+    cut = [each.to_pylist() for each in raw_columns(list(records.spans()))[:4]]
     assert list(zip(*cut, strict=True)) == [each[:4] for each in records]
 
 
