@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 from msgspec.structs import replace
 
@@ -11,7 +13,7 @@ from chaos.mirrors.operators import call
 from kafkawire.errors import KafkaError
 from kafkawire.private.backups import RESTORE_TOPIC, RestoreTopic
 from kraft.server.broker.bucket.rounds.hold import WatermarkHold
-from kraft.server.broker.bucket.rounds.snapshot_taker import HOLD_LIMIT
+from kraft.server.broker.bucket.rounds.snapshot_taker import HOLD_LIMIT, SnapshotTaker
 from kraft.server.object_store.secrets import metadata_of
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, SECRETS_KEY, STORE_URL
 from metadata.controller.commands.acl_commands import AclCreation, CreateAcls
@@ -99,6 +101,36 @@ def test_a_hold_outlasts_a_paused_coordinator_only_by_its_limit():
     cluster.machines[1].process.loop.resume()
     back_up(cluster)
     assert [ends(point) for point in points(cluster)] == sorted(map(ends, points(cluster)))
+
+
+@forked
+def test_a_broker_that_restarts_after_the_poll_leaves_its_partitions_behind():
+    """The new process has no metadata yet, so its notes are empty, as if its partitions were new."""
+    cluster = scripted_cluster(OFTEN)
+    create(cluster, (1,), (2,))
+    back_up(cluster)
+    take, polls, restarts = SnapshotTaker.take, [], []
+
+    async def take_after_the_restart(taker, *arguments):
+        polls.append(arguments)
+        while not restarts:
+            await asyncio.sleep(0.01)
+        return await take(taker, *arguments)
+
+    SnapshotTaker.take = take_after_the_restart
+    append(cluster, 1)
+    cluster.world.until("no round begins", lambda: polls)
+    append(cluster, 0)
+    (controller,) = (cluster.machines[node_id].process.loop for node_id in cluster.site.controllers)
+    controller.pause()
+    cluster.machines[2].crash(power_lost=False)
+    cluster.machines[2].start()
+    cluster.world.run_for(0.2)
+    restarts.append(2)
+    cluster.world.run_for(0.1)
+    controller.resume()
+    cluster.world.run_for(3)
+    assert {tuple(ends(point)) for point in points(cluster) if ends(point)} == {(0, 0), (1, 1)}
 
 
 @forked

@@ -128,7 +128,7 @@ class RoundRunner:
         number = image.bucket.next_number
         has_work = has_uploads or self._repacking.has_work
         if before is None or has_work or await self._needs_successor(before, number, snapshot):
-            snapshot, time_ms = await self._take_snapshot(notes)
+            snapshot, time_ms = await self._take_snapshot(notes, image.offset)
             has_backlog = await self._save(before, number, snapshot, time_ms)
 
         is_current = rounds.is_whole(snapshot, before)
@@ -148,13 +148,13 @@ class RoundRunner:
             return True
         return not await self._has_metadata(before, snapshot.image)
 
-    async def _take_snapshot(self, polled: Mapping[int, Notes]) -> tuple[SnapshotPoint, int]:
+    async def _take_snapshot(self, polled: Mapping[int, Notes], offset: int) -> tuple[SnapshotPoint, int]:
         """A snapshot point and its time. Tries again if only a brief obstacle would make it partial."""
-        snapshot, time_ms = await self._snapshots.take(polled)
+        snapshot, time_ms = await self._snapshots.take(polled, offset)
         for pause in SNAPSHOT_PAUSES:
             if rounds.is_worth_retaking(snapshot):
                 await asyncio.sleep(pause)
-                snapshot, time_ms = await self._snapshots.take(polled)
+                snapshot, time_ms = await self._snapshots.take(polled, offset)
         return snapshot, time_ms
 
     async def _predecessor(self) -> Catalog | None:

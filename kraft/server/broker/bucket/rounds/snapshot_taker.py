@@ -32,17 +32,23 @@ class SnapshotTaker:
         self._calls = calls
         self._slow_until: dict[int, float] = {}
 
-    async def take(self, polled: Mapping[int, Notes]) -> tuple[SnapshotPoint, int]:
-        """A snapshot point among the brokers that have answered a poll, and its time. Raises KafkaError."""
+    async def take(self, polled: Mapping[int, Notes], poll_offset: int) -> tuple[SnapshotPoint, int]:
+        """A snapshot point among the brokers that have answered a poll, and its time. Raises KafkaError.
+
+        Each of these brokers had the metadata up to `poll_offset` when it answered.
+        """
         base, token = self._base, self._access.token()
         others = polled.keys() - {base.identity.node_id}
         now = base.clock.monotonic()
         slow = {broker_id for broker_id in others if self._slow_until.get(broker_id, now) > now}
 
-        # 1. The other brokers hold. A broker counts only if its metadata are not newer than this broker's.
+        # 1. The other brokers hold. A broker counts only if its metadata are not newer than this broker's,
+        # and not older than at the poll. Older metadata belong to a process that has started since the poll.
+        # That process notes no partitions yet, which would look as if they were new and empty.
         offsets = await self._hold(slow, Hold(token, SLOW_HOLD_LIMIT))
         offsets |= await self._hold(others - slow, Hold(token, HOLD_LIMIT))
-        held = {broker_id for broker_id, offset in offsets.items() if offset <= base.replicas.image_offset}
+        own_offset = base.replicas.image_offset
+        held = {broker_id for broker_id, offset in offsets.items() if poll_offset <= offset <= own_offset}
 
         # 2. This is the moment. The coordinator needs no hold, since it notes its offsets without a pause.
         moment = Moment(base.replicas)
