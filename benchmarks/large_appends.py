@@ -21,6 +21,7 @@ from benchmarks.bench import CACHE
 from benchmarks.clients import Load
 from benchmarks.figures import percentile
 from benchmarks.machine import CpuMeter
+from benchmarks.warm_pages import warm_pages
 from chaos.harness.power.mounting import enter_private_mounts
 from chaos.launch import module_command
 from interop import apache_kafka
@@ -50,19 +51,21 @@ def _beside(bulk_process: Executor, node: rivals.Rival, send: Send, load: Load) 
     return latencies, bulk.result()
 
 
-def _round(bulk_process: Executor, node: rivals.Rival, send: Send) -> dict[str, float]:
+def _round(bulk_process: Executor, node: rivals.Rival, send: Send, logs: Path) -> dict[str, float]:
     os.sync()
     meter = CpuMeter(node.pids)
     requests = len(send(0.5, SMALL_RATE))
     small_cpu = sum(cpu.total for cpu in meter.read().values())
-    meter = CpuMeter(node.pids)
-    latencies, seconds = _beside(bulk_process, node, send, BULK)
+    with warm_pages(logs.parent, logs, int(BULK.gigabytes * 1e9)):
+        meter = CpuMeter(node.pids)
+        latencies, seconds = _beside(bulk_process, node, send, BULK)
+        bulk_cpu = sum(cpu.total for cpu in meter.read().values())
     return {
         "p50, ms": percentile(latencies, 0.5) * 1000,
         "p99, ms": percentile(latencies, 0.99) * 1000,
         "bulk, MB/s": BULK.gigabytes * 1000 / seconds,
         "CPU, us/small request": small_cpu / requests * 1e6,
-        "CPU, s/GB": sum(cpu.total for cpu in meter.read().values()) / BULK.gigabytes,
+        "CPU, s/GB": bulk_cpu / BULK.gigabytes,
     }
 
 
@@ -85,7 +88,10 @@ async def _beside_bulk(directory: Path, pythons: dict[str, str], bulk_process: E
             products[name] = node, _connect(stack, node)
         products[KAFKA][1](KAFKA_WARM_UP, 4 * loads.SINGLE_RATE)
         rounds = [
-            {name: _round(bulk_process, node, send) for name, (node, send) in products.items()}
+            {
+                name: _round(bulk_process, node, send, directory / name)
+                for name, (node, send) in products.items()
+            }
             for _ in range(1 + ROUNDS)
         ][1:]  # the first round warms up
     for figure in rounds[0][NOW]:
