@@ -3,6 +3,7 @@
 The files are the sdist, the plain wheel, and the compiled wheel for this platform and version of Python. Both
 wheels are built from the sdist. Each file is installed into a new environment outside the checkout, where the
 README's first example must work. `dist/` appears only if all three have passed. Nothing is uploaded.
+The script builds nothing while a page of results is about another version.
 
 The script needs only Python and a C compiler, and runs on Linux, macOS and Windows.
 """
@@ -10,6 +11,8 @@ The script needs only Python and a C compiler, and runs on Linux, macOS and Wind
 from __future__ import annotations
 
 import os
+import re
+import runpy
 import shlex
 import shutil
 import subprocess
@@ -25,6 +28,16 @@ CHECKOUT = Path(__file__).resolve().parents[1]
 START_TIMEOUT = 300
 COMMAND_TIMEOUT = 120
 """Seconds in which the example's cluster must answer, and in which each command must end."""
+RESULT_PAGES = {
+    "docs/compatibility.md": "make interop ARGS=--write-table",
+    "docs/registry/clients.md": "make interop ARGS=--write-table",
+    "docs/clients.md": "make interop, and then edit the page",
+    "docs/security/clients.md": "python -m interop.security.clients",
+    "docs/security/matrix.md": "python -m interop.security.matrix",
+    "docs/benchmarks.md": "make bench ARGS=--write-page",
+    "benchmarks/README.md": "make bench ARGS=--write-page",
+}
+"""The pages of results that CI does not renew, each with the way to renew it."""
 
 
 class Environment:
@@ -63,6 +76,16 @@ class Environment:
         if done.returncode:
             sys.exit(f"{done.stdout}{done.stderr}error: `{' '.join(words)}` has ended with {done.returncode}")
         return done.stdout
+
+
+def stale_results(checkout: Path) -> Iterator[str]:
+    """A line for each page of results that names another version than the checkout's, or no version."""
+    version = runpy.run_path(str(checkout / "kraft" / "version.py"))["__version__"]
+    for page, remedy in RESULT_PAGES.items():
+        named = set(re.findall(r"kraft-node\s+(\d+\.\d+\.\d+)", (checkout / page).read_text("utf-8")))
+        if named != {version}:
+            others = ", ".join(sorted(named - {version})) or "no named version"
+            yield f"error: {page} has results of {others}, and this is {version}. Run {remedy}"
 
 
 def build(work: Path) -> Iterator[Path]:
@@ -124,6 +147,8 @@ def await_cluster(cluster: subprocess.Popen[bytes], log: Path) -> None:
 
 def main() -> None:
     """Build, try, and only then fill `dist/`."""
+    if stale := list(stale_results(CHECKOUT)):
+        sys.exit("\n".join(stale))
     shutil.rmtree(CHECKOUT / "dist", ignore_errors=True)
     with tempfile.TemporaryDirectory(prefix="kraft-release-", ignore_cleanup_errors=True) as temporary:
         work = Path(temporary)
