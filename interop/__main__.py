@@ -3,7 +3,7 @@
 Every client runs the same steps; see interop/README.md. The exit status is 1 if:
 - an outcome differs from Apache Kafka's and interop/known_differences.toml gives no reason,
 - a client of the schema registry fails a step,
-- Connect, Streams or MirrorMaker loses or repeats a record,
+- Connect, Streams, MirrorMaker or Flink loses or repeats a record,
 - the move from Apache Kafka and back loses or repeats a record, or a step of the move fails,
 - a reader of an Iceberg table does not find exactly the committed records, or
 - no client could be run, or a named client could not be run.
@@ -193,7 +193,7 @@ def _list(clients: Sequence[Client]) -> int:
 
 def _run_program(name: str) -> int:
     """Run a trial, and keep the files of a failed trial. Raises Unavailable."""
-    jars = programs.download()
+    jars = programs.download_flink() if name == "flink" else programs.download()
     title, folder = f"{name} {programs.version(jars)}", Path(tempfile.mkdtemp(prefix="kraft-interop-"))
     _CONSOLE.print(f"{title} through a broker's death …")
     try:

@@ -24,10 +24,15 @@ def download() -> Path:
     return fetch(_HERE / "stack.xml", CACHE / "stack" / "jars")
 
 
+def download_flink() -> Path:
+    """As `download`, for Flink."""
+    return fetch(_HERE / "flink.xml", CACHE / "flink" / "jars")
+
+
 def version(jars: Path) -> str:
     """The programs' version, read from a jar's name."""
-    (runtime,) = jars.glob("connect-runtime-*.jar")
-    return runtime.stem.removeprefix("connect-runtime-")
+    (runtime,) = (*jars.glob("connect-runtime-*.jar"), *jars.glob("flink-runtime-*.jar"))
+    return runtime.stem.rpartition("-")[2]
 
 
 def mirror_maker(
@@ -117,3 +122,11 @@ def counting_streams(
     file = write_properties(directory, {**own, **(settings or {})})
     command = java(jars, str(_HERE / "Counting.java"), str(file), source, destination, options=options)
     return serving(command, directory / "streams.log", b"REBALANCING to RUNNING")
+
+
+def flink_relay(
+    jars: Path, directory: Path, cluster: Target, source: str, destination: str
+) -> contextlib.AbstractAsyncContextManager[int]:
+    """Run the Flink job of Relay.java between two topics, exactly once."""
+    command = java(jars, str(_HERE / "Relay.java"), cluster.bootstrap, source, destination, options=_OPTIONS)
+    return serving(command, directory / "flink.log", b"Completed checkpoint")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from interop import apache_kafka
 from interop.jvm import SHORT_LIVED
-from interop.stack.programs import connect_worker, counting_streams, mirror_maker
+from interop.stack.programs import connect_worker, counting_streams, flink_relay, mirror_maker
 from interop.targets import SETTINGS, Target
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.admin.operations.records.query import RecordQuery
@@ -108,7 +108,15 @@ async def _mirror_maker(jars: Path, directory: Path, cluster: Target, client: Cl
             yield _Pipe(partial(_produce, source, _TOPIC), partial(_committed, client))
 
 
-PROGRAMS = {"connect": _connect, "streams": _streams, "mirror_maker": _mirror_maker}
+@contextlib.asynccontextmanager
+async def _flink(jars: Path, directory: Path, cluster: Target, client: Client) -> AsyncIterator[_Pipe]:
+    for topic in ("input", _TOPIC):
+        await create_topic(client, topic, partitions=3, replication_factor=3)
+    async with flink_relay(jars, directory, cluster, "input", _TOPIC):
+        yield _Pipe(partial(_produce, client, "input"), partial(_committed, client))
+
+
+PROGRAMS = {"connect": _connect, "streams": _streams, "mirror_maker": _mirror_maker, "flink": _flink}
 
 
 async def run_trial(name: str, jars: Path, directory: Path) -> Tally:
