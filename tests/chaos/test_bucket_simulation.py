@@ -53,6 +53,13 @@ def test_one_seed_is_one_history_through_two_restores() -> None:
     assert wanted <= dict(first.exercised).keys()
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("seed", [1202, 1424])
+def test_a_former_coordinator_forgets_that_its_repacking_has_failed(seed: int) -> None:
+    (outcome,) = run_seeds("bucket", seed, 1, 1)
+    assert outcome.problem is None
+
+
 def starts_after_retention() -> list[int]:
     cluster = scripted_cluster(brokers=2)
 

@@ -57,6 +57,7 @@ class BackupCoordinator(Part):
                 if task is not None:
                     task.cancel()
                     await asyncio.wait([task])
+                    self._repacking.restart()  # its failures are the next coordinator's to find and report
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """See `Part`."""
