@@ -20,6 +20,7 @@ from chaos.cluster.machines.nodes import NodeProcess
 from chaos.judge.history import Event
 from chaos.simulation.planting import replaced
 from kafkawire.aliases import PartitionName, TopicIdPartition
+from kraft.server.broker.bucket.restore.topic_choice import TopicInCatalog
 from metadata.configs.bucket_keys import STORE_URL
 from metadata.image import MetadataImage, TopicImage
 from replication.leader import LeaderRole
@@ -114,11 +115,13 @@ class JudgedCluster(BucketCluster):
 
     def _follow(self, topic: TopicImage, index: int, configs: Mapping[str, str]) -> None:
         if (key := (topic.topic_id.bytes, index)) not in self.ledgers:
-            self.ledgers[key] = PartitionLedger(topic.name, index)
+            ledger = self.ledgers[key] = PartitionLedger(topic.name, index)
             if (state := topic.restored) is not None:
-                copy = self._source(state.catalog).copies[state.source_topic_id.bytes, index]
-                self.ledgers[key].configure(configs)
-                self.ledgers[key].inherit(copy.ledger, copy.branch, copy.remote, self.world.instant)
+                source, source_id = self._source(state.catalog), state.source_topic_id.bytes
+                copy, chosen = source.copies[source_id, index], TopicInCatalog(source.catalog, source_id)
+                ledger.configure(configs)
+                ledger.may_split_transactions = chosen.may_split_transactions
+                ledger.inherit(copy.ledger, copy.branch, copy.remote, self.world.instant)
         self.ledgers[key].configure(configs)
 
     def elected(self, leader: LocalReplica) -> None:

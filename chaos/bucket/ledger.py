@@ -122,6 +122,8 @@ class PartitionLedger:
     was_compacted: bool = False
     may_have_gaps: bool = False
     """Whether an unclean election has brought back records whose copy in the bucket may be replaced."""
+    may_split_transactions: bool = False
+    """Whether the partition stems from a restore that has warned of split transactions."""
     trimmed: int = 0
     """The highest offset that a client has named in DeleteRecords."""
     released: int = 0
@@ -158,6 +160,7 @@ class PartitionLedger:
         entries = branch.entries[: branch.count_below(remote.end_offset)]
         self.last.entries = [entry._replace(committed=now) for entry in entries]
         self.was_compacted, self.may_have_gaps = source.was_compacted, source.may_have_gaps
+        self.may_split_transactions |= source.may_split_transactions
         self.trimmed = self.catalog_start = remote.start_offset
         self.released = remote.end_offset if self.is_tiered else remote.compacted_to
 

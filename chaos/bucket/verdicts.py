@@ -124,8 +124,11 @@ def torn_transactions(own: JudgedCluster) -> Iterator[str]:
             continue
         visible = _visible(own, topic)
         counts = Counter((record.key, record.value) for record in visible)
+        # A topic's restore takes the newest records, also from a partial point, and then warns of this.
+        least_parts = 1 if own.ledger((topic, 0)).may_split_transactions else EVENT_PARTITIONS
         for (key, value), count in counts.items():
-            if (key == TRANSACTION and count != EVENT_PARTITIONS) or (key is None and count > 1):
+            is_torn = key == TRANSACTION and not least_parts <= count <= EVENT_PARTITIONS
+            if is_torn or (key is None and count > 1):
                 yield f"{value!r} shows {count} times in {topic}"
         shown = {record.value for record in visible}
         for value, is_committed in own.promises.items():
