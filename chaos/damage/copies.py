@@ -70,9 +70,19 @@ class HarmedCopies:
             return False
         return all(
             len(set(partition.replicas) - set(partition.removing)) >= COPIES
+            and self._has_copy_elsewhere(partition, node)
             for each, partition in self._partitions()
             if key in (each, None) and node in map(self.node_of, partition.replicas)
         )
+
+    def _has_copy_elsewhere(self, partition: PartitionImage, node: int) -> bool:
+        """Whether another machine has ever been in sync.
+
+        A partition that was created while its other brokers were down has only one copy. If that copy is
+        lost, the partition waits for an unclean election, as in Kafka.
+        """
+        once_in_sync = (*partition.isr, *(member.broker_id for member in partition.former_isr))
+        return any(self.node_of(broker_id) != node for broker_id in once_in_sync)
 
     def _partitions(self) -> Iterator[tuple[TopicIdPartition, PartitionImage]]:
         for entry in self._image().topics.partitions():

@@ -12,6 +12,7 @@ from chaos.damage.storage import DamageableStorage
 from chaos.simulation.trace import Trace
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.records import read_header
+from logstore.changes import ChangeKind
 from metadata.image import SHARE_GROUP_STATE
 from replication.partition import LocalReplica
 
@@ -38,7 +39,7 @@ class DamageInvariants(ReplicationInvariants):
         partitions = list(partitions)
         for each in partitions:
             directory = log_directory(each.topic, each.index)
-            if each.log.changes.next_kind is None:  # a thread writes a batch before the log's end moves
+            if each.log.changes.next_kind is not ChangeKind.APPEND:  # a thread writes before the end moves
                 self._cluster.storage(each).forget_appended(directory, each.log.end_offset)
             if each.log.start_offset and each.topic != SHARE_GROUP_STATE and not self._is_harmed(each):
                 raise ViolationError(f"an intact copy has deleted up to {each.log.start_offset}: {each!r}")
