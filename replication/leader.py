@@ -264,7 +264,10 @@ class LeaderRole:
             return False
         earlier = tuple(isr.joining.items()) if isinstance(isr, PendingExpand) else ()
         self.isr = PendingExpand(isr.committed, broker, follower.broker_epoch, earlier)
-        follower.caught_up_at = max(follower.caught_up_at, now)  # it may not have reached the log end yet
+        # The follower may not have reached the log end yet, so the proposal counts as catching up. A repeated
+        # proposal does not: the high watermark would wait anew each time, for a follower whose disk hangs.
+        if not follower.is_kept_out:
+            follower.caught_up_at = max(follower.caught_up_at, now)
         return True
 
     def is_at_rest(self, high_watermark: int, local_end: int) -> bool:

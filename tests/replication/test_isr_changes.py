@@ -287,6 +287,21 @@ def test_a_refusal_lets_the_high_watermark_go_on(bench: Any) -> None:
     assert waiter.outcomes == [ErrorCode.NONE]
 
 
+def test_repeated_refusals_do_not_hold_the_high_watermark(bench: Any) -> None:
+    """The disk of 3 hangs at the high watermark, so the leader proposes 3 again after each refusal."""
+    bench.fetch(2, 1)
+    out_of_sync(bench)
+    bench.fetch(3, 1)
+    waiter = bench.awaiting(1, bench.produce(1), timeout=100.0)
+    bench.fetch(2, 1, times=2)
+    for _ in range(2):
+        ((partition, change),) = bench.proposals(1)
+        partition.isr_change_refused(change, ErrorCode.INELIGIBLE_REPLICA, bench.now)
+        bench.now += 0.6
+        partition.tick(bench.now)
+    assert waiter.outcomes == [ErrorCode.NONE]
+
+
 def test_a_broker_that_came_back_empty_does_not_join_by_a_change_in_flight(bench: Any) -> None:
     """KIP-903: 3 caught up, lost its disk and came back while the request was under way."""
     out_of_sync(bench)
