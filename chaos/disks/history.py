@@ -19,6 +19,7 @@ from chaos.cluster.availability import Prober
 from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.clients.clients import SimulatedClient, SimulatedReader
 from chaos.cluster.machines import shortcuts
+from chaos.cluster.machines.loops import ProcessLoop
 from chaos.cluster.machines.nodes import Machine
 from chaos.cluster.plan import TOPIC, Plan
 from chaos.cluster.simulation import PROBER, ClusterHistory, ClusterResult, outcome_of
@@ -119,7 +120,7 @@ class DiskHistory(ClusterHistory):
         if not self.plan.has(self._trial):
             return
         if "slow-disk" in self._rates.every:  # a slow operation may still run, and bring a cooldown
-            self._run_for(HANG)
+            self._run_for(HANG + broker.STALL_COOLDOWN)
             self._converge()
         self._faults.happened.append(f"{self._trial}#0")
         victim = self._choose_victim()
@@ -166,10 +167,10 @@ class DiskHistory(ClusterHistory):
     def _try_hang(self, victim: Machine, prober: Prober, load: SimulatedClient) -> None:
         assert victim.process is not None
         if self._trial == WRITES:
-            _storage_of(victim).hang_next_write(victim.process.loop, HANG)
+            ends = self._hang_a_write(_storage_of(victim), victim.process.loop)
         else:
             victim.disk.conditions.stall = HANG
-        ends = self.simulator.now + HANG
+            ends = self.simulator.now + HANG
         prober.probe()
         self._run_for(LEEWAY + PIECE_TAKES)
         load.stop()
@@ -179,6 +180,16 @@ class DiskHistory(ClusterHistory):
             self._run_for(LEEWAY)
         if self._trial != WRITES and not prober.is_answered():  # only a running leader can send clients away
             raise ViolationError(f"the hanging disk of broker {victim.node_id} holds up acks=all")
+
+    def _hang_a_write(self, storage: CachedStorage, loop: ProcessLoop) -> float:
+        """Run until a write hangs, which may follow some write-backs. Returns the hang's earliest end."""
+        storage.hang_next_write(loop, HANG)
+        deadline, step = self.simulator.now + SESSION, LEEWAY / 10
+        while storage.awaits_write:
+            if self.simulator.now > deadline:
+                raise ViolationError("a busy disk takes no write")
+            self._run_for(step)
+        return self.simulator.now - step + HANG
 
     def _check_partitions(self, victim: int) -> None:
         for topic, index, partition in self.image.topics.partitions():

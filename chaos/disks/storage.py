@@ -29,6 +29,11 @@ class CachedStorage(PowerLossStorage):
         """Let the next append hold the event loop."""
         self._hang = loop, seconds
 
+    @property
+    def awaits_write(self) -> bool:
+        """Whether the write that is to hang has yet to come."""
+        return self._hang is not None
+
     def clean(self) -> None:
         """Forget the dirty bytes, as after a quiet while."""
         self._dirty.clear()
