@@ -109,12 +109,11 @@ def test_a_broker_that_restarts_after_the_poll_leaves_its_partitions_behind():
     cluster = scripted_cluster(OFTEN)
     create(cluster, (1,), (2,))
     back_up(cluster)
-    take, polls, restarts = SnapshotTaker.take, [], []
+    take, polls, restarted = SnapshotTaker.take, [], asyncio.Event()
 
     async def take_after_the_restart(taker, *arguments):
         polls.append(arguments)
-        while not restarts:
-            await asyncio.sleep(0.01)
+        await restarted.wait()
         return await take(taker, *arguments)
 
     SnapshotTaker.take = take_after_the_restart
@@ -126,7 +125,7 @@ def test_a_broker_that_restarts_after_the_poll_leaves_its_partitions_behind():
     cluster.machines[2].crash(power_lost=False)
     cluster.machines[2].start()
     cluster.world.run_for(0.2)
-    restarts.append(2)
+    restarted.set()
     cluster.world.run_for(0.1)
     controller.resume()
     cluster.world.run_for(3)
