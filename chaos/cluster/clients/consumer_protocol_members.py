@@ -70,6 +70,7 @@ class ConsumerProtocolMember(SimulatedClient):
             await self._heartbeat(coordinator)
             if self.rng.random() < LEAVE_CHANCE:
                 if self.rng.random() < 0.5:
+                    self._release(self._owned)  # a consumer revokes its partitions before it leaves
                     self._epoch = LEAVING
                     await self._heartbeat(coordinator)
                 self._join_anew()
@@ -98,7 +99,8 @@ class ConsumerProtocolMember(SimulatedClient):
             self._check_expiry(code, sent_at)
             self._join_anew()
         elif code is ErrorCode.NONE:
-            self._take(response, sent_at)
+            if self._epoch != LEAVING:
+                self._take(response, sent_at)
         elif code in MOVED and code is not ErrorCode.COORDINATOR_NOT_AVAILABLE:
             # The next coordinator got none of these heartbeats; it starts the session when it takes over.
             coordinator.forget()
