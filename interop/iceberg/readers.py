@@ -34,7 +34,7 @@ def by_pyiceberg(url: str, topic: str) -> list[int]:
 
 def by_polars(url: str, topic: str) -> list[int]:
     """Polars' native scan."""
-    return polars.scan_iceberg(_load(url, topic)).select("n").collect()["n"].to_list()
+    return list(polars.scan_iceberg(_load(url, topic)).select("n").collect()["n"].to_list())
 
 
 def offline_duckdb() -> Any:
