@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from interop.iceberg.trial import cluster_settings, tables_after_faults
+from interop.targets import Unavailable
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 
 NAME: Final = "iceberg"
@@ -20,8 +21,10 @@ def run_readers() -> int:
 
 
 async def _run(folder: Path) -> int:
-    from interop.iceberg import readers
-
+    try:
+        from interop.iceberg import readers
+    except ModuleNotFoundError as error:
+        raise Unavailable(f"{error.name} is not installed. `make interop` installs it.") from None
     readers.install_spark()
     cluster = LocalCluster(plan_cluster(1, 3, folder / "nodes"), cluster_settings(folder / "bucket"))
     status = 0
