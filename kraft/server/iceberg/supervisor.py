@@ -118,7 +118,7 @@ class Supervisor:
         finally:
             control.close()
             child.kill()  # a writer may end at any moment, since only the swap of a pointer counts
-        status = await ended
+            status = await ended  # also when the node stops, which must leave no zombie
         return None if is_idle else f"the writer's process has ended with {children.describe_exit(status)}"
 
     async def _follow(self, session: _Session) -> bool:
