@@ -74,7 +74,7 @@ backups restore: orders --as restored --execute
 iceberg flush: orders  # needs a table
 iceberg status:
 sql: 'select 1 as one'
-iceberg drop: orders --execute --yes
+iceberg drop: orders --execute
 bench: --records 1 --samples 1
 groups list:
 groups describe: billing
