@@ -7,7 +7,6 @@ import contextlib
 import json
 import os
 import re
-import signal
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
@@ -21,6 +20,7 @@ from kraft.admin.operations.iceberg.tables import find_table, flush_table
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
 from kraft.launch.local_cluster import LocalCluster
+from kraft.system import posix
 
 EVENTS: Final = "shop.events"
 LATEST: Final = "latest"
@@ -109,7 +109,7 @@ class _Faults:
 
     async def kill_writer(self, broker_id: int) -> None:
         log = self._cluster.processes[broker_id].log_path.read_text()
-        os.kill(int(re.findall(r"iceberg\.writer_started\D+(\d+)", log)[-1]), signal.SIGKILL)
+        os.kill(int(re.findall(r"iceberg\.writer_started\D+(\d+)", log)[-1]), posix.signal.SIGKILL)
 
     async def kill_broker(self, broker_id: int) -> None:
         await self._cluster.processes[broker_id].kill()
