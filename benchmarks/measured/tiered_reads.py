@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-import statistics
 import subprocess
 import sys
 import time
@@ -19,7 +18,7 @@ from pathlib import Path
 
 from benchmarks import backlog, clients
 from benchmarks.bench import Bench, node_pids
-from benchmarks.figures import Figure, Other
+from benchmarks.figures import Figure, Other, compared
 from benchmarks.machine import CpuMeter
 from chaos.harness.stores.proxy import Delayed, StoreProxy
 from chaos.harness.stores.seaweed import running_seaweed
@@ -51,9 +50,9 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             async with bench.cluster(1, 1, SETTINGS | store) as cluster:
                 await _fill(cluster, records)
                 rates = [await _round(bench, cluster, weed.pid, records, store) for _ in range(rounds)]
-                ours, own = map(statistics.median, zip(*rates, strict=True))
-                beside = (Other("the store alone", own, 0.7),)
-                return Figure(name, ours, "MB/s", at_least=True, beside=beside), _peak_memory(cluster)
+                ours, own = zip(*rates, strict=True)
+                figure = compared(name, "MB/s", ours, "the store alone", own, 0.7, at_least=True)
+                return figure, _peak_memory(cluster)
 
         _, small_peak = await run("", small, {})
         near, peak = await run("a consumer, with the store on the same cores", 10 * small, {})
