@@ -49,9 +49,12 @@ TABLES = (
         },
     ),
     Table(
-        "Beside a bulk producer",
-        "bulk_writer",
-        {"single records, p50": "single records: median wait", "single records, p99": "single records: p99"},
+        "Tiered topics",
+        "tiered_reads",
+        {
+            "with the store on the same cores": "a consumer, from SeaweedFS",
+            "with 100 ms for each request": "the same, with 100 ms for each request",
+        },
     ),
     Table("Queues", "queues", {"500 records: acknowledged records": "taken and accepted, 500 at a time"}),
     Table(

@@ -17,6 +17,8 @@ SUBJECTS = {
     "light_tailing": "Tailing readers on a quiet node",
     "large_restarts": "Restarts with many partitions",
     "backups": "The cost of the backup",
+    "tiered_reads": "Reads of tiered topics",
+    "mirrors": "A mirror beside MirrorMaker 2",
     "queues": "Queues",
     "celery_tasks": "Celery beside Redis",
     "compiled": "The compiled build",
