@@ -55,23 +55,25 @@ def test_a_store_that_is_away_shows_in_each_view(lake):
     eventually(lambda: metrics(lake, topic)["kraft_iceberg_lag"], equal_to(0))
 
 
-def test_a_writer_waits_for_a_slow_commit_and_piles_up_no_files(lake):
-    """redpanda 31419."""
-    topic = lake.topic("iceberg.commit.interval.ms=100")
-    lake.flush(topic)
-    before = len(list(lake.folder.glob("iceberg/*/data/*")))
-    controller = lake.nodes.processes[lake.nodes.plan.nodes[0].node_id]
-    os.kill(writer := lake.writer_pids()[-1], signal.SIGSTOP)
-    lake.produce(topic, {"n": 1})
-    controller.pause()
-    os.kill(writer, signal.SIGCONT)
-    log = lake.nodes.processes[1].log_path
-    try:
-        eventually(lambda: re.search(f"iceberg.problem.*{topic}", log.read_text()))
-        assert len(list(lake.folder.glob("iceberg/*/data/*"))) <= before + 2
-    finally:
-        controller.resume()
-    assert lake.column(topic, "n") == [1]
+def test_a_writer_waits_for_a_slow_commit_and_piles_up_no_files(tmp_path):
+    """redpanda 31419. With two brokers, the controller is a process of its own."""
+    with running_lake(tmp_path, 2) as lake:
+        topic = lake.topic("iceberg.commit.interval.ms=100")
+        lake.flush(topic)
+        before = len(list(lake.folder.glob("iceberg/*/data/*")))
+        controller = lake.nodes.processes[lake.nodes.plan.nodes[0].node_id]
+        broker = 1 if lake.writer_pids(1) else 2
+        os.kill(writer := lake.writer_pids(broker)[-1], signal.SIGSTOP)
+        lake.produce(topic, {"n": 1})
+        controller.pause()
+        os.kill(writer, signal.SIGCONT)
+        log = lake.nodes.processes[broker].log_path
+        try:
+            eventually(lambda: re.search(f"iceberg.problem.*{topic}", log.read_text()))
+            assert len(list(lake.folder.glob("iceberg/*/data/*"))) <= before + 2
+        finally:
+            controller.resume()
+        assert lake.column(topic, "n") == [1]
 
 
 def test_the_broker_loads_no_arrow(lake):
