@@ -181,7 +181,7 @@ def test_a_mirror_has_its_own_table_with_the_copied_schemas(lake, tmp_path):
         assert copy.status(topic) is None
         eventually(lambda: copy.json("topics describe", topic)["partitions"][0]["end_offset"])
         copy.set(topic, "iceberg.enable=true")
-        eventually(lambda: copy.problem(topic), lambda problem: "for its schema" in problem)
+        assert "for its schema" in copy.problem(topic)
         copy.kraft("mirrors alter old --schemas --execute --yes")
         assert copy.rows(topic) == numbers(1)
 

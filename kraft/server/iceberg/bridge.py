@@ -10,10 +10,10 @@ import socket
 from collections.abc import Callable
 from typing import Final, cast
 
-from kafkawire.access.authorizer import TABLE_WRITER
-from kraft.server.http_api.relay.dialing import Relay
-from kraft.server.http_api.relay.serving import RelayedCaller
 from kraft.system.sockets import connect_pair_end
+
+Connect = Callable[[asyncio.BufferedProtocol], Callable[[], None]]
+"""`Relay.connect` for one caller and one broker."""
 
 _BUFFER_BYTES: Final = 64 * 1024
 
@@ -25,11 +25,13 @@ class _Side(asyncio.BufferedProtocol):
     other: _Side
 
     def __init__(self) -> None:
+        self.on_made: Callable[[], None] = lambda: None
         self.on_lost: Callable[[], None] = lambda: None
         self._buffer = memoryview(bytearray(_BUFFER_BYTES))
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
+        self.on_made()
 
     def get_buffer(self, _size: int) -> memoryview:
         return self._buffer
@@ -56,12 +58,18 @@ class _Side(asyncio.BufferedProtocol):
         return None if transport is None or transport.is_closing() else transport
 
 
-async def bridge(relay: Relay, broker_id: int, end: socket.socket) -> None:
+async def bridge(end: socket.socket, connect: Connect) -> None:
     """Connect one end of a socket pair to a broker. If the broker cannot be reached, the socket closes."""
     of_writer, of_broker = _Side(), _Side()
     of_writer.other, of_broker.other = of_broker, of_writer
+
+    def connect_broker() -> None:
+        try:
+            of_broker.on_lost = connect(of_broker)
+        except OSError:
+            of_broker.connection_lost(None)
+
+    # The writer's first request may already wait in the socket, and the loop may read that request before
+    # this coroutine goes on. So the broker's side is connected together with the writer's side.
+    of_writer.on_made = connect_broker
     await connect_pair_end(lambda: of_writer, end)
-    try:
-        of_broker.on_lost = relay.connect(RelayedCaller(*TABLE_WRITER), of_broker, broker_id)
-    except OSError:
-        of_broker.connection_lost(None)

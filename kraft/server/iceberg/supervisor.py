@@ -8,11 +8,13 @@ import os
 import socket
 import sys
 from collections.abc import Callable, Mapping
+from functools import partial
 from importlib.util import find_spec
 from typing import Final, assert_never
 
 import msgspec
 
+from kafkawire.access.authorizer import TABLE_WRITER
 from kafkawire.errors import KafkaError
 from kafkawire.private.iceberg import NO_EXTRA
 from kraft.process.events import Events, LogFormat
@@ -20,6 +22,7 @@ from kraft.server.broker.broker import BrokerServer
 from kraft.server.broker.iceberg.service import IcebergService
 from kraft.server.broker.part import Stage
 from kraft.server.http_api.relay.dialing import Relay
+from kraft.server.http_api.relay.serving import RelayedCaller
 from kraft.server.iceberg import messages
 from kraft.server.iceberg.bridge import bridge
 from kraft.server.iceberg.messages import Assign, MessageLink, UseBucket
@@ -195,7 +198,9 @@ class _Session:
         async for message in self._link.received(messages.ToBroker):
             match message:
                 case messages.Dial():
-                    await bridge(self._relay, message.broker_id, self._new_socket())
+                    caller = RelayedCaller(*TABLE_WRITER)
+                    connect = partial(self._relay.connect, caller, broker_id=message.broker_id)
+                    await bridge(self._new_socket(), connect)
                 case messages.Request():
                     self._answering.start(self._answer(message))
                 case messages.Report() if message.folder in self._tables:
