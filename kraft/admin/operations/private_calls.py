@@ -20,12 +20,14 @@ async def ask_private(
     *,
     subject: str,
     otherwise: str = "",
+    since: str = "",
     broker_id: int | None = None,
     timeout: float | None = None,
 ) -> R:
     """Make a call through the broker `broker_id`, or through any broker. Raises OperationError.
 
     A cluster without private calls "has no `subject`", and `otherwise` is the next step there.
+    `since` is the first release with `subject`, for a broker that does not know the call.
     `timeout` is the seconds to wait for the broker `broker_id`.
     """
     key = ApiKey.PRIVATE_CALL
@@ -42,6 +44,13 @@ async def ask_private(
     else:
         request.timeout_ms = int(target.broker_timeout * 500)  # the broker's error comes before the client's
         response = await ask_any(target, key, request, PrivateCallResponse, codes=_codes)
+    is_unknown_call = response.error_code == ErrorCode.UNSUPPORTED_VERSION and call.name in (
+        response.error_message or ""
+    )
+    if is_unknown_call and since:
+        reason = f"{subject} need kraft-node {since}"
+        next_step = "Upgrade all nodes, then run `kraft features upgrade`."
+        raise OperationError(FailureKind.UNSUPPORTED, reason, next_step, ErrorCode.UNSUPPORTED_VERSION)
     if response.error_code in (ErrorCode.INVALID_REQUEST, ErrorCode.UNSUPPORTED_VERSION):
         code = ErrorCode.of(response.error_code)  # the message has the next step
         kind = FailureKind.REFUSED if code is ErrorCode.INVALID_REQUEST else FailureKind.UNSUPPORTED

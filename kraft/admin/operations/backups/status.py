@@ -64,12 +64,11 @@ def problem_lines(problems: tuple[BackupProblem, ...]) -> list[str]:
 async def ask(target: Target, call: PrivateCall[A, R], argument: A, broker_id: int | None = None) -> R:
     """Make a call through the broker `broker_id`, or through any broker."""
     try:
-        return await ask_private(target, call, argument, subject="backups", broker_id=broker_id)
+        return await ask_private(
+            target, call, argument, subject="backups", since="0.10.0", broker_id=broker_id
+        )
     except OperationError as error:
-        if error.kind is FailureKind.UNSUPPORTED and call.name in error.reason:
-            error.reason = "backups need kraft-node 0.10.0"
-            error.next_step = "Upgrade all nodes, then run `kraft features upgrade`."
-        elif error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:  # the broker has named the operation
+        if error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:  # the broker has named the operation
             error.reason = error.reason.partition(": you lack")[0]
             error.next_step = "Ask the cluster's operator for that ACL."
         raise

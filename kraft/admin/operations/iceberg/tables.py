@@ -60,13 +60,9 @@ def gap_line(topic: str, gaps: Sequence[TableGap]) -> str:
 
 
 async def _ask(target: Target, call: PrivateCall[A, R], argument: A, broker_id: int | None = None) -> R:
-    try:
-        return await ask_private(target, call, argument, subject="Iceberg tables", broker_id=broker_id)
-    except OperationError as error:
-        if error.kind is FailureKind.UNSUPPORTED and call.name in error.reason:
-            error.reason = "Iceberg tables need kraft-node 0.12.0"
-            error.next_step = "Upgrade all nodes, then run `kraft features upgrade`."
-        raise
+    return await ask_private(
+        target, call, argument, subject="Iceberg tables", since="0.12.0", broker_id=broker_id
+    )
 
 
 async def list_tables(target: Target, broker_id: int | None = None) -> IcebergTables:
