@@ -88,10 +88,17 @@ async def _connect(jars: Path, directory: Path, cluster: Target, client: Client)
 
 
 @contextlib.asynccontextmanager
-async def _streams(jars: Path, directory: Path, cluster: Target, client: Client) -> AsyncIterator[_Pipe]:
+async def _between_topics(
+    run: Callable[[Path, Path, Target, str, str], contextlib.AbstractAsyncContextManager[object]],
+    jars: Path,
+    directory: Path,
+    cluster: Target,
+    client: Client,
+) -> AsyncIterator[_Pipe]:
+    """A program that reads one topic of the cluster, and writes another."""
     for topic in ("input", _TOPIC):
         await create_topic(client, topic, partitions=3, replication_factor=3)
-    async with counting_streams(jars, directory, cluster, "input", _TOPIC):
+    async with run(jars, directory, cluster, "input", _TOPIC):
         yield _Pipe(partial(_produce, client, "input"), partial(_committed, client))
 
 
@@ -108,15 +115,12 @@ async def _mirror_maker(jars: Path, directory: Path, cluster: Target, client: Cl
             yield _Pipe(partial(_produce, source, _TOPIC), partial(_committed, client))
 
 
-@contextlib.asynccontextmanager
-async def _flink(jars: Path, directory: Path, cluster: Target, client: Client) -> AsyncIterator[_Pipe]:
-    for topic in ("input", _TOPIC):
-        await create_topic(client, topic, partitions=3, replication_factor=3)
-    async with flink_relay(jars, directory, cluster, "input", _TOPIC):
-        yield _Pipe(partial(_produce, client, "input"), partial(_committed, client))
-
-
-PROGRAMS = {"connect": _connect, "streams": _streams, "mirror_maker": _mirror_maker, "flink": _flink}
+PROGRAMS: dict[str, Callable[[Path, Path, Target, Client], contextlib.AbstractAsyncContextManager[_Pipe]]] = {
+    "connect": _connect,
+    "streams": partial(_between_topics, counting_streams),
+    "mirror_maker": _mirror_maker,
+    "flink": partial(_between_topics, flink_relay),
+}
 
 
 async def run_trial(name: str, jars: Path, directory: Path) -> Tally:
