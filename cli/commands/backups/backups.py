@@ -101,7 +101,8 @@ def _waiting(session: Invocation, label: str, patience: float, total: int | None
     def on_look(size: int, problems: Sequence[str]) -> None:
         session.warn(*(problem for problem in problems if problem not in said))
         if problems and not said and patience:
-            session.warn(f"waiting up to {format_duration(round(patience * 1000))} for a remedy (--wait)")
+            limit = format_duration(round(patience * 1000))
+            session.warn(f"going on, and giving up after {limit} of trouble (--wait)")
         said.update(problems)
         bar.update(size)
 
