@@ -23,7 +23,8 @@ _INTRODUCTION: Final = """\
 
 This page is written by `python -m metadata.configs.docs`; a test compares it with the table.
 
-Keys have Kafka's names, types, defaults and meanings. Exceptions say "Ours" or give Kafka's default.
+Keys have Kafka's names, types, defaults and meanings. Exceptions say "Ours" or "Not in Kafka", or give Kafka's
+default. Below each meaning stand the key's type, its valid values, and where the key is set.
 
     kraft-node configs check server.properties    # all mistakes with their lines; exit status 2 if any
     kraft-node configs show server.properties     # each effective value and its origin
@@ -128,7 +129,8 @@ All broker keys of Kafka 4.4, and keys that files of Kafka 3 often have. A node 
 that it was given.
 """
 
-_ROLES: Final = {KeyScope.NODE: "both", KeyScope.BROKER: "broker", KeyScope.CONTROLLER: "controller"}
+_COLUMNS: Final = ("Key", "Default", "Meaning")
+_ROLES: Final = {KeyScope.NODE: "both roles", KeyScope.BROKER: "brokers", KeyScope.CONTROLLER: "controllers"}
 _UPDATES: Final = {
     UpdateMode.READ_ONLY: "at start",
     UpdateMode.PER_BROKER: "per broker",
@@ -148,17 +150,13 @@ def _page() -> Iterator[str]:
     yield "## Topics"
     for heading, keys in TOPIC_KEY_GROUPS:
         yield from ("", f"### {heading}", "")
-        yield from _table(("Key", "Type", "Default", "Valid", "Node keys", "Meaning"), map(_topic_row, keys))
+        yield from _table(_COLUMNS, map(_topic_row, keys))
     yield from ("", "## Groups", "")
-    yield from _table(
-        ("Key", "Type", "Default", "Valid", "Node keys", "Meaning"), map(_topic_row, GROUP_KEYS.values())
-    )
+    yield from _table(_COLUMNS, map(_topic_row, GROUP_KEYS.values()))
     yield from ("", "## Nodes")
     for heading, keys in NODE_KEY_GROUPS:
         yield from ("", f"### {heading}", "")
-        yield from _table(
-            ("Key", "Type", "Default", "Valid", "Role", "Changed", "Meaning"), map(_node_row, keys)
-        )
+        yield from _table(_COLUMNS, map(_node_row, keys))
     yield _KAFKAS_KEYS
     known = sorted({**BROKER_KEYS, **foreign_keys()}.items())
     rows = (_kafka_row(key) for _, key in known if not key.doc.startswith("Ours."))
@@ -178,11 +176,11 @@ def _line(cells: tuple[str, ...]) -> str:
 
 def _topic_row(key: ConfigKey) -> tuple[str, ...]:
     synonyms = ", ".join(f"`{synonym.name}`" for synonym in key.synonyms)
-    return (*_common(key), synonyms, key.doc)
+    return _row(key, f"default from {synonyms}" if synonyms else "")
 
 
 def _node_row(key: ConfigKey) -> tuple[str, ...]:
-    return (*_common(key), _ROLES[key.scope], _UPDATES[key.update], key.doc)
+    return _row(key, f"for {_ROLES[key.scope]}", f"set {_UPDATES[key.update]}")
 
 
 def _kafka_row(key: ConfigKey) -> tuple[str, ...]:
@@ -198,10 +196,11 @@ def _kafka_row(key: ConfigKey) -> tuple[str, ...]:
     return f"`{key.name}`", "without effect", key.doc.removesuffix(NO_EFFECT).strip()
 
 
-def _common(key: ConfigKey) -> tuple[str, ...]:
+def _row(key: ConfigKey, *where: str) -> tuple[str, ...]:
     default = format_value(key.default)
     shown = "" if default is None else f"`{default}`" if default else "empty"
-    return f"`{key.name}`", key.type.name.lower(), shown, str(key.limits)
+    facts = " · ".join(filter(None, (key.type.name.lower(), str(key.limits), *where)))
+    return f"`{key.name}`", shown, f"{key.doc}<br><small>{facts}</small>"
 
 
 if __name__ == "__main__":
