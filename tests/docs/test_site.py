@@ -35,3 +35,15 @@ def test_escapes_are_rewritten_outside_of_code_blocks() -> None:
     assert without_github_escapes("first\\\nsecond") == "first<br>\nsecond"
     code = "```sh\nkraft \\\n| grep `a\\|b`\n```\n\n    kraft \\\n"
     assert without_github_escapes(code) == code
+
+
+def test_a_long_name_in_a_table_may_break_behind_its_dots() -> None:
+    row = without_github_escapes("| `log.retention.checkinterval` | `retention.ms` |")
+    assert row == "| <code>log&#46;<wbr>retention&#46;<wbr>checkinterval</code> | `retention.ms` |"
+
+
+def test_a_link_that_shows_a_file_name_gets_the_title_of_its_page(tmp_path: Path) -> None:
+    assert "[compatibility.md](compatibility.md)" in (ROOT / "docs/clients.md").read_text(encoding="utf-8")
+    title = (ROOT / "docs/compatibility.md").read_text(encoding="utf-8").splitlines()[0].removeprefix("# ")
+    gather(ROOT / "docs/clients.md", tmp_path)
+    assert f"[{title}](compatibility.md)" in (tmp_path / "docs/clients.md").read_text(encoding="utf-8")

@@ -6,7 +6,7 @@ site_dir: site
 extra_css: [manual.css]
 theme:
   font: false  # the reader's own fonts, in place of Google's
-  features: [content.code.copy, navigation.footer, navigation.path, search.highlight]
+  features: [content.code.copy, navigation.footer, navigation.path]
   palette:
     - {media: "(prefers-color-scheme: light)", scheme: default}
     - {media: "(prefers-color-scheme: dark)", scheme: slate}

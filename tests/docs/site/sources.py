@@ -9,6 +9,8 @@ from pathlib import Path
 from tests.docs.snippets import ROOT
 
 _RELATIVE_LINK = re.compile(r"(?<=\]\()(?!\w+:)[^)#\s]+")
+_FILE_NAME_AS_LABEL = re.compile(r"\[[\w/-]+\.md\](?=\((?P<path>[\w./-]+\.md))")
+_LONGEST_UNBROKEN_CODE = 24
 _LANGUAGES = {".py": "python", ".yml": "yaml", ".yaml": "yaml", ".service": "ini"}
 _DATA_SUFFIXES = {".json", ".ipynb"}
 """Files that are offered for download, and not shown."""
@@ -33,7 +35,14 @@ def gather(page: Path, destination: Path) -> None:
             gather(target, destination)
         return link[0]
 
-    text = _RELATIVE_LINK.sub(follow, page.read_text(encoding="utf-8"))
+    def titled(link: re.Match[str]) -> str:
+        """The site shows no file names, so such a link gets its page's title."""
+        target = page.parent / link["path"]
+        title = target.exists() and re.match(r"# (.+)", target.read_text(encoding="utf-8"))
+        return f"[{title[1]}]" if title else link[0]
+
+    text = _FILE_NAME_AS_LABEL.sub(titled, page.read_text(encoding="utf-8"))
+    text = _RELATIVE_LINK.sub(follow, text)
     copy.write_text(without_github_escapes(text), encoding="utf-8")
 
 
@@ -56,11 +65,17 @@ def without_github_escapes(text: str) -> str:
 
 
 def _code_in_cell(code: str) -> str:
-    """A code span with a bar would end its cell, so such a span becomes HTML with character references."""
-    if "\\|" not in code:
-        return code
+    """Write a code span as HTML, if a bar would end its cell, or if a long name needs places to break."""
     text = code.strip("`").replace("\\|", "|")
-    return "<code>" + re.sub(r"[^A-Za-z0-9 ]", lambda sign: f"&#{ord(sign[0])};", text) + "</code>"
+    is_long = len(text) > _LONGEST_UNBROKEN_CODE
+    if "|" not in text and not is_long:
+        return code
+
+    def reference(sign: re.Match[str]) -> str:
+        may_break = is_long and sign[0] in "._/,="
+        return f"&#{ord(sign[0])};{'<wbr>' if may_break else ''}"
+
+    return "<code>" + re.sub(r"[^A-Za-z0-9 ]", reference, text) + "</code>"
 
 
 def _gather_folder(folder: Path, destination: Path) -> None:
