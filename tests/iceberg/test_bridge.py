@@ -8,6 +8,7 @@ import uvloop
 
 from kraft.server.http_api.relay.pipe import join
 from kraft.server.iceberg.bridge import bridge
+from tests.waiting import until
 
 on_both_loops = pytest.mark.parametrize(
     "new_loop", [asyncio.SelectorEventLoop, uvloop.new_event_loop], ids=["asyncio", "uvloop"]
@@ -38,7 +39,7 @@ def first_response(new_loop, connect, request):
         finally:
             writer.close()
             await writer.wait_closed()
-            await asyncio.sleep(0.01)  # the bridge closes its end
+            await until(lambda: of_broker.fileno() == -1)
 
     with asyncio.Runner(loop_factory=new_loop) as runner:
         return runner.run(exchange())
