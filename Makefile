@@ -101,7 +101,7 @@ test: $(VENV)/.compiled-test
 
 # The profile `quick` tries a fifth of the examples. CI sets HYPOTHESIS_PROFILE=suite, which tries them all.
 test-without-lint: $(VENV)/.compiled-test
-	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),quick) $(PYTEST) --target=test -n auto --dist=loadfile $(ARGS)
+	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),quick) $(PYTEST) --target=test -n $(BUSY_WORKERS) --dist=loadfile $(ARGS)
 
 test-full: $(WITH)test-full $(VENV)/kafka-python-2 bytecode
 	$(PYTEST) --target=test-full -n $(BUSY_WORKERS) $(ARGS)
