@@ -24,6 +24,15 @@ def count_numbers(bootstrap: str, group: str, source: str, destination: str) -> 
             counts[str(digit)] = earlier + 1
             await output.send(value=10 * earlier + digit)
 
+    async def hold_input(*_: object, **__: object) -> None:
+        """Stop the input until Faust starts it again.
+
+        After a table's recovery, Faust 0.15.3 resumes its input, seeks, and then empties its queues. With any
+        broker, that drops the records which have arrived during the seek.
+        """
+        app.consumer.stop_flow()
+
+    app.on_rebalance_complete.connect(hold_input, weak=False)
     app.agent(app.topic(source, key_type=bytes))(count)
     faust.Worker(app, loglevel="info", redirect_stdouts=False).execute_from_commandline()
 
