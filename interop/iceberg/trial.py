@@ -55,9 +55,9 @@ class _Load:
         self.events: list[int] = []
         self.latest: dict[bytes, int | None] = {}
         self.stopping = threading.Event()
-        self._producer = Producer(
-            {"bootstrap.servers": bootstrap, "transactional.id": "load", "log_level": 0}
-        )
+        # With the default timeout, a paused coordinator can end this producer; see docs/clients.md.
+        settings = {"transactional.id": "load", "socket.timeout.ms": 5000, "log_level": 0}
+        self._producer = Producer({"bootstrap.servers": bootstrap, **settings})
 
     def run(self) -> None:
         self._producer.init_transactions(PATIENCE)
