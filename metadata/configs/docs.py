@@ -23,8 +23,8 @@ _INTRODUCTION: Final = """\
 
 This page is written by `python -m metadata.configs.docs`; a test compares it with the table.
 
-Keys have Kafka's names, types, defaults and meanings. Exceptions say "Ours" or "Not in Kafka", or give Kafka's
-default. Below each meaning stand the key's type, its valid values, and where the key is set.
+Keys have Kafka's names, types, defaults and meanings. Exceptions say "Ours" or "Not in Kafka", or give
+Kafka's default. Below each meaning stand the key's type, its valid values, and where the key is set.
 
     kraft-node configs check server.properties    # all mistakes with their lines; exit status 2 if any
     kraft-node configs show server.properties     # each effective value and its origin
