@@ -73,8 +73,7 @@ class StoreProxy:
         with contextlib.suppress(OSError, EOFError, asyncio.LimitOverrunError):
             while True:
                 head = await reader.readuntil(b"\r\n\r\n")
-                length = re.search(rb"(?i)\ncontent-length: *(\d+)", head)
-                body = await reader.readexactly(int(length[1]) if length else 0)
+                body = await reader.readexactly(_content_length(head) or 0)
                 if not (response := await self._respond(head, body)):
                     return
                 client.write(response)
@@ -92,5 +91,13 @@ class StoreProxy:
         reader, server = await asyncio.open_connection(HOST, self._target)
         with contextlib.closing(server):
             server.write(head[:-2] + b"Connection: close\r\n\r\n" + body)
-            response = await reader.read()
+            response = await reader.readuntil(b"\r\n\r\n")
+            # SeaweedFS sometimes keeps a connection open despite that header, so a stated length counts.
+            length = 0 if head.startswith(b"HEAD ") else _content_length(response)
+            response += await (reader.read() if length is None else reader.readexactly(length))
         return b"" if fault == LosingResponses() else response
+
+
+def _content_length(head: bytes) -> int | None:
+    found = re.search(rb"(?i)\ncontent-length: *(\d+)", head)
+    return int(found[1]) if found else None
