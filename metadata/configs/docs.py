@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -21,10 +22,10 @@ from metadata.configs.types import NO_EFFECT, Unsupported
 _INTRODUCTION: Final = """\
 # Configuration
 
-This page is written by `python -m metadata.configs.docs`; a test compares it with the table.
+<!-- Written by `python -m metadata.configs.docs`; do not edit. -->
 
-Keys have Kafka's names, types, defaults and meanings. Exceptions say "Ours" or "Not in Kafka", or give
-Kafka's default. Below each meaning stand the key's type, its valid values, and where the key is set.
+Keys have Kafka's names, types, defaults and meanings. Exceptions say "Added by kraft-node" or "Not in Kafka",
+or give Kafka's default. Below each meaning stand the key's type, its valid values, and where the key is set.
 
     kraft-node configs check server.properties    # all mistakes with their lines; exit status 2 if any
     kraft-node configs show server.properties     # each effective value and its origin
@@ -159,7 +160,7 @@ def _page() -> Iterator[str]:
         yield from _table(_COLUMNS, map(_node_row, keys))
     yield _KAFKAS_KEYS
     known = sorted({**BROKER_KEYS, **foreign_keys()}.items())
-    rows = (_kafka_row(key) for _, key in known if not key.doc.startswith("Ours."))
+    rows = (_kafka_row(key) for _, key in known if not key.doc.startswith("Ours"))
     yield from _table(("Key", "Status", "Note"), rows)
 
 
@@ -200,7 +201,8 @@ def _row(key: ConfigKey, *where: str) -> tuple[str, ...]:
     default = format_value(key.default)
     shown = "" if default is None else f"`{default}`" if default else "empty"
     facts = " · ".join(filter(None, (key.type.name.lower(), str(key.limits), *where)))
-    return f"`{key.name}`", shown, f"{key.doc}<br><small>{facts}</small>"
+    meaning = re.sub(r"^Ours\b", "Added by kraft-node", key.doc)
+    return f"`{key.name}`", shown, f"{meaning}<br><small>{facts}</small>"
 
 
 if __name__ == "__main__":
