@@ -65,9 +65,26 @@ def anchors_of(page: Path) -> set[str]:
 def test_each_link_leads_to_a_file_and_a_heading() -> None:
     broken = [
         f"{page.name}: {target.name}#{anchor}"
-        for page in {*PAGES, *ROOT.glob("*.md"), ROOT / "benchmarks/README.md"}
+        for page in {*PAGES, *ROOT.glob("*.md"), *ROOT.glob("[a-z]*/README.md")}
         for target, anchor in links_of(page)
         if not target.exists() or (anchor and anchor not in anchors_of(target))
+    ]
+    assert broken == []
+
+
+def test_each_page_that_a_message_or_a_comment_names_has_that_heading() -> None:
+    packages = [each.parent for each in ROOT.glob("*/__init__.py") if each.parent.name != "tests"]
+    sources = [*ROOT.glob("deploy/*.*"), *(file for package in packages for file in package.rglob("*.py"))]
+    named = {
+        (ROOT / page, anchor)
+        for source in sources
+        for page, anchor in re.findall(r"(docs/[\w/-]+\.md)#?([\w-]*)", text_of(source))
+    }
+    assert any(anchor for _, anchor in named)
+    broken = [
+        f"{page}#{anchor}"
+        for page, anchor in named
+        if not page.exists() or (anchor and anchor not in anchors_of(page))
     ]
     assert broken == []
 
