@@ -41,7 +41,6 @@ TABLES = (
             "one node, bulk: consume": "one node, bulk: consume",
             "one node, bulk: CPU to produce": "one node, bulk: CPU to produce",
             "one node, single records: p50": "one node, single records: median wait",
-            "one node, single records: p99": "one node, single records: p99",
             "one node, single records: CPU": "one node, single records: CPU",
             "3 replicas, bulk: produce": "three replicas, bulk: produce",
             "3 replicas, bulk: consume": "three replicas, bulk: consume",

@@ -87,7 +87,7 @@ def test_each_row_for_users_names_one_stored_figure() -> None:
 
 def test_users_get_two_digits_with_a_range_and_no_kafka_that_fell_behind() -> None:
     produced = compared("one node, bulk: produce", "MB/s", [233, 198.7, 1260], "Kafka", [178], 0.5)
-    behind = Figure("one node, single records: p99", 5, "ms", beside=(Other("Kafka", None),))
+    behind = Figure("one node, single records: p50", 5, "ms", beside=(Other("Kafka", None),))
     figures = [replace(figure, build="compiled") for figure in (produced, behind)]
     assert summary.markdown({"beside_kafka": results.Result(MACHINE, figures)}) == (
         "## Throughput and latency\n\n"
