@@ -102,7 +102,7 @@ def _waiting(session: Invocation, label: str, patience: float, total: int | None
         session.warn(*(problem for problem in problems if problem not in said))
         if problems and not said and patience:
             limit = format_duration(round(patience * 1000))
-            session.warn(f"going on, for up to {limit} while this lasts (--wait)")
+            session.warn(f"if that delays the command, it waits up to {limit} (--wait)")
         said.update(problems)
         bar.update(size)
 
