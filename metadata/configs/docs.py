@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -24,8 +23,9 @@ _INTRODUCTION: Final = """\
 
 <!-- Written by `python -m metadata.configs.docs`; do not edit. -->
 
-Keys have Kafka's names, types, defaults and meanings. Exceptions say "Added by kraft-node" or "Not in Kafka",
-or give Kafka's default. Below each meaning stand the key's type, its valid values, and where the key is set.
+Keys have Kafka's names, types, defaults and meanings. Exceptions say "not in Kafka", or give Kafka's default.
+Below each meaning stand the key's type, its valid values, and where the key is set. `short`, `int` and `long`
+are whole numbers, and `[100,...]` means at least 100.
 
     kraft-node configs check server.properties    # all mistakes with their lines; exit status 2 if any
     kraft-node configs show server.properties     # each effective value and its origin
@@ -200,8 +200,9 @@ def _kafka_row(key: ConfigKey) -> tuple[str, ...]:
 def _row(key: ConfigKey, *where: str) -> tuple[str, ...]:
     default = format_value(key.default)
     shown = "" if default is None else f"`{default}`" if default else "empty"
-    facts = " · ".join(filter(None, (key.type.name.lower(), str(key.limits), *where)))
-    meaning = re.sub(r"^Ours\b", "Added by kraft-node", key.doc)
+    origin = "not in Kafka" if key.doc.startswith("Ours") else ""
+    facts = " · ".join(filter(None, (key.type.name.lower(), str(key.limits), *where, origin)))
+    meaning = key.doc.removeprefix("Ours. ").replace("Ours, ", "Added ")
     return f"`{key.name}`", shown, f"{meaning}<br><small>{facts}</small>"
 
 
