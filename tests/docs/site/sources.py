@@ -14,6 +14,7 @@ _LONGEST_UNBROKEN_CODE = 24
 _LANGUAGES = {".py": "python", ".yml": "yaml", ".yaml": "yaml", ".service": "ini"}
 _DATA_SUFFIXES = {".json", ".ipynb"}
 """Files that are offered for download, and not shown."""
+_NOT_SEARCHED = "---\nsearch:\n  exclude: true\n---"
 
 
 def gather(page: Path, destination: Path) -> None:
@@ -43,6 +44,8 @@ def gather(page: Path, destination: Path) -> None:
 
     text = _FILE_NAME_AS_LABEL.sub(titled, page.read_text(encoding="utf-8"))
     text = _RELATIVE_LINK.sub(follow, text)
+    if page.name == "CHANGELOG.md":  # its long lists have the words of almost any question
+        text = f"{_NOT_SEARCHED}\n\n{text}"
     copy.write_text(without_github_escapes(text), encoding="utf-8")
 
 
@@ -84,7 +87,7 @@ def _gather_folder(folder: Path, destination: Path) -> None:
         gather(folder / "README.md", destination)
         return
     name = folder.relative_to(ROOT)
-    blocks = ["---\nsearch:\n  exclude: true\n---", f"# {name}"]
+    blocks = [_NOT_SEARCHED, f"# {name}"]
     for file in sorted(path for path in folder.iterdir() if path.is_file()):
         gather(file, destination)
         blocks.append(f"## `{file.name}`")
