@@ -102,7 +102,7 @@ def _waiting(session: Invocation, label: str, patience: float, total: int | None
         session.warn(*(problem for problem in problems if problem not in said))
         if problems and not said and patience:
             limit = format_duration(round(patience * 1000))
-            session.warn(f"if that delays the command, it waits up to {limit} (--wait)")
+            session.warn(f"this command goes on, and waits up to {limit} if it must (--wait)")
         said.update(problems)
         bar.update(size)
 
