@@ -47,6 +47,7 @@ def test_a_negative_hash_counts_by_its_absolute_value() -> None:
         lambda name: decode_key(encode_group_key(name)),
     ],
 )
+@pytest.mark.long
 def test_long_names_are_not_remembered(look: Callable[[str], object]) -> None:
     count, length = 25, 20_000
     tracemalloc.start()

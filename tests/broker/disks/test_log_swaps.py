@@ -108,6 +108,7 @@ async def test_appends_go_on_and_only_their_commit_waits() -> None:
 
 
 @pytest.mark.parametrize("forgetful", [None, FIRST, SECOND])
+@pytest.mark.long
 async def test_a_stop_at_any_point_loses_no_acknowledged_record(forgetful: str | None) -> None:
     """A kill loses no record at all. A power loss spares the records that are synced and committed."""
     for operations in itertools.count():

@@ -126,6 +126,7 @@ async def test_no_pass_visits_every_item(
     ("key", "path"),
     [(ApiKey.ELECT_LEADERS, "topic_partitions.partitions"), (ApiKey.CREATE_PARTITIONS, "topics.assignments")],
 )
+@pytest.mark.long
 async def test_forwarded_commands_are_coded_in_steps(
     port: int, monkeypatch: pytest.MonkeyPatch, key: ApiKey, path: str
 ) -> None:
