@@ -4,6 +4,6 @@ import math
 import os
 
 
-def histories(full_count: int) -> int:
+def histories(full_count: int, at_least: int = 1) -> int:
     """This run's share of a search's histories."""
-    return math.ceil(full_count * int(os.environ.get("HISTORY_PERCENT", "100")) / 100)
+    return max(at_least, math.ceil(full_count * int(os.environ.get("HISTORY_PERCENT", "100")) / 100))

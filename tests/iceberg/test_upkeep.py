@@ -92,7 +92,7 @@ class Scene:
 
 @pytest.mark.long
 async def test_ten_thousand_commits_leave_a_bounded_number_of_files_and_snapshots():
-    scene, commits, most_files = Scene(), histories(10_000), 0
+    scene, commits, most_files = Scene(), histories(10_000, at_least=500), 0
     for number in range(commits):
         await scene.commit((None, f"{number:05}"))
         most_files = max(most_files, len(scene.files))

@@ -12,6 +12,7 @@ from logstore.remote.upload import merging, packing
 from tests.bucket.restore.scripts import create
 from tests.bucket.rounds.scripts import forked, points
 from tests.bucket.upkeep.test_forgetting import send
+from tests.history_chunks import histories
 
 pytestmark = pytest.mark.cluster
 
@@ -28,7 +29,9 @@ def ratio(cluster):
     return sum(map(len, cluster.store.objects.values())) / sum(map(len, needed))
 
 
-@pytest.mark.parametrize("retention_times", [4, pytest.param(100, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "retention_times", [4, pytest.param(histories(100, at_least=20), marks=pytest.mark.long)]
+)
 @forked
 def test_the_bucket_is_at_most_twice_the_data_that_its_points_need(retention_times):
     retention_ms = str(round(INTERVAL * ROUNDS_PER_RETENTION * 1000))

@@ -10,6 +10,7 @@ import pytest
 
 import kraft
 from kraft.testing import ALL_FAULTS, Simulation, simulated
+from tests.history_chunks import histories
 
 pytestmark = pytest.mark.cluster
 
@@ -157,15 +158,15 @@ async def delays(sim: Simulation, orders: kraft.Topic, output: kraft.Topic) -> N
     assert by_key(await sim.values(orders)) == by_key(NUMBERS)
 
 
-@pytest.mark.parametrize("histories", [1, pytest.param(12, marks=pytest.mark.long)])
+@pytest.mark.parametrize("count", [1, pytest.param(histories(12, at_least=4), marks=pytest.mark.long)])
 @pytest.mark.parametrize(
     "scenario", [processing, transactions, dead_letters, process_handlers, replays, delays]
 )
-def test_nothing_is_lost_doubled_or_early(scenario, histories: int) -> None:
+def test_nothing_is_lost_doubled_or_early(scenario, count: int) -> None:
     # A relay whose own clock jumps ahead cannot know that a record is early.
     faults = ALL_FAULTS - {"service-clock"} if scenario is delays else ALL_FAULTS
 
-    @simulated(histories=histories, faults=faults)
+    @simulated(histories=count, faults=faults)
     async def history(sim: Simulation) -> None:
         async with kraft.connect("localhost:9092") as k:
             topics = k.topic("orders", value=int), k.topic("output", value=int)

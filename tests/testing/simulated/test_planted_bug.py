@@ -6,6 +6,7 @@ import pytest
 
 import kraft
 from kraft.testing import Simulation, SimulationError, simulated
+from tests.history_chunks import histories
 
 pytestmark = pytest.mark.cluster
 
@@ -81,6 +82,6 @@ def test_a_commit_that_passes_waiting_records_is_found_early() -> None:
         simulated(histories=30)(each_order_is_billed_once)(unacknowledged_output, may_double=True)
 
 
-@pytest.mark.parametrize("histories", [2, pytest.param(50, marks=pytest.mark.long)])
-def test_the_correct_service_passes(histories: int) -> None:
-    simulated(histories=histories)(each_order_is_billed_once)(transactional)
+@pytest.mark.parametrize("count", [2, pytest.param(histories(50, at_least=10), marks=pytest.mark.long)])
+def test_the_correct_service_passes(count: int) -> None:
+    simulated(histories=count)(each_order_is_billed_once)(transactional)
