@@ -28,7 +28,7 @@ unexport PYTHONDONTWRITEBYTECODE
 	test test-without-lint test-full test-long test-simulations test-long-runs test-properties test-tools \
 	test-lowest test-pythons test-bytecode test-django test-celery compiled test-compiled \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest \
-	prepare-windows test-windows lint-platforms
+	prepare-apache prepare-builds prepare-windows test-windows lint-platforms
 
 $(RUNTIME): pyproject.toml kraft/version.py $(LOCK)
 	$(PYTHON) -m venv $(VENV)
@@ -57,9 +57,15 @@ $(VENV)/.compiled-test: $(WITH)test
 tools: $(WITH)dev $(VENV)/kafka-python-2
 
 # Installs and downloads for the later targets of CI, which does them while other tests run.
+# The downloads mostly wait, so they run beside the builds.
 prepare: $(WITH)test-apache
-	$(MAKE) $(LOWEST_VENV)/.installed-test-lowest $(LOWEST)
+	$(MAKE) -j2 prepare-apache prepare-builds
+
+prepare-apache: $(WITH)test-apache
 	$(BIN)/python -m tests.sdk.servers.downloads
+
+prepare-builds:
+	$(MAKE) $(LOWEST_VENV)/.installed-test-lowest $(LOWEST)
 	$(MAKE) compiled
 	$(MAKE) prepare-windows
 
