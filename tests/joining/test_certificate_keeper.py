@@ -381,7 +381,6 @@ def company_authority(
     return CertifiedKey(certificate, key, above.chain if above else ())
 
 
-@pytest.mark.long
 async def test_a_cluster_moves_between_intermediates_of_the_operators_root(tmp_path: Path) -> None:
     cluster, root, file = Cluster(tmp_path), company_authority("root"), tmp_path / "own.pem"
     for name in ("first", "second"):
