@@ -11,7 +11,12 @@ LOCK := requirements.lock
 LOWEST_LOCK := requirements-lowest.lock
 LOWEST_VENV := .venv-lowest
 LOWEST := VENV=$(LOWEST_VENV) LOCK=$(LOWEST_LOCK)
+# UV=uv installs with that program, which is faster than pip but does not read pip's configuration.
+ifdef UV
+PIP := $(UV) pip install --quiet --python $(BIN)/python
+else
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
+endif
 INSTALL := $(PIP) --constraint $(LOCK)
 
 # Many tests wait for processes, so one worker more than cores keeps the cores busy.
@@ -31,7 +36,7 @@ unexport PYTHONDONTWRITEBYTECODE
 	prepare-apache prepare-builds prepare-windows test-windows lint-platforms
 
 $(RUNTIME): pyproject.toml kraft/version.py $(LOCK)
-	$(PYTHON) -m venv $(VENV)
+	$(PYTHON) -m venv $(if $(UV),--without-pip) $(VENV)
 	$(INSTALL) --upgrade pip
 	$(INSTALL) --group build
 	$(INSTALL) --no-compile --no-build-isolation --editable ".[uvloop]"
@@ -48,9 +53,9 @@ $(VENV)/kafka-python-2: $(RUNTIME)
 
 # A collection compiles the tests and what they import. Otherwise each worker would compile the same modules.
 # The run itself reports an error of the collection.
-$(VENV)/.compiled-test: $(WITH)test
+$(VENV)/.compiled-test $(VENV)/.compiled-test-full: $(VENV)/.compiled-%: $(WITH)%
 	$(BIN)/python -m compileall -q -j0 $(SOURCES)
-	$(PYTEST) --target=test --collect-only -q >/dev/null || true
+	$(PYTEST) --target=$* --collect-only -q >/dev/null || true
 	touch $@
 
 # Everything that any target needs from PyPI.
@@ -74,8 +79,11 @@ prepare-builds:
 RESOLVE := $(BIN)/python -m uv pip compile pyproject.toml --quiet --upgrade --universal --python-version 3.11 \
 	--all-extras --no-emit-index-url --no-emit-find-links --no-annotate --custom-compile-command "make lock"
 
-lock: $(RUNTIME)
-	$(PIP) uv
+$(BIN)/uv: $(RUNTIME)
+	$(PIP) uv==0.14.0
+	touch $@
+
+lock: $(BIN)/uv
 	$(RESOLVE) --group dev --output-file $(LOCK)
 	$(RESOLVE) --resolution lowest-direct --no-deps --output-file $(VENV)/lowest.txt
 	$(RESOLVE) --group dev --constraints $(VENV)/lowest.txt --output-file $(LOWEST_LOCK)
@@ -102,14 +110,14 @@ lint-platforms: $(WITH)lint
 lint-console: $(WITH)test-tools
 	$(BIN)/python -m tests.admin.console.lint $(filter --write,$(ARGS))
 
-test: $(VENV)/.compiled-test
+test: $(WITH)test $(WITH)lint
 	$(MAKE) -j2 lint test-without-lint
 
 # The profile `quick` tries a fifth of the examples. CI sets HYPOTHESIS_PROFILE=suite, which tries them all.
 test-without-lint: $(VENV)/.compiled-test
 	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),quick) $(PYTEST) --target=test -n $(BUSY_WORKERS) --dist=loadfile $(ARGS)
 
-test-full: $(WITH)test-full $(VENV)/kafka-python-2 bytecode
+test-full: $(VENV)/.compiled-test-full $(VENV)/kafka-python-2 bytecode
 	$(PYTEST) --target=test-full -n $(BUSY_WORKERS) $(ARGS)
 
 # The long tests, and the properties of `make test` again, with random examples and in a random order.
@@ -131,7 +139,7 @@ test-simulations: $(WITH)test-long bytecode
 	$(PYTEST) --target=test-long -n auto -o faulthandler_timeout=3000 $(SIMULATIONS)
 
 test-long-runs: $(WITH)test-long bytecode
-	$(PYTEST) --target=test-long -n auto $(addprefix --ignore=,$(SIMULATIONS))
+	$(PYTEST) --target=test-long -n $(BUSY_WORKERS) $(addprefix --ignore=,$(SIMULATIONS))
 
 # The console in a browser, the metrics in Prometheus, `kraft top` in a terminal, and buckets on real servers.
 test-tools: lint-console bytecode
