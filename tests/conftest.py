@@ -5,6 +5,9 @@ from __future__ import annotations
 import gc
 import os
 import random
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -59,6 +62,26 @@ def no_walk_through_earlier_modules() -> None:
     """Spare a module's garbage collections the objects that earlier modules keep."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.fixture(autouse=True, scope="module")
+def folders_to_delete(request: pytest.FixtureRequest) -> Iterator[list[Path]]:
+    """Delete the tests' folders after the module's other fixtures have ended, unless a test has failed.
+
+    By default, pytest ends a later run by deleting them, which leaves the cores idle for a minute on a slow
+    disk. Its `tmp_path_retention_policy` would delete a folder while a fixture's node still runs there.
+    """
+    folders: list[Path] = []
+    yield folders
+    if not request.session.testsfailed:
+        for folder in folders:
+            shutil.rmtree(folder, ignore_errors=True)
+
+
+@pytest.fixture
+def tmp_path(tmp_path: Path, folders_to_delete: list[Path]) -> Path:
+    folders_to_delete.append(tmp_path)
+    return tmp_path
 
 
 @pytest.fixture(scope="session")
