@@ -53,7 +53,7 @@ $(VENV)/kafka-python-2: $(RUNTIME)
 
 # A collection compiles the tests and what they import. Otherwise each worker would compile the same modules.
 # The run itself reports an error of the collection.
-$(VENV)/.compiled-test $(VENV)/.compiled-test-full: $(VENV)/.compiled-%: $(WITH)%
+$(addprefix $(VENV)/.compiled-,test test-full test-long): $(VENV)/.compiled-%: $(WITH)%
 	$(BIN)/python -m compileall -q -j0 $(SOURCES)
 	$(PYTEST) --target=$* --collect-only -q >/dev/null || true
 	touch $@
@@ -138,7 +138,7 @@ SIMULATIONS := tests/chaos tests/quorum
 test-simulations: $(WITH)test-long bytecode
 	$(PYTEST) --target=test-long -n auto -o faulthandler_timeout=3000 $(SIMULATIONS)
 
-test-long-runs: $(WITH)test-long bytecode
+test-long-runs: $(VENV)/.compiled-test-long bytecode
 	$(PYTEST) --target=test-long -n $(BUSY_WORKERS) $(addprefix --ignore=,$(SIMULATIONS))
 
 # The console in a browser, the metrics in Prometheus, `kraft top` in a terminal, and buckets on real servers.
