@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import math
 from typing import NamedTuple
 
 import pytest
 
 from chaos.simulation.layers import run_seeds
+from tests.example_counts import stride
 from tests.history_chunks import histories
 
 pytestmark = pytest.mark.cluster
@@ -36,10 +38,10 @@ COUNTS = {
 
 
 def chunks() -> list:
-    """Each seed is in one chunk. The long tests go on where `make test` ends."""
+    """The long tests go on where `make test` ends. The profile `quick` runs a fifth of the first chunk."""
     found = []
     for layer, (quick, full, chunk) in COUNTS.items():
-        found.append(pytest.param(layer, 0, quick, marks=pytest.mark.quick))
+        found.append(pytest.param(layer, 0, math.ceil(quick / stride()), marks=pytest.mark.quick))
         end = quick + histories(full)
         found += [
             pytest.param(layer, first, min(chunk, end - first), marks=pytest.mark.long)

@@ -101,7 +101,7 @@ def test_only_the_doors_ask_what_the_system_has() -> None:
     probes = [
         f"{name}:{node.lineno}"
         for name, path in sources(*PACKAGES)
-        if not name.startswith(DOORS)
+        if not name.startswith(DOORS) and re.search("hasattr|getattr", path.read_text(encoding="utf-8"))
         for node in nodes(parsed(path))
         if is_probe_of_the_system(node)
     ]
