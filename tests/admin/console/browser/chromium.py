@@ -26,7 +26,9 @@ FLAGS = (
 
 
 def find_chromium() -> str:
-    found = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
+    """Prefer the headless shell, as Playwright does: the shell starts faster than the whole browser."""
+    programs = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")
+    found = next(filter(None, map(shutil.which, programs)), None)
     assert found, "Chromium is not on PATH. Install the package `chromium`."
     return found
 
