@@ -46,7 +46,7 @@ LINKS: Final = (
         ConfigType.BOOLEAN,
         False,
         "Ours. Whether a node of a `--secure` cluster adds `User:admin` to a given `super.users`, and SCRAM "
-        "to a given `sasl.enabled.mechanisms`. The default is true in a cluster founded before 0.6.0.",
+        "to a given `sasl.enabled.mechanisms`. For the default after an upgrade, see docs/upgrades.md.",
     ),
     node_setting(
         "config.providers",
