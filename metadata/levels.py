@@ -53,6 +53,8 @@ class Level(IntEnum):
     """Backups that check themselves, keep named points and forget on time."""
     ICEBERG = 13
     """Topics as Iceberg tables."""
+    RECORDED_DELETIONS = 14
+    """Deletions that need a recorded decision, durable erasures, and bucket moves that can be cancelled."""
 
 
 NEWEST_LEVEL: Final = max(Level).value
@@ -71,6 +73,7 @@ FIRST_RELEASES: Final[Mapping[int, str]] = MappingProxyType(
         Level.BUCKET: "0.10.0",
         Level.CHECKED_BACKUPS: "0.11.0",
         Level.ICEBERG: "0.12.0",
+        Level.RECORDED_DELETIONS: "0.13.0",
     }
 )
 """The first release of kraft-node for each level."""
