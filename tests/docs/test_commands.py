@@ -79,7 +79,7 @@ class Machine:
     def _local_copy(self, path: Path) -> str:
         """Write the file as the page shows it, with this test's addresses and paths."""
         block = self._page.read_text(encoding="utf-8").partition(f"`{path}`")[2].split("\n\n")[1]
-        shown = dict(line.split("=", 1) for line in block.split())
+        shown = dict(line.split("=", 1) for line in block.split() if not line.startswith("```"))
         node, listener = f"127.0.0.1:{reserve_port()}", f"PLAINTEXT://127.0.0.1:{reserve_port()}"
         own = {
             "controller.quorum.voters": f"101@{self._controller}",

@@ -89,6 +89,17 @@ def test_each_page_that_a_message_or_a_comment_names_has_that_heading() -> None:
     assert broken == []
 
 
+def test_each_alert_has_the_form_that_github_renders() -> None:
+    """The site also accepts titles, other kinds and alerts inside lists, which GitHub shows as plain text."""
+    malformed = [
+        f"{page.name}: {line}"
+        for page in PAGES
+        for line in re.findall(r"^ *> *\[!.*", text_of(page), re.MULTILINE)
+        if line not in ("> [!WARNING]", "> [!NOTE]", "> [!TIP]")
+    ]
+    assert malformed == []
+
+
 def test_the_index_leads_to_each_page() -> None:
     index = DOCS / "README.md"
     assert {*PAGES} - {index} - {target for target, _ in links_of(index)} == set()

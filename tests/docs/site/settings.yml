@@ -18,3 +18,4 @@ markdown_extensions:
       slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}  # the anchors of GitHub
   - pymdownx.highlight: {pygments_lang_class: true}
   - pymdownx.superfences
+  - pymdownx.quotes: {callouts: true}  # GitHub's alerts, such as `> [!WARNING]`
