@@ -14,6 +14,7 @@ from obstore.exceptions import BaseError
 from obstore.store import AzureStore, GCSStore, S3Store
 
 from kafkawire.aliases import Buffer
+from kraft.server.object_store.cloud_credentials import without_other_logins
 from kraft.server.object_store.cloud_errors import CloudFailure
 from kraft.server.object_store.cloud_options import cloud_options
 from kraft.server.object_store.cloud_threads import start_threads
@@ -51,19 +52,20 @@ class CloudStore:
                 f"cannot open {url}: this process was forked after its parent had used a bucket"
             )
         try:
-            options = cloud_options(url.scheme, settings, os.environ)
+            options = cloud_options(url, settings, os.environ)
         except ValueError as error:
             raise BucketError(f"cannot open {url}: {error}") from None
         self._endpoint = options.endpoint
         self._sends_digest = options.sends_digest
         try:
-            self._store: S3Store | GCSStore | AzureStore = _STORES[url.scheme](
-                url.bucket,
-                prefix=url.prefix or None,
-                config=options.store,
-                client_options=options.client,
-                retry_config=_RETRIES,
-            )
+            with without_other_logins(url.scheme, options.store):
+                self._store: S3Store | GCSStore | AzureStore = _STORES[url.scheme](
+                    url.bucket,
+                    prefix=url.prefix or None,
+                    config=options.store,
+                    client_options=options.client,
+                    retry_config=_RETRIES,
+                )
         except (BaseError, OSError, ValueError) as error:
             reason = str(error)
             for value in (*options.store.values(), *options.client.values()):
