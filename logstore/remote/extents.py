@@ -33,6 +33,10 @@ class DamagedObjectError(BucketError):
     """An object is too short, or differs from its checksum."""
 
 
+class UnreadableObjectError(DamagedObjectError):
+    """The store refuses to return an object, and waiting will not help: it is archived, for example."""
+
+
 class Extent(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """`size` bytes at `position` of an object, and their CRC-32C."""
 

@@ -20,7 +20,7 @@ from kraft.server.object_store.cloud_options import cloud_options
 from kraft.server.object_store.cloud_threads import start_threads
 from kraft.server.object_store.confirming import Receipt, WrongDigestError, put_confirmed
 from kraft.server.object_store.store import StoredObject, check_name
-from logstore.remote.extents import BucketError, MissingObjectError, StoreFullError
+from logstore.remote.extents import BucketError, MissingObjectError, StoreFullError, UnreadableObjectError
 from metadata.configs.store_urls import StoreUrl
 
 T = TypeVar("T")
@@ -130,5 +130,7 @@ class CloudStore:
             raise WrongDigestError(f"cannot {verb} {self.url}: the request has changed on its way")
         if failure.is_full:
             raise StoreFullError(f"cannot {verb} {self.url}: {failure.cause(self._endpoint)}")
+        if verb == "read" and failure.is_lasting_refusal:
+            raise UnreadableObjectError(f"cannot read {name} in {self.url}: {failure.cause(self._endpoint)}")
         kind = _PastEndError if failure.is_past_end else BucketError
         raise kind(f"cannot {verb} {self.url}: {failure.cause(self._endpoint)}")

@@ -12,7 +12,7 @@ _FULL: Final = "QuotaExceeded|StorageFull|507"
 _NO_BUCKET: Final = "NoSuchBucket|ContainerNotFound"
 _WRONG_DIGEST: Final = "BadDigest|InvalidDigest|SHA256Mismatch|ChecksumMismatch"
 
-_REFUSALS: Final = (
+_STORE_FAILURES: Final = (
     (_NO_BUCKET, "the bucket does not exist. Create it, or correct the URL"),
     (
         "InvalidAccessKeyId|SignatureDoesNotMatch|AuthenticationFailed|InvalidToken|ExpiredToken|401",
@@ -21,10 +21,16 @@ _REFUSALS: Final = (
     ("RequestTimeTooSkewed", "this machine's clock is wrong"),
     ("AuthorizationHeaderMalformed|PermanentRedirect", f"the region is wrong. Set {STORE_REGION}"),
     (_FULL, "the store is full"),
-    ("InvalidObjectState|BlobArchived", "the object is archived. Remove the bucket's lifecycle rule"),
-    ("AccessDenied|403", "the credentials have no permission for that"),
-    ("SlowDown|ServerBusy|429", "the store throttles requests"),
+    ("SlowDown|ServerBusy|Throttl|LimitExceeded|429", "the store throttles requests"),
+    ("RequestTimeout|408", "the request has timed out"),
     (r"^5\d\d", "the store is out of service"),
+)
+"""The responses that say nothing about the requested object."""
+_REFUSALS: Final = (
+    *_STORE_FAILURES,
+    ("InvalidObjectState|BlobArchived", "the object is archived. Remove the bucket's lifecycle rule"),
+    ("KMS|Kms|KeyVault", "the store cannot use its encryption key. Enable the key, and grant its use"),
+    ("AccessDenied|403", "the credentials have no permission for that"),
     ("", "the store refuses the request"),
 )
 """Patterns for a response's status and code. The first match counts."""
@@ -51,13 +57,20 @@ class CloudFailure(NamedTuple):
         """Read an error's text."""
         text = "timed out" if isinstance(error, TimeoutError) else str(error)
         status = re.search(r"status(?: code)?: (\d{3})", text)
-        code = re.search(r"(?:<Code>|\(code: )(\w{1,60})", text)
+        code = re.search(r"(?:<Code>|\(code: )([\w.]{1,60})", text)
         return cls(int(status[1]) if status else 0, code[1] if code else "", text)
 
     @property
     def is_missing_object(self) -> bool:
         lacks_something_else = re.search(_NO_BUCKET, self.code) or _TOKEN_REQUEST.search(self.text)
         return self.status == 404 and not lacks_something_else
+
+    @property
+    def is_lasting_refusal(self) -> bool:
+        """Whether the store itself works, and would refuse the same request again. Unknown codes count."""
+        if not 400 <= self.status < 500 or self.is_past_end or _TOKEN_REQUEST.search(self.text):
+            return False
+        return not any(re.search(pattern, f"{self.status} {self.code}") for pattern, _ in _STORE_FAILURES)
 
     @property
     def is_full(self) -> bool:

@@ -17,7 +17,7 @@ from kafkawire.aliases import Buffer
 from kraft.server.object_store.store import StoredObject, check_name
 from kraft.server.object_store.threads import in_own_thread
 from kraft.system import files
-from logstore.remote.extents import BucketError, MissingObjectError, StoreFullError
+from logstore.remote.extents import BucketError, MissingObjectError, StoreFullError, UnreadableObjectError
 from replication.backups.names import OWNERS
 
 T = TypeVar("T")
@@ -29,6 +29,7 @@ ABANDONED_AFTER: Final = 86_400
 """Seconds after which a deletion also removes the file of a put that has not ended."""
 
 _UNFINISHED: Final = ".unfinished"
+_UNREADABLE: Final = (errno.EACCES, errno.EPERM, errno.EIO, errno.EISDIR, errno.EBADMSG)
 _COMPARED_BYTES: Final = 1 << 20
 
 
@@ -127,6 +128,11 @@ class DirectoryStore:
         except FileNotFoundError:
             self._check_mounted()
             raise MissingObjectError(f"{name} is missing in {self.url}") from None
+        except OSError as error:
+            if error.errno not in _UNREADABLE:
+                raise
+            self._check_mounted()
+            raise UnreadableObjectError(f"cannot read {name} in {self.url}: {_cause(error)}") from None
 
     def _walk(self, folder: str) -> Generator[StoredObject, None, None]:
         try:

@@ -25,7 +25,10 @@ class ObjectStore(Protocol):
         """Store an object durably, and confirm its bytes. A failed put may take effect, now or later."""
 
     async def get(self, name: str, position: int = 0, size: int | None = None) -> Buffer:
-        """An object or a range, which is short or empty past the object's end. Raises MissingObjectError."""
+        """An object or a range, which is short or empty past the object's end.
+
+        Raises MissingObjectError, or UnreadableObjectError if the store refuses to return the object.
+        """
 
     def list(self, folder: str) -> AsyncIterator[StoredObject]:
         """The objects below `folder`, in any order."""

@@ -1,7 +1,7 @@
 """Reads all that a catalog reaches, in steps, and checks checksums and offsets.
 
-A step keeps no state, so each step may run in another process. A store that fails is no damage: the step
-raises BucketError.
+A step keeps no state, so each step may run in another process. An object that the store refuses to return
+is damage. An outage of the store is not: the step then raises BucketError.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ from kraft.server.object_store import cloud
 from kraft.server.object_store.cloud_options import cloud_options
 from kraft.server.object_store.cloud_threads import THREADS
 from kraft.server.object_store.opening import open_store
-from logstore.remote.extents import BucketError, MissingObjectError
+from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
 from metadata.configs.bucket_keys import ACCESS_KEY, ACCESS_SECRET, STORE_ENDPOINT, STORE_OPTIONS
 from metadata.configs.store_urls import StoreUrl
 from tests.waiting import PATIENCE, until
@@ -86,6 +86,29 @@ async def test_each_failure_gets_one_line(proxy, scheme):
     proxy.fault = Refusing(404, "NoSuchKey")
     with pytest.raises(MissingObjectError):
         await store.get("data/a")
+
+
+@pytest.mark.parametrize("scheme", LOGINS)
+async def test_a_refused_read_is_damage_unless_it_is_temporary_or_about_the_whole_store(proxy, scheme):
+    store = await store_at(proxy.endpoint, scheme)
+    for fault, is_damage in {
+        Refusing(403, "InvalidObjectState"): True,
+        Refusing(409, "BlobArchived"): True,
+        Refusing(400, "KMS.DisabledException"): True,
+        Refusing(403, "AccessDenied"): True,
+        Refusing(451, "NeverHeardOf"): True,
+        Refusing(400, "KMS.ThrottlingException"): False,
+        Refusing(400, "RequestTimeout"): False,
+        Refusing(400, "ExpiredToken"): False,
+        Refusing(403, "RequestTimeTooSkewed"): False,
+        Refusing(404, "NoSuchBucket"): False,
+        Refusing(429, ""): False,
+        Refusing(500, "KMS.InternalException"): False,
+        Away(): False,
+    }.items():
+        proxy.fault = fault
+        failures = await asyncio.gather(store.get("data/a"), store.delete(["data/a"]), return_exceptions=True)
+        assert [isinstance(error, DamagedObjectError) for error in failures] == [is_damage, False], fault
 
 
 @pytest.mark.parametrize("endpoint", ["https://s3.example.com:9000", "https://logs.s3.example.com:9000"])

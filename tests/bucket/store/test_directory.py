@@ -11,7 +11,7 @@ import pytest
 
 from kraft.server.object_store import directory
 from kraft.server.object_store.opening import open_store
-from logstore.remote.extents import BucketError
+from logstore.remote.extents import BucketError, UnreadableObjectError
 from tests.waiting import PATIENCE, until
 
 
@@ -42,6 +42,20 @@ async def test_a_failed_put_names_its_cause_and_leaves_no_file(store, tmp_path, 
     with pytest.raises(BucketError, match=f"^cannot write to file://.*{words}$"):
         await store.put("data/b", b"x")
     assert [entry.name for entry in tmp_path.rglob("*") if entry.is_file()] == ["a"]
+
+
+@pytest.mark.parametrize(
+    ("number", "is_damage"), [(errno.EACCES, True), (errno.EIO, True), (errno.EMFILE, False)]
+)
+async def test_a_file_that_cannot_be_read_counts_as_damaged(store, monkeypatch, number, is_damage):
+    def fail(*_):
+        raise OSError(number, os.strerror(number))
+
+    await store.put("data/a", b"x")
+    monkeypatch.setattr(directory, "open", fail, raising=False)
+    with pytest.raises(BucketError) as caught:
+        await store.get("data/a")
+    assert isinstance(caught.value, UnreadableObjectError) == is_damage
 
 
 async def test_an_unmounted_volume_is_neither_filled_nor_taken_for_empty(store, tmp_path):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Mapping
 from hashlib import blake2b
 from itertools import count
@@ -22,13 +23,21 @@ from kraft.server.object_store.opening import parse_url
 from kraft.server.object_store.owners import MissingMarkerError, owner_name
 from kraft.server.object_store.reading import finish_reading, read_extent
 from kraft.server.object_store.store import ObjectStore, OpenStore
-from logstore.remote.extents import BucketError, DamagedObjectError, Extent, MissingObjectError, Reading
+from logstore.remote.extents import (
+    BucketError,
+    DamagedObjectError,
+    Extent,
+    MissingObjectError,
+    Reading,
+    UnreadableObjectError,
+)
 from logstore.remote.remote_log import RemoteLog
 from metadata.bucket_damage import bucket_wide_damage
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION, SECRETS_KEY, STORE_URL
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.backups.catalog import Catalog
 from replication.backups.expiry import upkeep_period_ms
+from replication.backups.names import data_name
 from replication.backups.rounds import is_coordinator
 from replication.partition import LocalReplica
 
@@ -165,6 +174,28 @@ class BucketAccess(Part):
             if suspects_bad_object:
                 self.damage.suspect(extent.object_name)
             raise
+
+    async def check_replaceable(self, name: str) -> None:
+        """Raise UnreadableObjectError if the store refuses to return an object, and a new object too.
+
+        A new upload repairs an object that is archived, or whose encryption key is disabled. But if the
+        permission to read is gone, the copy would be unreadable as well, and each round would upload again.
+        """
+        store = await self.store()
+        try:
+            await store.get(name, 0, 1)
+        except MissingObjectError:
+            return
+        except UnreadableObjectError as refusal:
+            probe = data_name(self.image.bucket.next_number, self.token())
+            await store.put(probe, b"probe")
+            try:
+                await store.get(probe)
+            except UnreadableObjectError:
+                raise refusal from None
+            finally:
+                with contextlib.suppress(BucketError):  # the object then expires
+                    await store.delete([probe])
 
     async def read_producer_layers(self, remote: RemoteLog, topic_id: bytes) -> list[bytes]:
         """The verified layers of the producers' state of a remote log, for `merge_layers`."""

@@ -33,7 +33,7 @@ from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.part import Part, Stage
 from kraft.server.object_store.verification import Fault
 from kraft.server.stepping.backoff import Backoff
-from logstore.remote.extents import BucketError
+from logstore.remote.extents import BucketError, UnreadableObjectError
 from logstore.remote.remote_log import RemoteLog
 from metadata import bucket_damage
 from metadata.bucket_damage import ALL_TOPICS, with_findings
@@ -165,14 +165,21 @@ class Mender(Part):
         leader = replica if replica is not None and isinstance(replica.role, LeaderRole) else None
         local_start = 0 if leader is None else _offloaded_end(leader)
         faults = await self._faults(key, remote, entries, local_start)
-        repairable = [fault.start_offset for fault in faults if fault.start_offset >= local_start]
-        if leader is not None and repairable:
-            access.damaged[key] = min(repairable)
+        repairable = [fault for fault in faults if fault.start_offset >= local_start]
+        if leader is not None and repairable and await self._would_upload_help(min(repairable)):
+            access.damaged[key] = min(repairable).start_offset
         else:
             access.damaged.pop(key, None)
         if not faults and catalog is not None and not catalog.name.is_whole:
             return [replace(entries[0], start_offset=0, end_offset=0, reason=AWAITS_RESTORE_POINT)]
         return [BucketDamage(entries[0].topic_id, key[1], *fault, local_start) for fault in faults]
+
+    async def _would_upload_help(self, fault: Fault) -> bool:
+        try:
+            await self._access.check_replaceable(fault.object_name)
+        except BucketError as error:  # the upload reports any other failure
+            return not isinstance(error, UnreadableObjectError)
+        return True
 
     async def _faults(
         self, key: TopicIdPartition, remote: RemoteLog, entries: Sequence[BucketDamage], local_start: int

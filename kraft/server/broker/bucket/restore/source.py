@@ -16,7 +16,14 @@ from kafkawire.records import headers, records
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.object_store.reading import read_catalog, read_extent
 from kraft.server.object_store.secrets import metadata_of
-from logstore.remote.extents import BucketError, DamagedObjectError, Extent, MissingObjectError, read_with
+from logstore.remote.extents import (
+    BucketError,
+    DamagedObjectError,
+    Extent,
+    MissingObjectError,
+    UnreadableObjectError,
+    read_with,
+)
 from logstore.remote.spans import Span, children
 from metadata.image import TRANSACTION_STATE
 from replication.backups.catalog import Catalog
@@ -70,10 +77,19 @@ class RestoreSource:
         """The verified bytes of an extent."""
         try:
             return await read_extent([await self._access.open(url) for url in self._urls], extent)
-        except (DamagedObjectError, MissingObjectError):
-            if skips:
-                return None
-            raise
+        except (DamagedObjectError, MissingObjectError) as error:
+            if not skips:
+                raise
+            if isinstance(error, UnreadableObjectError):
+                await self._check_readable()
+            return None
+
+    async def _check_readable(self) -> None:
+        """Raise BucketError if the store refuses the catalog too. Otherwise all records would be skipped."""
+        try:
+            await (await self._access.open(self._urls[0])).get(self._name, 0, 1)
+        except UnreadableObjectError as error:
+            raise BucketError(str(error)) from None
 
     async def segments(
         self, spans: Sequence[Span], offset: int, *, skips: bool

@@ -29,6 +29,7 @@ async def is_lost(access: BucketAccess, catalog: str) -> bool:
         await read_catalog(await access.store(), catalog)
     except (MissingObjectError, DamagedObjectError):
         await access.check_marker()
+        await access.check_replaceable(catalog)
         return True
     return False
 
