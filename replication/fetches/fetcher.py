@@ -27,6 +27,7 @@ from replication.fetches.fetch_messages import (
     ReplicaFetchReply,
     StreamFetch,
 )
+from replication.fetches.slow_logs import SlowLogs
 from replication.fetches.throttles import ByteBudget
 from replication.follower import FollowerRole
 from replication.full_replicas import find_full_disk_hold
@@ -45,6 +46,11 @@ COMPARED_PER_READ = 32
 BATCHES_PER_STEP = 500
 _BYTES_FOR_ONE_STEP = BATCHES_PER_STEP * BATCH_OVERHEAD
 """So many bytes hold at most BATCHES_PER_STEP batches, however small the batches are."""
+_BATCHES_PER_SLOW_WRITE = 5 * BATCHES_PER_STEP
+"""A slow log takes a reply of up to so many batches whole, since a slow piece would discard the later pieces.
+
+The pieces of a reply with more batches are usually too small for a thread, and so are written at once.
+"""
 LOCKSTEP_FOR = 2.0
 """Seconds after a throttled replica's fetch in which a stream has only one reply in flight.
 
@@ -106,6 +112,7 @@ class ReplicaFetcher:
         self._applied = 0
         """Replies since the last request."""
         self._lockstep_until = -inf
+        self._slow = SlowLogs()
         self._retry_at: dict[TopicIdPartition, float] = {}
         self._retry_after: dict[TopicIdPartition, float] = {}
         self._unsynced: dict[TopicIdPartition, None] = {}
@@ -145,6 +152,7 @@ class ReplicaFetcher:
         for waiting in (self._changed, self._to_compare, self._retry_at, self._retry_after, self._unsynced):
             waiting.pop(key, None)
         self._caught_up.discard(key)
+        self._slow.debts.pop(key, None)
         if self._asked.pop(key, None) is not None:
             self._dropped[key] = None
 
@@ -302,7 +310,7 @@ class ReplicaFetcher:
     def _ask(self, partition: LocalReplica, changed: list[FetchFrom], now: float, on_stream: bool) -> None:
         """Add a fetch from the partition's log end to `changed`.
 
-        A replica that must sync before it acknowledges, or whose disk is full, takes one reply at a time.
+        A replica takes one reply at a time if it syncs before it acknowledges, or its disk is full or slow.
         """
         role, settings = partition.role, partition.settings
         if not isinstance(role, FollowerRole):
@@ -312,7 +320,7 @@ class ReplicaFetcher:
         asked = self._asked.get(key)
         full_disk = find_full_disk_hold(partition) if partition.holds.on_appends else None
         is_full = full_disk is not None and full_disk.is_own_disk
-        takes_one_reply = settings.sync_before_acknowledging or is_full
+        takes_one_reply = settings.sync_before_acknowledging or is_full or key in self._slow.debts
         if not on_stream or takes_one_reply:
             mode = FetchMode.ONCE
         elif asked is not None and asked.streams_from(end, role.epoch):
@@ -375,6 +383,7 @@ class ReplicaFetcher:
             key = (fetched.topic_id, fetched.partition)
             asked = self._asked.get(key)
             if asked is None or asked.since > session_epoch:
+                self._slow.note_discarded(key, fetched.size)
                 continue  # the entry answers an earlier fetch offset
             if fetched.offset >= 0:
                 asked.offset = fetched.offset
@@ -392,6 +401,8 @@ class ReplicaFetcher:
         """Apply one partition's records in pieces of BATCHES_PER_STEP batches, with a step for each."""
         log = self.partitions[key].log
         size = size_of_batches(records, BATCHES_PER_STEP)
+        if key in self._slow.debts and size_of_batches(records, _BATCHES_PER_SLOW_WRITE) == len(records):
+            size = len(records)
         while size < len(records):
             end_before = log.end_offset
             queued = self._apply_one(key, asked, fetched, records[:size], now)
@@ -428,6 +439,7 @@ class ReplicaFetcher:
         if not is_still_asked or not partition.follows(self.leader_id, asked.leader_epoch):
             return
         if not queued.busy.is_over:
+            self._slow.note_slow_write(key, fetched.size)
             self._give_up(key)  # the append goes on, and `follow` is called after its end
             return
         try:
@@ -497,6 +509,8 @@ class ReplicaFetcher:
             return None
         if partition.settings.follower_throttle is not None:
             self._charge(partition, len(records), fetched.high_watermark, now)
+        if self._slow.debts:
+            self._slow.note_copied(partition.key, len(records))
         if unfinished is not None:
             return unfinished
         if len(records) and log.end_offset == end_before:
