@@ -70,6 +70,11 @@ class LogView:
         return self._content.last_written
 
     @property
+    def compacts(self) -> bool:
+        """Whether the topic's `cleanup.policy` includes compaction now."""
+        return self._content.config.compacts
+
+    @property
     def is_compacted(self) -> bool:
         """Whether compaction may have removed records of the present segments."""
         return self._content.is_compacted

@@ -50,6 +50,8 @@ class RemoteLog(msgspec.Struct, frozen=True, array_like=True, gc=False):
     began: CopyBegin = CopyBegin()
     erased_to: int = 0
     """The first span has no record below this offset, even if the span begins earlier."""
+    trails_compaction: bool = False
+    """Whether compaction was enabled since this copy began. It may then have records that the disks lack."""
 
     @property
     def producer_layers(self) -> tuple[Extent, ...]:

@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from logstore.log import Log
+from logstore.remote.upload.basis import needs_last_renewal
 from replication.holds import Hold
+from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
 SMALL_LOG: Final = 1 << 20
@@ -19,8 +21,24 @@ def uploaded_end(replica: LocalReplica) -> int:
 
 
 def offloadable_end(replica: LocalReplica) -> int:
-    """The `covered_end` of a replica's log."""
+    """The `covered_end` of a replica's log, or 0 while an offload could bring erased records back."""
+    if _awaits_renewal(replica):
+        return 0
     return covered_end(replica.log, replica.high_watermark, is_mirrored=replica.settings.takes_copies)
+
+
+def _awaits_renewal(replica: LocalReplica) -> bool:
+    """Whether the bucket may have records that compaction has removed from the disks.
+
+    A follower goes by the catalog alone. Its own cleanings may have ended at later offsets than the leader's,
+    and no renewal would ever reach those.
+    """
+    remote = replica.log.remote
+    if remote is None:
+        return False
+    if isinstance(replica.role, LeaderRole):
+        return needs_last_renewal(replica.log.view, remote)
+    return remote.trails_compaction
 
 
 def intact_end(log: Log, uploaded_end: int) -> int:

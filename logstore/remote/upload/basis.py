@@ -50,10 +50,34 @@ def needs_renewal(view: LogView, remote: RemoteLog, *, is_old: bool) -> bool:
     grown to twice the local size is renewed at once. Any other copy is renewed when it `is_old`, so that a
     removed record leaves the bucket in a bounded time, and a log is not uploaded again after each cleaning.
     """
+    if needs_last_renewal(view, remote):
+        return True
     if not view.is_compacted or has_tiered_records(view):
         return False
     is_oversized = remote.size > 2 * view.size + RENEWAL_SLACK
     return remote.renewal is not None or is_oversized or (is_old and _was_cleaned_since(view, remote))
+
+
+def needs_last_renewal(view: LogView, remote: RemoteLog) -> bool:
+    """Whether compaction was switched off, and the copy may still have records that it has removed.
+
+    This renewal cannot wait. The topic may become tiered, and after an offload consumers would read the
+    removed records from the bucket, with no local log left from which to renew the copy.
+    """
+    if view.compacts or has_tiered_records(view):
+        return False
+    return remote.trails_compaction or (view.is_compacted and _was_cleaned_since(view, remote))
+
+
+def with_compaction_noted(view: LogView, remote: RemoteLog) -> RemoteLog:
+    """`remote` with its `trails_compaction` up to date, which keeps all replicas from offloading.
+
+    A leader that has offloaded already cannot renew the copy, so the others must not wait for that.
+    """
+    trails = (remote.trails_compaction or view.compacts) and not has_tiered_records(view)
+    if trails == remote.trails_compaction or (trails and not remote.spans):
+        return remote
+    return replace(remote, trails_compaction=trails)
 
 
 def _was_cleaned_since(view: LogView, remote: RemoteLog) -> bool:

@@ -10,7 +10,7 @@ A remote segment lies within one local segment, so `segment.ms` limits the time 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -38,8 +38,10 @@ from logstore.remote.upload.drafts import Draft
 from logstore.remote.upload.local_reads import confirm_gap, find_batches, read_range
 from logstore.remote.upload.merging import Merged, choose_merged, small_tail
 from logstore.remote.upload.packing import Packer
+from logstore.remote.upload.reuse import find_reusable, has_content
 from logstore.segments.aborted import AbortedTransactions
 from logstore.segments.segment import SegmentView
+from logstore.segments.slices import LogSlice
 from logstore.steps import LogSteps, in_thread
 from logstore.validation import comparable_checksum
 from logstore.view import LogView
@@ -105,24 +107,26 @@ class Growth:
         )
         return Draft(remote, layer.content)
 
-    def add_segment(self, packer: Packer, most_bytes: int) -> LogSteps[Span | None]:
+    def add_segment(self, packer: Packer, most_bytes: int, old: Sequence[Span] = ()) -> LogSteps[Span | None]:
         """Add a segment with up to `most_bytes` of new batches; None if compaction has left no batch.
 
+        A renewal passes the next segments of the `old` copy. The result may then be one of those.
         Raises StorageError, OvertakenError, and KafkaError for damage, which is reported to the log.
         """
         view, offset = self._view, self.remote.end_offset
         floor = view.segment_at(offset).base_offset
         tail = small_tail(self.remote.spans, max(floor, self.remote.start_offset))
         most_bytes = max(1, min(most_bytes, SEGMENT_BYTES - sum(each.size for each in tail)))
-        segment, found = yield from view.loads.in_steps(
-            partial(find_batches, self._view, offset, most_bytes, self._end)
-        )
+        reusable = yield from find_reusable(view, old, range(offset, self._end), most_bytes)
+        segment, found = yield from view.loads.in_steps(partial(self._next_batches, most_bytes, reusable))
+        if reusable is not None and found.next_offset != reusable.next_offset:
+            reusable = None  # changed batches come first
         self._note_cleanings()
         if not found.size:
             yield from confirm_gap(self._view, offset, self._end)
             self.remote = with_gap(self.remote, self._end)
             return None
-        merged = choose_merged(tail, segment, found.position, found.size)
+        merged = choose_merged(tail, segment, found.position, found.size) if reusable is None else Merged()
         data, checksum = yield from read_range(
             segment, found.position - merged.size, merged.size + found.size
         )
@@ -138,10 +142,23 @@ class Growth:
             yield from confirm_gap(self._view, offset, self._end)
         if batches.last_gap:  # only its successor shows that a batch's offset is too high
             yield from confirm_gap(self._view, batches.last_gap.start, self._end)
+        if reusable is not None and has_content(reusable, len(data), checksum, batches.aborted.encode()):
+            return self._append(reusable, merged, batches)
         extent, aborted = packer.add_segment(data, checksum, merged.aborted + batches.aborted.encode())
         ends = batches.base_offset, batches.last.next_offset
         span = Span(*ends, len(data), batches.max_timestamp, segment.written_ms, extent, aborted=aborted)
         return self._append(span, merged, batches)
+
+    def _next_batches(self, most_bytes: int, reusable: Span | None) -> tuple[SegmentView, LogSlice]:
+        """The batches before `reusable` if there are any, else its own batches, else any next batches."""
+        offset = self.remote.end_offset
+        if reusable is not None:
+            for size, end in ((most_bytes, reusable.base_offset), (reusable.size, reusable.next_offset)):
+                if offset < end:
+                    segment, found = find_batches(self._view, offset, size, end)
+                    if found.size:
+                        return segment, found
+        return find_batches(self._view, offset, most_bytes, self._end)
 
     def _note_cleanings(self) -> None:
         """Record what compaction has done to the batches that are read next."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
@@ -20,7 +20,7 @@ from logstore.producers.snapshots import decode_snapshot
 from logstore.remote.extents import DamagedObjectError, Extent, MissingObjectError, Reading
 from logstore.remote.producer_layers import merge_layers
 from logstore.remote.remote_log import CopyBegin, RemoteLog
-from logstore.remote.spans import without_head
+from logstore.remote.spans import Span, segments_from, without_head
 from logstore.remote.upload.basis import (
     OvertakenError,
     agreed_end,
@@ -33,6 +33,7 @@ from logstore.remote.upload.basis import (
 from logstore.remote.upload.drafts import Drafts
 from logstore.remote.upload.growth import Growth
 from logstore.remote.upload.local_reads import producers_at
+from logstore.remote.upload.reuse import SPANS_AHEAD
 from logstore.steps import LogSteps, guarded
 from metadata.levels import Level, allows
 from replication.backups.partition_snapshots import PartitionSnapshot
@@ -71,6 +72,7 @@ class LogUpload:
     """Extends the remote log `previous` up to the snapshot point, one remote segment at a time.
 
     With `damaged_at`, the bucket's copy is damaged from that offset on, and is uploaded again from there.
+    A renewal gets the index of the copy that it replaces as `reusable`.
     """
 
     def __init__(
@@ -80,10 +82,12 @@ class LogUpload:
         snapshot: PartitionSnapshot,
         previous: RemoteLog,
         damaged_at: int | None = None,
+        reusable: Sequence[Span] = (),
     ) -> None:
         self._context = context
         self._view = replica.log.view
         self._previous = previous
+        self._reusable = reusable
         self._growth: Growth | None = None
         self.replica = replica
         self.snapshot = snapshot
@@ -100,13 +104,25 @@ class LogUpload:
             self._growth = await self._begin()
             if self._only_drops_head(self._growth.remote):
                 self.drafts.add(await self._run(self._growth.draft()), None)
-        growth, span = self._growth, None
+        growth, span, new_object = self._growth, None, None
         if growth.remote.end_offset < self.snapshot.end_offset:
-            span = await self._run(growth.add_segment(self._context.puts.packer, most_bytes))
-        self.drafts.add(await self._run(growth.draft()), None if span is None else span.content.object_name)
+            old = await self._old_segments(growth.remote.end_offset)
+            span = await self._run(growth.add_segment(self._context.puts.packer, most_bytes, old))
+            if span is not None and all(span.content != each.content for each in old):
+                new_object = span.content.object_name
+        self.drafts.add(await self._run(growth.draft()), new_object)
         if growth.remote.end_offset == self.snapshot.end_offset:
             self.is_done, self._growth = True, None
         return 0 if span is None else span.size
+
+    async def _old_segments(self, offset: int) -> list[Span]:
+        """The next reusable remote segments. A renewal does without them if their index is damaged."""
+        if self._reusable:
+            try:
+                return await self._read(segments_from(self._reusable, offset, SPANS_AHEAD))
+            except (DamagedObjectError, MissingObjectError):
+                self._reusable = ()
+        return []
 
     def _only_drops_head(self, remote: RemoteLog) -> bool:
         """Whether `remote` is the previous log with a later start, and has work ahead.
@@ -131,6 +147,8 @@ class LogUpload:
         if not remote.spans:
             now_ms = self._context.access.base.directories.expiry.now_ms()
             remote = replace(remote, began=CopyBegin(now_ms, view.compacted_to, view.purged_to))
+        if view.compacts and allows(self._context.access.image, Level.RECORDED_DELETIONS):
+            remote = replace(remote, trails_compaction=True)
         producers = await self._producers(remote)
         self._check()
         may_add_layer = self.damaged_at is None and allows(self._context.access.image, Level.CHECKED_BACKUPS)

@@ -4,7 +4,7 @@
    remove records that the restore point needs.
 2. The logs take turns until each has reached the snapshot point, or the time is over.
 3. A compacted log may also have a `renewal`: a new copy that grows over several rounds, and replaces the old
-   copy when it reaches the snapshot point.
+   copy when it reaches the snapshot point. Both copies share the remote segments that have not changed.
 4. A log whose put has failed keeps the segments before that put.
 
 A repair uploads a log again from its first damaged offset. Other replicas of a tiered log may have offloaded
@@ -30,10 +30,11 @@ from kraft.server.stepping.pace import Pace, in_turns
 from logstore.disk.storage import StorageError
 from logstore.remote.extents import BucketError, Extent
 from logstore.remote.remote_log import RemoteLog
-from logstore.remote.upload.basis import has_tiered_records, is_current, needs_renewal
+from logstore.remote.upload.basis import has_tiered_records, is_current, needs_renewal, with_compaction_noted
 from logstore.remote.upload.drafts import Drafts
 from logstore.remote.upload.packing import Packer
 from metadata.controller.settings.tiering import is_left_out
+from metadata.levels import Level, allows
 from replication.backups.names import data_name
 from replication.backups.partition_snapshots import PartitionSnapshot, Uploaded
 from replication.holds import RetentionHold
@@ -81,7 +82,12 @@ class Uploader:
             or replica.key in self._access.damaged
             or not is_current(log.view, remote, log.start_offset, replica.high_watermark)
             or self._needs_renewal(replica, remote)
+            or self._with_compaction_noted(replica, remote) is not remote
         )
+
+    def _with_compaction_noted(self, replica: LocalReplica, remote: RemoteLog) -> RemoteLog:
+        noted = with_compaction_noted(replica.log.view, remote)
+        return noted if noted is remote or allows(self._access.image, Level.RECORDED_DELETIONS) else remote
 
     def _needs_renewal(self, replica: LocalReplica, remote: RemoteLog) -> bool:
         now_ms = self._access.base.directories.expiry.now_ms()
@@ -145,6 +151,7 @@ class Uploader:
             snapshot.start_offset, committed.start_offset
         ):  # from a later snapshot point
             remote = committed
+        remote = self._with_compaction_noted(replica, remote)
         is_complete = damaged_at is None and is_current(
             view, remote, snapshot.start_offset, snapshot.end_offset
         )
@@ -159,7 +166,9 @@ class Uploader:
         # Even an empty renewal goes into the catalog: it delays the purges that would restart the copy.
         renewal = remote.renewal if remote.renewal is not None and damaged_at is None else RemoteLog()
         before = Uploaded(replace(remote, renewal=renewal), is_complete)
-        return _Work(before, upload, LogUpload(context, replica, snapshot, renewal), damaged_at)
+        is_intact = damaged_at is None and not replica.log.remote_damage
+        renewing = LogUpload(context, replica, snapshot, renewal, reusable=remote.spans if is_intact else ())
+        return _Work(before, upload, renewing, damaged_at)
 
     async def _run(
         self, context: UploadContext, works: Mapping[TopicIdPartition, _Work], deadline: float
