@@ -16,9 +16,14 @@ replica asks its holds before it acts. A replica without holds pays one test of 
     full disk        while a disk of the partition is full  clients' appends, and a full follower's joining
     log move         while a log has a copy on two disks    commits, and a follower's acknowledgements
     dead letters     while records await dead letters       retention of these records
+    iceberg table    while a topic has an Iceberg table     retention of records that are not in the table
 
-Holds only restrict, so they combine without knowing each other. For example, if the backup allows retention
-up to offset 900 and a dead letter needs offset 400, retention stops at 400.
+The strictest limit wins, so holds combine without knowing each other. For example, if the backup allows
+retention up to offset 900 and a dead letter needs offset 400, retention stops at 400.
+
+The two holds of mirrors also change the log. Before a new role, they truncate the log or raise its start.
+They close copied transactions that have no records left, and after a promotion they remove the state of the
+source's producers (see `replication.mirrors.holds`).
 """
 
 from __future__ import annotations

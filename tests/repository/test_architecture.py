@@ -17,7 +17,8 @@ CONTRACTS = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 def test_the_picture_of_the_layers_is_that_of_the_contracts() -> None:
     enforced = [layer for each in CONTRACTS if each["type"] == "layers" for layer in each["layers"]]
     section = PAGE.partition("## Layers")[2].partition("\n## ")[0]
-    drawn = [line.strip().split("  ")[0] for line in section.splitlines() if line.startswith("    ")]
+    pictures = "".join(re.findall(r"```text\n(.*?)```", section, re.DOTALL))
+    drawn = [line.split("  ")[0] for line in pictures.splitlines()]
     assert drawn == enforced
 
 
