@@ -49,7 +49,7 @@ class TopicInBucket(msgspec.Struct, frozen=True):
     behind: int = 0
     is_restoring: bool = False
     needs_origin: str | None = None
-    """The backup from which a restored topic still reads."""
+    """The backup from which a restored topic still reads, or a tiered topic during a move."""
     is_left_out: bool = False
     """Whether the topic has `backup.enable=false`."""
 
@@ -74,6 +74,8 @@ class BackupStatus(msgspec.Struct, frozen=True):
     """The time within which a removed record leaves the bucket, except for the kept points that have it."""
     schedule: dict[str, int] = {}
     """The number of points that the schedule keeps, by period, such as `daily`."""
+    moving_to: str | None = None
+    """The bucket that will replace `url`, once it has a complete copy that has been read back."""
 
 
 class CreateBackup(msgspec.Struct, frozen=True):

@@ -14,25 +14,31 @@ from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.target import Target
 from metadata.configs.store_urls import StoreUrl
+from metadata.controller.bucket.urls import plain_url
 
 WAIT = 5.0
 """Seconds for the brokers' first attempt."""
 _PAUSE: Final = 0.1
 
 
-async def kept_points_left_behind(target: Target) -> list[str]:
-    """A line if the present bucket has kept points. No line if the bucket cannot be read."""
-    try:
+async def left_behind(target: Target, text: str | None) -> list[str]:
+    """Lines about the objects that the new value, or with None its removal, leaves in an unused bucket."""
+    lines = []
+    with contextlib.suppress(OperationError, TimeoutError):
         async with asyncio.timeout(WAIT):
-            url = (await backup_status(target)).url
-            kept = await kept_points(BrokerReader(target)) if url else ()
-    except (OperationError, TimeoutError):
-        return []
-    return [f"kept points do not move. {url} has {counted(len(kept), 'kept point')}"] if kept else []
+            status = await backup_status(target)
+            wanted = status.url if text is None else plain_url(text)
+            if status.moving_to not in (None, wanted):
+                lines.append(
+                    f"this cancels the move. The copies in {status.moving_to} stay until you delete them"
+                )
+            if status.url not in (None, wanted) and (kept := await kept_points(BrokerReader(target))):
+                lines.append(f"kept points do not move. {status.url} has {counted(len(kept), 'kept point')}")
+    return lines
 
 
 async def doubts_about(target: Target, text: str) -> list[str]:
-    """A line if the new URL does not work. The brokers try a URL only after it is stored.
+    """Lines if the new URL is not in use yet. The brokers try a URL only after it is stored.
 
     No line if the cluster does not show its backup to this user.
     """
@@ -46,8 +52,16 @@ async def doubts_about(target: Target, text: str) -> list[str]:
                 if (found := await _cause(target, url)) is None:
                     return []
                 cause = found
+        status = await backup_status(target)
     except OperationError:
         return []
+    if status.url == url:
+        return []
+    if status.moving_to == url:
+        return [
+            f"the move to {url} has not finished: {cause}",
+            f"keep {status.url}, which stays in use until then. To cancel the move, set that URL again",
+        ]
     return [f"the brokers do not use the new URL yet, and keep trying: {cause}"]
 
 

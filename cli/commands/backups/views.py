@@ -38,6 +38,7 @@ def status(
         yield Fields(
             {
                 "bucket": summary.url,
+                **({"moving to": found.moving_to} if found.moving_to else {}),
                 "restore point": point_text(found.restore_point) if found.restore_point else None,
                 "backup": age_cell(summary),
                 "size": size(summary.size),

@@ -247,10 +247,11 @@ async def _change(session: Invocation, plan: ConfigPlan) -> None:
     if plan.scope is ConfigScope.TOPIC:
         changes = [(each.name, each.key, each.after) for each in plan.changes]
         session.warn(*await undone_configs(session.target, changes))
-    if any(each.key == _BUCKET_URL and each.after not in (None, each.before) for each in plan.changes):
-        from cli.commands.backups.new_url import kept_points_left_behind
+    for change in plan.changes:
+        if change.key == _BUCKET_URL and change.after != change.before:
+            from cli.commands.backups.new_url import left_behind
 
-        session.warn(*await kept_points_left_behind(session.target))
+            session.warn(*await left_behind(session.target, change.after))
     impact = Impact.DESTROYS if plan.warnings else Impact.ALTERS
     if session.proceeds(f"change the configs of {resources}", impact):
         await apply_config_change(session.target, plan)

@@ -50,7 +50,7 @@ async def is_confirmed(store: ObjectStore, name: str, data: Buffer, receipt: Rec
     """Whether the store has `data`, by its receipt or else by a download."""
     if receipt.has_checked_digest or await asyncio.to_thread(_is_md5_of, receipt.etag, data):
         return True
-    return await asyncio.to_thread(_are_equal, await store.get(name), data)
+    return await asyncio.to_thread(are_equal, await store.get(name), data)
 
 
 def _is_md5_of(etag: str, data: Buffer) -> bool:
@@ -58,5 +58,6 @@ def _is_md5_of(etag: str, data: Buffer) -> bool:
     return len(digest) == 32 and digest == hashlib.md5(data, usedforsecurity=False).hexdigest()
 
 
-def _are_equal(first: Buffer, second: Buffer) -> bool:
+def are_equal(first: Buffer, second: Buffer) -> bool:
+    """Whether two buffers have the same bytes."""
     return bytes(first) == bytes(second)  # memoryviews compare item by item, which is far slower

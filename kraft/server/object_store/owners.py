@@ -10,7 +10,7 @@ import re
 from uuid import UUID
 
 from kraft.server.object_store.store import ObjectStore
-from logstore.remote.extents import BucketError
+from logstore.remote.extents import BucketError, UnreadableObjectError
 from replication.backups.names import CATALOGS, OWNERS
 
 
@@ -24,7 +24,7 @@ def owner_name(cluster_id: str, metadata_id: UUID) -> str:
 
 
 async def claim_prefix(store: ObjectStore, owner: str) -> None:
-    """Mark the prefix, unless another cluster uses or has used it."""
+    """Mark the prefix, unless another cluster uses or has used it, and read the marker back."""
     markers = await _markers(store)
     if not markers:
         if await _has_catalogs(store):
@@ -35,6 +35,11 @@ async def claim_prefix(store: ObjectStore, owner: str) -> None:
             await store.delete([owner])
     if others := markers - {owner}:
         raise _foreign(store, min(others))
+    try:
+        await store.get(owner)
+    except UnreadableObjectError:  # an old marker may be archived, while new objects can be read
+        await store.put(owner, b"")
+        await store.get(owner)
 
 
 async def check_owner(store: ObjectStore, owner: str) -> None:

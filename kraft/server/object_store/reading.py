@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 from kafkawire.aliases import Buffer
 from kafkawire.steps import Done, advance
 from kraft.server.object_store.store import ObjectStore
-from logstore.remote.extents import Extent, MissingObjectError, Reading
+from logstore.remote.extents import BucketError, DamagedObjectError, Extent, MissingObjectError, Reading
 from replication.backups.catalog import Catalog, base_of, decode_catalog
 from replication.backups.names import CATALOGS, CatalogName
 
@@ -37,13 +36,23 @@ async def read_catalog(store: ObjectStore, name: str) -> Catalog:
 
 
 async def read_extent(stores: Sequence[ObjectStore], extent: Extent) -> Buffer:
-    """An extent, from the first store that has the object."""
+    """An extent, from the first store that has an intact copy."""
+    damage: BucketError | None = None
     for store in stores:
-        with contextlib.suppress(MissingObjectError):
+        try:
             data = await store.get(extent.object_name, extent.position, extent.size)
             extent.verify(data)
+        except MissingObjectError:
+            continue
+        except BucketError as error:
+            if damage is None and not isinstance(error, DamagedObjectError):
+                raise
+            damage = damage or error
+        else:
             return data
-    raise MissingObjectError(f"{extent.object_name} is missing in {', '.join(store.url for store in stores)}")
+    raise damage or MissingObjectError(
+        f"{extent.object_name} is missing in {', '.join(store.url for store in stores)}"
+    )
 
 
 async def finish_reading(read: ReadExtent, reading: Reading[T]) -> T:

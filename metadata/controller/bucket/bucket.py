@@ -16,7 +16,7 @@ from metadata.configs.bucket_keys import STORE_URL
 from metadata.controller.bucket.damage import lead_for_repair, update_damage
 from metadata.controller.bucket.iceberg import decide_iceberg
 from metadata.controller.bucket.upkeep import expire_catalogs, finish_object_copy
-from metadata.controller.bucket.urls import check_move, dependent_topic, moved_topics, wanted_url
+from metadata.controller.bucket.urls import check_move, dependent_topic, move_target, moved_topics, wanted_url
 from metadata.controller.commands.bucket_commands import (
     BeginIcebergTable,
     BucketCommand,
@@ -26,6 +26,7 @@ from metadata.controller.commands.bucket_commands import (
     ConfirmMetadata,
     DropIcebergTable,
     ExpireCatalogs,
+    FinishMove,
     FinishObjectCopy,
     ForgetIcebergTable,
     LeadForRepair,
@@ -53,6 +54,8 @@ def decide_bucket(view: View, command: BucketCommand) -> Decision[BucketReply]:
     match command:
         case SetBucket():
             records = _set_bucket(image, command.url)
+        case FinishMove():
+            records = _finish_move(image, command)
         case CommitCatalog():
             records = _commit(image, command)
         case ExpireCatalogs():
@@ -81,6 +84,8 @@ def _set_bucket(image: MetadataImage, url: str) -> list[MetadataRecord]:
     if url != (wanted := wanted_url(image, url)):
         raise KafkaError(ErrorCode.INVALID_CONFIG, f"The cluster's {STORE_URL} is '{wanted}'.")
     check_move(image, url)
+    if move_target(image):
+        raise KafkaError(ErrorCode.INVALID_CONFIG, f"The tiered topics have not been copied to {url} yet.")
     # A round for the old URL may be under way, and will try to commit the next number. Skipping that number
     # makes the commit fail, so that no catalog in the old bucket counts for the new bucket.
     next_number = bucket.next_number + 1 if bucket.url else bucket.next_number
@@ -90,6 +95,28 @@ def _set_bucket(image: MetadataImage, url: str) -> list[MetadataRecord]:
     return [
         *moved,
         replace(bucket, url=url, catalog="", restore_point="", next_number=next_number, damage=damage),
+    ]
+
+
+def _finish_move(image: MetadataImage, command: FinishMove) -> list[MetadataRecord]:
+    bucket = image.bucket
+    if command.url == bucket.url:
+        return []
+    if not command.url or command.url != move_target(image):
+        raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "the move was cancelled")
+    if command.catalog != bucket.catalog:
+        raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "another round has ended meanwhile")
+    check_move(image, command.url)
+    # The new bucket may have much older catalogs of this cluster, which lack objects that the copies need.
+    revivals = filter(None, (command.restore_point, command.catalog))
+    return [
+        replace(
+            bucket,
+            url=command.url,
+            restore_point=command.restore_point,
+            next_number=bucket.next_number + 1,  # see `_set_bucket`
+            revivals=tuple(dict.fromkeys((*bucket.revivals, *revivals))),
+        )
     ]
 
 

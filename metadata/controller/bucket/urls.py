@@ -3,6 +3,7 @@
 1. The dynamic cluster default decides, if it is set. The empty value turns the bucket off.
 2. Otherwise a broker's static value gives a bucket to a cluster that has none.
 3. A missing key changes nothing, and a URL counts only after a broker has claimed its prefix.
+4. If records may be only in the old bucket, a new URL counts only after they have been copied and read back.
 """
 
 from __future__ import annotations
@@ -44,6 +45,14 @@ def dependent_topic(image: MetadataImage) -> str | None:
     return None
 
 
+def move_target(image: MetadataImage) -> str:
+    """The wanted URL, if the backup must be copied there before that URL counts. Otherwise empty."""
+    url = wanted_url(image, "")
+    if url == image.bucket.url or not image.bucket.catalog or not allows(image, Level.RECORDED_DELETIONS):
+        return ""
+    return "" if dependent_topic(image) is None else url
+
+
 def check_move(image: MetadataImage, url: str) -> None:
     """Raise KafkaError(INVALID_CONFIG) if the change to `url` would part a topic from its records."""
     bucket, topic = image.bucket, dependent_topic(image)
@@ -70,8 +79,8 @@ def check_move(image: MetadataImage, url: str) -> None:
 def moved_topics(image: MetadataImage) -> list[RestoredTopicRecord]:
     """The records that let the tiered topics follow the cluster into another bucket.
 
-    A move is a restore that needs no logs: the old bucket becomes each topic's origin. Readers fall back to
-    the origin until the backup coordinator has copied the topic's objects.
+    Below `Level.RECORDED_DELETIONS`, a move is a restore that needs no logs: the old bucket becomes each
+    topic's origin. Readers fall back to the origin until the backup coordinator has copied the objects.
     """
     bucket = image.bucket
     if not bucket.catalog:  # no record has left a disk yet

@@ -16,6 +16,18 @@ class SetBucket(msgspec.Struct, frozen=True):
     url: str
 
 
+class FinishMove(msgspec.Struct, frozen=True):
+    """Switch to `url`, from which the sender has read back these catalogs and all their objects.
+
+    Raises INVALID_UPDATE_VERSION if the move was cancelled, or if `catalog` is no longer the newest.
+    Needs `Level.RECORDED_DELETIONS`.
+    """
+
+    url: str
+    catalog: str
+    restore_point: str
+
+
 class CommitCatalog(msgspec.Struct, frozen=True):
     """Let `catalog` count, if the bucket's next number is still `expected`. Raises INVALID_UPDATE_VERSION.
 
@@ -124,6 +136,7 @@ BucketCommand: TypeAlias = (
     | CommitCatalog
     | ConfirmMetadata
     | ExpireCatalogs
+    | FinishMove
     | FinishObjectCopy
     | RaiseLeaderEpoch
     | UpdateDamage

@@ -54,6 +54,19 @@ async def test_a_url_that_does_not_work_is_named_when_it_is_set(bare, cli, folde
     assert (await backup_status(bare)).url == folder.as_uri()
 
 
+async def test_an_unfinished_move_is_shown_and_can_be_cancelled(site, cli, folder, monkeypatch):
+    monkeypatch.setattr(new_url, "WAIT", PATIENCE)
+    await cli.run("topics create clicks -c remote.storage.enable=true")
+    unmounted = (folder.parent / "unmounted/shop").as_uri()
+    warnings = (await cli.run(f"configs set --cluster object.storage.url={unmounted}")).stderr
+    assert "Mount the volume" in warnings
+    assert f"keep {folder.as_uri()}" in warnings
+    assert "moving to" in (await cli.run("backups status -o table", status=3)).stdout
+    cancelled = await cli.run(f"configs set --cluster object.storage.url={folder.as_uri()}")
+    assert "this cancels the move" in cancelled.stderr
+    await until(lambda: backup_status(site), lambda status: not (status.moving_to or status.problems))
+
+
 async def test_a_new_url_names_the_kept_points_that_stay_behind(site, cli, folder, monkeypatch):
     monkeypatch.setattr(new_url, "WAIT", PATIENCE)
     preview = f"configs set --cluster object.storage.url={folder.as_uri()}-2 --dry-run"

@@ -8,7 +8,7 @@ from msgspec.structs import astuple, replace
 from kafkawire.errors import KafkaError
 from kafkawire.steps import run_to_end
 from metadata.configs.bucket_keys import STORE_URL
-from metadata.controller.commands.bucket_commands import CommitCatalog, SetBucket
+from metadata.controller.commands.bucket_commands import CommitCatalog, FinishMove, SetBucket
 from metadata.levels import CLUSTER_VERSION
 from metadata.records import FeatureLevelRecord
 from replication.backups.moments import Moment, Obstacle, is_confirmed, judge
@@ -101,6 +101,25 @@ def test_a_tiered_topic_keeps_a_bucket_and_its_catalog(bench):
     assert refusal(bench, STORE_URL, f"{URL}/") is None
     with pytest.raises(KafkaError, match="the topic 't' needs it"):
         decide(bench, CommitCatalog(1, "", 2))
+
+
+def test_a_move_finishes_only_while_it_is_wanted_and_with_the_newest_catalog(bench):
+    other = "s3://logs/other"
+    bench.create((1,), remote_storage_enable="true")
+    decide(bench, CommitCatalog(1, "a", 2, "a"))
+    with pytest.raises(KafkaError, match="cancelled"):
+        decide(bench, FinishMove(other, "a", "a"))
+    assert refusal(bench, STORE_URL, other) is None
+    with pytest.raises(KafkaError, match="not been copied"):
+        decide(bench, SetBucket(other))
+    decide(bench, CommitCatalog(2, "b", 3))
+    with pytest.raises(KafkaError, match="another round"):
+        decide(bench, FinishMove(other, "a", "a"))
+    for _ in range(2):
+        decide(bench, FinishMove(other, "b", "a"))
+    assert (bench.image.bucket.url, bench.image.bucket.catalog) == (other, "b")
+    with pytest.raises(KafkaError, match="another round"):
+        decide(bench, CommitCatalog(3, "a catalog in the old bucket", 4))
 
 
 def test_a_bucket_needs_its_level():

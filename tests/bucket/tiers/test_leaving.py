@@ -7,7 +7,7 @@ from chaos.mirrors.operators import call
 from chaos.simulation.planting import replaced
 from kafkawire.private.backups import RESTORE_TOPIC, RestoreTopic
 from metadata.configs.bucket_keys import STORE_URL
-from tests.bucket.checks.test_known_damage import ON_REQUEST, flip_a_bit, lose, uploaded
+from tests.bucket.checks.test_known_damage import ON_REQUEST, flip_a_bit, lose, object_at, uploaded
 from tests.bucket.rounds.scripts import ask, back_up, forked, order, problems, restart, setting
 from tests.bucket.tiers.scenes import TOPIC, Scene
 
@@ -59,10 +59,11 @@ def test_a_move_ends_once_the_records_of_a_bad_object_are_given_up(harm):
     harm(scene, 1)
     order(cluster, setting(STORE_URL, "s3://logs/new"))
     scene.world.run_for(5)
-    assert "tiered still needs" in problems(cluster)
+    assert f"waits: {object_at(scene, 1)}" in problems(cluster)
     scene.delete_records(2)
-    scene.world.until("the old bucket is needed", lambda: not cluster.image.topics.get(TOPIC).restored, 40)
+    scene.world.until("the old bucket is needed", lambda: cluster.image.bucket.url == "s3://logs/new", 40)
     cluster.store.objects.clear()
+    scene.world.run_for(1)
     assert scene.read(2) == [*range(2, 6)]
 
 

@@ -79,4 +79,9 @@ def origins(evidence: Evidence) -> Iterator[Finding]:
         summary = f"{counted(len(names), 'restored topic')} with records that are only in {origin}."
         advice = "Keep that backup until the brokers have copied the records into this cluster's bucket."
         advice += f" {TURN_ON}" * (status.url is None)
+        if status.moving_to and origin == status.url:
+            summary = f"The cluster is moving from {origin} to {status.moving_to}."
+            advice = (
+                "Keep the old bucket until the move has finished. To cancel the move, set the old URL again."
+            )
         yield Finding("topic-needs-origin", "note", summary, names, advice, _STATUS)

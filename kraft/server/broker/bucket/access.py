@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import Callable, Mapping
 from hashlib import blake2b
@@ -66,6 +67,8 @@ class BucketAccess(Part):
         """The offsets from which the next round uploads remote logs again."""
         self.damage = KnownDamage(self._keep_damaged_records)
         self.kept_list = KeptList(self.note_problem)
+        self.round_lock = asyncio.Lock()
+        """Held by a round, and by a move while it needs the newest catalog to stay the newest."""
         self.late_puts = LatePuts(base.clock.monotonic)
         self._stores = OpenStores(open_store, base.directories.paths, base.clock.monotonic)
         self._stores.configure(base.configuration.store_settings(self.image))
@@ -136,6 +139,10 @@ class BucketAccess(Part):
     async def claim(self, url: str) -> None:
         """Mark a prefix as this cluster's, before the metadata name it. A claim may be repeated."""
         await self._stores.claim(url, self._owner)
+
+    async def check_readable(self, url: str, object_name: str | None) -> None:
+        """Check that this broker sees a claimed prefix, and can read an object there, or else the marker."""
+        await (await self._stores.owned(url, self._owner)).get(object_name or self._owner)
 
     async def store(self) -> ObjectStore:
         """The cluster's own store, for writes. Ask again for each piece of work: the settings may change."""

@@ -37,6 +37,7 @@ PEER_CALLS: Final[tuple[str, ...]] = (
     "backup.create",
     "backup.keep",
     "backup.release_kept",
+    "backup.try_store",
     "replica.head",
 )
 """The calls of other brokers that the service's parts register. Such a call loads the service."""

@@ -24,6 +24,7 @@ from kraft.server.broker.bucket.tiers.local_retention import offload_segments
 from kraft.server.broker.bucket.tiers.log_starts import LogStarts
 from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
 from kraft.server.broker.bucket.upkeep.keeping import Keeping
+from kraft.server.broker.bucket.upkeep.moving import Moving
 from kraft.server.broker.bucket.upkeep.repacking import Repacking
 from kraft.server.broker.bucket.upkeep.upkeep import Upkeep
 from kraft.server.broker.bucket.upload.uploader import Uploader
@@ -57,6 +58,7 @@ class BucketService:
             self.reads,
             calls,
             Claiming(access, calls),
+            Moving(access, calls),
             RoundMember(access, calls, Uploader(access)),
             BackupCoordinator(access, calls, repacking),
             self.last_rounds,

@@ -85,6 +85,13 @@ class Remains(msgspec.Struct, frozen=True):
     local_starts: dict[TopicIdPartition, int] = {}
 
 
+class TryStore(msgspec.Struct, frozen=True):
+    """Asks a broker to read an object, or else the marker, in the bucket to which the cluster is moving."""
+
+    url: str
+    object_name: str | None
+
+
 class Call(msgspec.Struct, Generic[A, R], frozen=True):
     """A method, which `bucket.PEER_CALLS` must list too."""
 
@@ -101,6 +108,7 @@ REPORT: Final = Call("backup.report", Outcome, type(None))
 REMAINS: Final = Call("backup.remains", str, Remains)
 KEEP: Final = Call("backup.keep", KeepPoint, KeptReply)
 RELEASE_KEPT: Final = Call("backup.release_kept", ReleasePoint, KeptReply)
+TRY_STORE: Final = Call("backup.try_store", TryStore, type(None))
 CREATE: Final = Call("backup.create", str, CreatedBackup)
 
 

@@ -15,7 +15,7 @@ from kraft.server.object_store.reading import read_catalog
 from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import STORE_URL
-from metadata.controller.bucket.urls import check_move, dependent_topic, wanted_url
+from metadata.controller.bucket.urls import check_move, dependent_topic, move_target, wanted_url
 from metadata.controller.commands.bucket_commands import SetBucket
 from metadata.levels import FOUNDING, Level, require
 
@@ -55,13 +55,14 @@ class Claiming(Part):
 
     def _inputs(self) -> object:
         image = self._access.image
-        return image.bucket.url, image.configs.cluster_defaults, image.features, self._access.settings
+        settings = image.configs.cluster_defaults, self._access.settings
+        return image.bucket.url, move_target(image), image.features, settings
 
     async def _settle(self) -> str | None:
         """Set the bucket if that is due. Returns a line if this broker's own value does not count."""
         image, own = self._access.image, self._access.configured_url
         url = wanted_url(image, own)
-        if url != image.bucket.url:
+        if url != image.bucket.url and not move_target(image):  # a move is the job of `Moving`
             require(image, Level.BUCKET, STORE_URL)
             check_move(image, url)
             if image.bucket.catalog and dependent_topic(image) is not None:  # a move needs the old bucket

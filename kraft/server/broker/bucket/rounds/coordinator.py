@@ -160,7 +160,8 @@ class Tenure:
 
     async def _round(self, ticket: str) -> Result:
         try:
-            result = await self._rounds.run(ticket)
+            async with self._access.round_lock:
+                result = await self._rounds.run(ticket)
         except (BucketError, KafkaError) as error:
             cause = error.message if isinstance(error, KafkaError) else str(error)
             self._note(

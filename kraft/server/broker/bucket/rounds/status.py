@@ -21,8 +21,9 @@ from kraft.server.broker.bucket.problems import backup_end, gather_problems
 from kraft.server.broker.bucket.rounds.calls import CREATE, REPORT, Calls, Outcome
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION, KEEP_PERIODS, STORE_URL, keep_key
+from metadata.controller.bucket.urls import move_target
 from metadata.controller.commands.bucket_commands import ConfirmMetadata
-from metadata.controller.settings.tiering import is_left_out
+from metadata.controller.settings.tiering import is_left_out, is_tiered
 from metadata.image import MetadataImage
 from metadata.levels import Level, require
 from replication.backups.expiry import forgetting_bound_ms
@@ -121,6 +122,7 @@ class BackupState:
         schedule = {period: current(image, keep_key(period)) for period in KEEP_PERIODS}
         return BackupStatus(
             url=image.bucket.url or None,
+            moving_to=move_target(image) or None,
             restore_point=restore_point(image),
             age_ms=self.age_ms,
             interval_ms=current(image, BACKUP_INTERVAL),
@@ -137,7 +139,7 @@ class BackupState:
 
     def _topics(self, image: MetadataImage, is_visible: IsVisible) -> Steps[list[TopicInBucket]]:
         saved = self._access.catalog.topics if self._access.catalog else {}
-        topics = []
+        topics, is_moving = [], bool(move_target(image))
         for topic in image.topics:
             yield
             restored, found, size = topic.restored, saved.get(topic.topic_id.bytes), 0
@@ -147,6 +149,8 @@ class BackupState:
                 size += log.size
                 yield
             origin = restored.urls[0] if restored and restored.urls[0] != image.bucket.url else None
+            if is_moving and is_tiered(image.configs.topic(topic.name)):
+                origin = origin or image.bucket.url
             behind = len(found.behind) if found else 0
             is_restoring = bool(restored and restored.needs_logs)
             left_out = is_left_out(image.configs.topic(topic.name))

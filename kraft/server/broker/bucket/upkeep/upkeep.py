@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from functools import partial
 from typing import Final
 
 from kafkawire.errors import KafkaError
@@ -13,7 +12,7 @@ from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
 from kraft.server.broker.bucket.upkeep.expiry import Expiry
 from kraft.server.broker.bucket.upkeep.keeping import Keeping
-from kraft.server.broker.bucket.upkeep.origins import copy_from_origins
+from kraft.server.broker.bucket.upkeep.origins import OriginCopies
 from kraft.server.broker.bucket.upkeep.repacking import Repacking
 from kraft.server.broker.part import Part, Stage
 from logstore.remote.extents import BucketError
@@ -47,7 +46,7 @@ class Upkeep(Part):
             )
             group.create_task(self._serve("repacking", self._new_repacking))
             group.create_task(self._serve("the schedule", lambda: self._keeping.follow_schedule))
-            group.create_task(self._serve("copying", lambda: partial(copy_from_origins, access, calls)))
+            group.create_task(self._serve("copying", lambda: OriginCopies(access, calls).run_if_due))
 
     def _new_repacking(self) -> Callable[[], Awaitable[None]]:
         self._repacking.restart()

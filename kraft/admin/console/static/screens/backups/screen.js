@@ -69,6 +69,8 @@ function content({ summary, status, problems }) {
     ];
   return [
     trouble,
+    status.moving_to &&
+      notice("warn", prose(`Moving to ${status.moving_to}. Keep this bucket until the move has finished.`)),
     status.lacks_secrets && notice("warn", prose(NO_KEY)),
     figures(
       backupAge(summary),
