@@ -4,6 +4,9 @@ Brokers are numbers. `bench.produce(1)` appends a batch on broker 1. `bench.fetc
 follower 2 from leader 1, with its reply. A record commits with the second fetch, which acknowledges the
 first. `bench.alter(1)` sends the ISR changes of broker 1 to the controller. No broker learns of the
 controller's decisions before `bench.apply_metadata()`. `bench.log_of(2)` lists (offset, leader epoch) pairs.
+
+Fetches and replies are those of a stream, as current nodes send them. With `bench.before_0_5`, they are the
+calls that a node exchanges with a release before 0.5.0 during a rolling upgrade.
 """
 
 from __future__ import annotations
@@ -62,7 +65,14 @@ from metadata.controller.instant import InstantController
 from metadata.image import MetadataImage, PartitionImage
 from metadata.levels import BROKER_FEATURES
 from metadata.records import ConfigResourceType, Endpoint, PeerEndpoint
-from replication.fetches.fetch_messages import ReplicaFetch, ReplicaFetchReply
+from replication.fetches.fetch_messages import (
+    ReplicaFetch,
+    ReplicaFetchReply,
+    decode_fetch,
+    decode_reply,
+    encode_fetch,
+    encode_reply,
+)
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.sessions import ReplicaSessions
 from replication.isr import IsrChange
@@ -211,6 +221,8 @@ class Bench:
     Tests advance `now`. `controllers` and `brokers` hold the static configs.
     """
 
+    before_0_5 = False
+
     def __init__(
         self,
         count: int = 3,
@@ -356,24 +368,35 @@ class Bench:
 
     # Replica fetches.
 
+    def next_fetch(self, follower: int, leader: int, max_bytes: int = 1 << 20) -> ReplicaFetch:
+        """The follower's next request, as the leader decodes it."""
+        broker = self.brokers[follower]
+        fetcher = broker.replicas.fetchers[leader]
+        if self.before_0_5:
+            request = fetcher.next_request(broker.epoch, self.now, 500, max_bytes)
+            return fetch_from_wire(_through_cbor(fetch_to_wire(request)))
+        request = fetcher.next_on_stream(broker.epoch, self.now, 500, max_bytes, max_bytes)
+        return decode_fetch(memoryview(encode_fetch(request)))
+
     def ask(self, follower: int, leader: int, max_bytes: int = 1 << 20) -> Exchange:
         """Let the leader handle the follower's next request, without delivering the reply."""
-        asking, asked = self.brokers[follower], self.brokers[leader]
-        request = asking.replicas.fetchers[leader].next_request(asking.epoch, self.now, 500, max_bytes)
-        return self.serve(leader, fetch_from_wire(_through_cbor(fetch_to_wire(request))), asked)
+        return self.serve(leader, self.next_fetch(follower, leader, max_bytes))
 
     def serve(self, leader: int, request: ReplicaFetch, asked: Broker | None = None) -> Exchange:
         asked = asked or self.brokers[leader]
         session = asked.sessions.receive(request, asked.replicas.up_to_date, self.now)
         collected = session.collect(request.max_bytes, may_wait=False)
         if collected is None:
-            return Exchange(request, ReplicaFetchReply(ErrorCode.NONE, session.session_id, ()))
+            return Exchange(request, session.empty_reply())
         reply, slices = collected
         return Exchange(request, reply, b"".join(records.bytes() for records in slices))
 
     def deliver(self, follower: int, leader: int, exchange: Exchange) -> None:
         assert exchange.reply is not None
-        reply = fetch_reply_from_wire(_through_cbor(fetch_reply_to_wire(exchange.reply)))
+        if self.before_0_5:
+            reply = fetch_reply_from_wire(_through_cbor(fetch_reply_to_wire(exchange.reply)))
+        else:
+            reply, _ = decode_reply(memoryview(encode_reply(exchange.reply)))
         self.brokers[follower].replicas.fetchers[leader].apply(reply, memoryview(exchange.content), self.now)
 
     def fetch(self, follower: int, leader: int, times: int = 1, max_bytes: int = 1 << 20) -> Exchange:
@@ -453,6 +476,12 @@ def bench() -> Bench:
     made = Bench()
     made.create((1, 2, 3))
     return made
+
+
+@pytest.fixture(params=["stream", "before-0.5"])
+def both_protocols(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Runs a test a second time, with the fetches of the releases before 0.5.0."""
+    monkeypatch.setattr(Bench, "before_0_5", request.param == "before-0.5")
 
 
 @pytest.fixture

@@ -181,9 +181,12 @@ def test_batches_appended_in_steps_are_acknowledged_after_their_sync(
         if syncs_between and follower.log.end_offset == BATCHES_PER_STEP:
             durable.sync(2)
     assert BATCHES_PER_STEP in ends
-    assert fetcher.next_request(1, durable.now + 60, 0, 1000).changed == []
+    assert fetcher.next_on_stream(1, durable.now + 60, 0, 1000, 1000).changed == []
     durable.sync(2)
-    assert fetcher.next_request(1, durable.now + 60, 0, 1000).changed[0].offset == follower.log.end_offset
+    assert (
+        fetcher.next_on_stream(1, durable.now + 60, 0, 1000, 1000).changed[0].offset
+        == follower.log.end_offset
+    )
 
 
 def test_an_emptied_follower_asks_for_the_sync_that_its_fetch_waits_for(durable: Any) -> None:

@@ -145,7 +145,7 @@ def test_only_a_follower_with_consumers_gets_a_high_watermark_at_once(filled: An
     filled.fetch(2, 1, times=2)
     filled.fetch(3, 1)
     broker = filled.brokers[1]
-    request = filled.brokers[3].replicas.fetchers[1].next_request(filled.brokers[3].epoch, filled.now, 500, 1)
+    request = filled.next_fetch(3, 1, max_bytes=1)
     unread = broker.sessions.receive(request, broker.replicas.up_to_date, filled.now)
     assert unread.collect(1 << 20, may_wait=True) is None
     reply, _ = broker.sessions.of(2).collect(1 << 20, may_wait=True)

@@ -13,6 +13,8 @@ from replication.activity import MAX_IDLE_CHECKS
 from replication.isr import CommittedIsr, PendingExpand, PendingShrink
 from tests.replication.conftest import LAG
 
+pytestmark = pytest.mark.usefixtures("both_protocols")
+
 ALL = frozenset({1, 2, 3})
 
 

@@ -138,7 +138,7 @@ def test_a_purge_between_a_fetch_and_its_reply_is_noticed(away):
     come_back(away, 3)
     away.lose_connection(3, 1)
     fetcher, leader = away.brokers[3].replicas.fetchers[1], away.brokers[1]
-    request = fetcher.next_request(away.brokers[3].epoch, away.now, 500, 1 << 20)
+    request = away.next_fetch(3, 1)
     session = leader.sessions.receive(request, leader.replicas.up_to_date, away.now)
     run(running)
     reply, slices = session.collect(1 << 20, may_wait=False)

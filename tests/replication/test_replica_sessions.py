@@ -92,7 +92,8 @@ def test_a_high_watermark_is_sent_again_in_a_new_leader_epoch(many: Any) -> None
     assert follower.high_watermark == 1
 
 
-def test_nothing_is_sent_again_while_it_is_unanswered(many: Any) -> None:
+def test_an_old_follower_is_sent_nothing_more_until_it_has_answered(many: Any) -> None:
+    many.before_0_5 = True
     many.fetch(2, 1)
     many.produce(1, b"a")
     exchange = many.ask(2, 1)
@@ -111,7 +112,7 @@ def test_a_waiting_fetch_replies_for_records_but_not_for_high_watermarks_alone(m
     many.produce(1)
     many.fetch(2, 1)
     session = many.brokers[1].sessions.of(2)
-    request = many.brokers[2].replicas.fetchers[1].next_request(many.brokers[2].epoch, many.now, 500, 1 << 20)
+    request = many.next_fetch(2, 1)
     many.brokers[1].sessions.receive(request, many.brokers[1].replicas.by_key, many.now)
     assert session.collect(1 << 20, may_wait=True) is None
     reply, slices = session.collect(1 << 20, may_wait=False)
@@ -174,8 +175,7 @@ def test_a_late_request_of_the_previous_session_acknowledges_nothing(many: Any, 
     many.fetch(2, 1)
     many.produce(1)
     many.fetch(2, 1)
-    fetcher = many.brokers[2].replicas.fetchers[1]
-    late = fetcher.next_request(many.brokers[2].epoch, many.now, 500, 100)
+    late = many.next_fetch(2, 1, max_bytes=100)
     assert late.changed[0].offset == 1
     many.lose_connection(2, 1)
     many.brokers[2].replicas.find("t", 0).log.truncate_to(0)
@@ -340,8 +340,8 @@ def test_a_short_read_gives_no_partition_the_records_of_another(many: Any) -> No
     assert [many.log_of(2, index) for index in range(3)] == [[], [], []]
 
 
-def test_a_fetch_survives_its_encoding(many: Any) -> None:
-    request = many.ask(2, 1).request
+def test_an_old_fetch_survives_its_encoding(many: Any) -> None:
+    request = many.brokers[2].replicas.fetchers[1].next_request(many.brokers[2].epoch, many.now, 500, 1 << 20)
     assert fetch_from_wire(fetch_to_wire(request)) == request
 
 
@@ -362,6 +362,7 @@ def test_a_fetch_of_zero_bytes_gets_the_first_batch(many: Any) -> None:
 
 
 @pytest.mark.parametrize("is_interrupted", [False, True])
+@pytest.mark.usefixtures("both_protocols")
 def test_many_small_batches_are_appended_in_steps(many: Any, is_interrupted: bool) -> None:
     total = 2 * BATCHES_PER_STEP + 7
     for _ in range(total):
@@ -376,6 +377,8 @@ def test_many_small_batches_are_appended_in_steps(many: Any, is_interrupted: boo
             fetcher.follow(follower)
     assert ends >= {0, BATCHES_PER_STEP}
     assert follower.log.end_offset == (BATCHES_PER_STEP if is_interrupted else total)
+    if is_interrupted and not many.before_0_5:
+        many.fetch(2, 1)  # the leader verifies what it sends again, MAX_VERIFIED_BATCHES at a time
     many.fetch(2, 1, times=2)
     assert follower.log.end_offset == many.partition(1, 0).high_watermark == total
 
