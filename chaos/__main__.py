@@ -16,6 +16,7 @@ from chaos.check_command import check_history
 from chaos.demo.demo import run_demo
 from chaos.demo.workload import file_lines, standard_library
 from chaos.harness.command import run_trial
+from chaos.search_command import search
 from chaos.simulation_command import mutants, sim
 from kafkawire.errors import KafkaError
 from kraft.client.connections import CONNECTION_FAILURES
@@ -59,6 +60,7 @@ def demo(
 app.command("check")(check_history)
 app.command("run")(run_trial)
 app.command("sim")(sim)
+app.command("search")(search)
 app.command("mutants")(mutants)
 
 

@@ -81,7 +81,7 @@ def sim(
 ) -> None:
     """Run histories of a simulated cluster; exit status 1 if one of them fails."""
     console = Console(emoji=False, highlight=False, soft_wrap=True, markup=False)
-    _check_layer(layer)
+    check_layer(layer)
     first = _seed(seed, "--seed")
     plan = Plan(first, frozenset(filter(None, without.split(","))), length)
     special = trace or shrink_ or plan != Plan(first)
@@ -102,7 +102,8 @@ def sim(
     raise typer.Exit(_run_many(console, layer, first, histories, jobs, coverage=coverage))
 
 
-def _check_layer(layer: str) -> None:
+def check_layer(layer: str) -> None:
+    """Refuse an unknown value of `--layer`."""
     if layer not in LAYERS:
         raise typer.BadParameter(f"{layer!r} is not one of {', '.join(LAYERS)}", param_hint="--layer")
 

@@ -178,7 +178,7 @@ def _run(
 ) -> Iterator[LayerResult]:
     size = max(1, min(CHUNK, count // jobs))
     chunks = [range(start, min(start + size, first + count)) for start in range(first, first + count, size)]
-    with multiprocessing.get_context("fork").Pool(jobs, _set_up_worker, maxtasksperchild=1) as pool:
+    with multiprocessing.get_context("fork").Pool(jobs, set_up_worker, maxtasksperchild=1) as pool:
         for outcomes in pool.imap(partial(_run_chunk, layer, mutant, scenario), chunks):
             yield from outcomes
 
@@ -192,11 +192,11 @@ def run_plan(plan: Plan, layer: str = "cluster", *, printed: bool = False) -> si
 
 def run_plan_in_worker(plan: Plan, layer: str = "cluster") -> simulation.ClusterResult:
     """Like `run_plan`, in a process of its own."""
-    with multiprocessing.get_context("fork").Pool(1, _set_up_worker) as pool:
+    with multiprocessing.get_context("fork").Pool(1, set_up_worker) as pool:
         return pool.apply(run_plan, (plan, layer))
 
 
-def _set_up_worker() -> None:
+def set_up_worker() -> None:
     """Set up a worker process: quiet, and without garbage collection."""
     logging.getLogger("kraft").setLevel(logging.CRITICAL)
     logging.getLogger("asyncio").setLevel(logging.CRITICAL)

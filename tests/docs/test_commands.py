@@ -44,6 +44,7 @@ KRAFT = (sys.executable, "-m", "kraft")
 FILES = {"secret": "0" * 32, "server.properties": "node.id=1\n", "orders.properties": "retention.ms=1000\n"}
 SMALL_CHAOS = {
     "sim": "--histories 1",
+    "search": "--for 1s --seed 0",
     "run": "--for 1s --nodes 1+1 --seed 1 --workload produce --clients kraft",
 }
 """Flags that shorten the documented runs, which take minutes."""
