@@ -324,7 +324,7 @@ class MirrorProgress(msgspec.Struct, frozen=True):
     blind_spots: tuple[str, ...] = ()
     """Clauses on the things that the source may hide from the mirror's login."""
     late: LateChanges | None = None
-    """None unless the query `refreshes`. Brokers before 0.10.0 always leave it out."""
+    """None unless the query `refreshes`. Brokers before 0.11.0 always leave it out."""
     skipped: dict[str, int] = {}
     """The offsets of each topic that the source had deleted before this broker could copy them."""
     schema_warnings: tuple[str, ...] = ()

@@ -27,7 +27,7 @@ _log = logging.getLogger(__name__)
 
 
 class _Sending(NamedTuple):
-    """The fields that the rows of one destination share. Versions before 0.10.0 store no `sent_to`."""
+    """The fields that the rows of one destination share. Versions before 0.11.0 store no `sent_to`."""
 
     backend: str
     queue_name: str

@@ -1,6 +1,6 @@
 """The rules that a replica obeys after its topic's promotion. They take no offset.
 
-**Copied producers.** A cluster that gave out its first producer ids before 0.10.0 counts them from 0, as
+**Copied producers.** A cluster that gave out its first producer ids before 0.11.0 counts them from 0, as
 Apache Kafka does. The source's producer 7 and this cluster's producer 7 are then two programs. If the log
 remembered the copied batches, the first batch of our producer 7 could pass for a retry, and would be
 acknowledged without being stored. So the replicas of such a cluster forget all that they know from the

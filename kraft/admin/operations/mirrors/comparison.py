@@ -153,7 +153,7 @@ def _unchecked(status: MirrorStatus) -> Iterator[str]:
     if behind:
         yield f"the offsets of {some_of(behind)} are not copied yet"
     if status.late is None:
-        yield "late records and groups' offsets are not compared: the brokers are older than 0.10.0"
+        yield "late records and groups' offsets are not compared: the brokers are older than 0.11.0"
 
 
 def probe_of(target: Target, name: str, topic: str, partition: int) -> Probe:

@@ -258,7 +258,7 @@ class Reversal:
             if error.kind is not FailureKind.UNSUPPORTED:
                 raise
             return (
-                f"{self._old.address} is older than kraft-node 0.10.0, and keeps its own ACLs and quotas. "
+                f"{self._old.address} is older than kraft-node 0.11.0, and keeps its own ACLs and quotas. "
                 "A switch back would copy them here. Upgrade it, and run this command again.",
             )
 

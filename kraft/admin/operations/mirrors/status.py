@@ -188,7 +188,7 @@ async def with_late_changes(target: Target, status: MirrorStatus) -> MirrorStatu
     )
     unknown = ("the source or a broker has not answered in time",) if asked.gaps else ()
     late = _merge_late(asked.responses, unknown) or LateChanges(
-        unknown=("the brokers are older than 0.10.0",)
+        unknown=("the brokers are older than 0.11.0",)
     )
     return replace(status, late=late, blind_spots=_blind_spots(status.settings, asked.responses))
 
@@ -257,7 +257,7 @@ def _merge_late(shares: Mapping[int, MirrorProgress], unknown: tuple[str, ...]) 
     if not reports and not unknown:
         return None
     if len(reports) < len(shares):
-        unknown = (*unknown, "a broker is older than 0.10.0")
+        unknown = (*unknown, "a broker is older than 0.11.0")
     by_end = sorted(
         (records for late in reports for records in late.records), key=lambda records: records.end
     )

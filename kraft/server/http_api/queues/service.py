@@ -91,7 +91,7 @@ class FinishTasks(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class _PassedReceipt(TaskReceipt, frozen=True):
-    """A receipt in a FINISH_CALL. A broker before 0.10.0 sends no error, and ignores an error."""
+    """A receipt in a FINISH_CALL. A broker before 0.11.0 sends no error, and ignores an error."""
 
     error: str = ""
 
