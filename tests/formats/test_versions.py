@@ -9,6 +9,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from kraft.version import __version__
+from tests.releases import ROWS, number
 
 HERE = Path(__file__).parent
 
@@ -21,10 +22,6 @@ def writer_of(sample: Path) -> str:
         return str(json.load(expected).get("version", "0.1.0"))
 
 
-def number(version: str) -> list[int]:
-    return [int(part) for part in version.split(".")]
-
-
 WRITERS = {int(re.sub(r"\D", "", path.name)): writer_of(path) for path in HERE.glob("format-*.tar.xz")}
 
 
@@ -35,7 +32,4 @@ def test_a_new_format_raises_the_version() -> None:
 
 
 def test_the_table_of_formats_names_each_version() -> None:
-    rows = re.findall(
-        r"^\| (\d+) \| ([\d.]+) \|", (HERE.parents[1] / "CONTRIBUTING.md").read_text(), re.MULTILINE
-    )
-    assert {int(each): version for each, version in rows} == WRITERS
+    assert {row.format: row.version for row in reversed(ROWS)} == WRITERS

@@ -11,22 +11,12 @@ from pathlib import Path
 import pytest
 
 from kraft.launch.local_cluster import LocalCluster
-
-ROOT = Path(__file__).parents[2]
-OLDEST = "a9d6281"
-"""The later build of 0.1.0: the oldest release that mixes with this release in any order."""
-BEFORE_QUEUES = "c148bf16"
-"""0.4.0."""
-FIRST_WITH_QUEUES = "692f4a10"
-"""0.5.0."""
-PREVIOUS = "e13919c6"
-"""0.6.0: the latest published release."""
-FIRST_WITH_BUCKET = "4b2bd18b"
-"""0.10.0."""
+from tests.releases import RELEASES, ROOT
 
 
-def unpacked_wheel(folder: Path, commit: str) -> Path:
-    """Build and unpack the wheel of a commit. Skips the test if the checkout lacks that commit."""
+def unpacked_wheel(folder: Path, version: str) -> Path:
+    """Build and unpack the wheel of a release. Skips the test if the checkout lacks its commit."""
+    commit = RELEASES[version].commit
     found = subprocess.run(["git", "cat-file", "-e", commit], cwd=ROOT, capture_output=True, check=False)
     if found.returncode:
         pytest.skip(f"this checkout does not have the commit {commit}; clone the whole history")

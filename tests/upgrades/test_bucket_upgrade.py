@@ -1,4 +1,4 @@
-"""A running cluster of 0.10.0 upgrades with its bucket, and that release's restore points come back."""
+"""A running cluster upgrades with its bucket, and the old release's restore points come back."""
 
 from __future__ import annotations
 
@@ -14,21 +14,23 @@ from tests.bucket.clusters import BucketCluster
 from tests.cluster.test_full_disks import PATIENT
 from tests.forked_nodes import forked_cluster
 from tests.mirrors.sides import Side, running_side
-from tests.upgrades.old_release import FIRST_WITH_BUCKET, old_twin, unpacked_wheel
+from tests.releases import LATEST
+from tests.upgrades.old_release import old_twin, unpacked_wheel
 from tests.upgrades.test_mixed_releases import SETTINGS, MixedCluster
 from tests.waiting import PATIENCE
 
-pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.xdist_group("releases")]
+pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("releases")]
 
 TIERED = {"remote.storage.enable": "true"}
 TOPICS = {"orders": None, "clicks": TIERED}
 
 
-async def test_a_running_cluster_upgrades_with_its_bucket(tmp_path, monkeypatch):
+@pytest.mark.parametrize("version", [pytest.param("0.10.0", marks=pytest.mark.long), LATEST])
+async def test_a_running_cluster_upgrades_with_its_bucket(version, tmp_path, monkeypatch):
     isolate(monkeypatch, tmp_path)
     for name in ("release", "nodes", "bucket"):
         (tmp_path / name).mkdir()
-    site, url = unpacked_wheel(tmp_path / "release", FIRST_WITH_BUCKET), (tmp_path / "bucket").as_uri()
+    site, url = unpacked_wheel(tmp_path / "release", version), (tmp_path / "bucket").as_uri()
     settings = SETTINGS | {STORE_URL: url, BACKUP_INTERVAL: "500"}
     values = {}
     async with (

@@ -18,14 +18,8 @@ from metadata.levels import FIRST_RELEASES, NEWEST_LEVEL, Level
 from tests.admin.support import CommandOutput, CommandRunner, isolate
 from tests.cluster.conftest import Load, ObservedCluster
 from tests.forked_nodes import forked_cluster
-from tests.upgrades.old_release import (
-    BEFORE_QUEUES,
-    FIRST_WITH_QUEUES,
-    OLDEST,
-    PREVIOUS,
-    old_twin,
-    unpacked_wheel,
-)
+from tests.releases import LATEST, OLDEST, RELEASES
+from tests.upgrades.old_release import old_twin, unpacked_wheel
 from tests.waiting import until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.xdist_group("releases")]
@@ -203,7 +197,7 @@ async def test_a_new_cluster_with_an_old_voter_waits_for_the_command(mixed: Mixe
     assert f"unknown version {NEWEST_LEVEL} of FeatureLevelRecord" in await refusal_of(mixed.old, 103)
 
 
-@pytest.mark.parametrize("old_site", [BEFORE_QUEUES], indirect=True)
+@pytest.mark.parametrize("old_site", ["0.4.0"], indirect=True)
 async def test_a_release_without_queues_mixes_and_queues_wait_for_the_final_step(mixed: MixedCluster) -> None:
     old, new = mixed.old, mixed.new
     await mixed.start(old, *old.processes)
@@ -233,7 +227,7 @@ async def test_a_release_without_queues_mixes_and_queues_wait_for_the_final_step
 
 @pytest.mark.parametrize(
     ("old_site", "level"),
-    [(FIRST_WITH_QUEUES, Level.QUEUES), (PREVIOUS, Level.BEST_COPY)],
+    [(version, RELEASES[version].format) for version in ("0.5.0", "0.6.0", LATEST)],
     indirect=["old_site"],
 )
 async def test_a_release_with_queues_mixes_and_returns_under_a_running_queue(
