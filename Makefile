@@ -29,11 +29,11 @@ SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 # The processes of a target share the modules that one of them has compiled.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: tools prepare demo lint lint-console bench docs pictures interop bytecode lock clean release test-newest \
-	test test-without-lint test-full test-long test-simulations test-long-runs test-properties test-tools \
+.PHONY: tools demo lint lint-console bench docs pictures interop bytecode lock clean release test-newest \
+	test test-without-lint test-rest test-full test-long test-simulations test-planted test-properties test-tools \
 	test-lowest test-pythons test-bytecode test-django test-celery compiled test-compiled \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest \
-	prepare-apache prepare-builds prepare-windows test-windows lint-platforms
+	prepare-windows test-windows lint-platforms release-check search select-tests
 
 $(RUNTIME): pyproject.toml kraft/version.py $(LOCK)
 	$(PYTHON) -m venv $(if $(UV),--without-pip) $(VENV)
@@ -53,26 +53,13 @@ $(VENV)/kafka-python-2: $(RUNTIME)
 
 # A collection compiles the tests and what they import. Otherwise each worker would compile the same modules.
 # The run itself reports an error of the collection.
-$(addprefix $(VENV)/.compiled-,test test-full test-long): $(VENV)/.compiled-%: $(WITH)%
+$(addprefix $(VENV)/.compiled-,test test-full): $(VENV)/.compiled-%: $(WITH)%
 	$(BIN)/python -m compileall -q -j0 $(SOURCES)
 	$(PYTEST) --target=$* --collect-only -q >/dev/null || true
 	touch $@
 
 # Everything that any target needs from PyPI.
 tools: $(WITH)dev $(VENV)/kafka-python-2
-
-# Installs and downloads for the later targets of CI, which does them while other tests run.
-# The downloads mostly wait, so they run beside the builds.
-prepare: $(WITH)test-apache
-	$(MAKE) -j2 prepare-apache prepare-builds
-
-prepare-apache: $(WITH)test-apache
-	$(BIN)/python -m tests.sdk.servers.downloads
-
-prepare-builds:
-	$(MAKE) $(LOWEST_VENV)/.installed-test-lowest $(LOWEST)
-	$(MAKE) compiled
-	$(MAKE) prepare-windows
 
 # Both files serve every Python that pyproject.toml allows. The first has the newest versions; the second has the
 # lowest versions of the runtime dependencies, and the newest tools that go with them.
@@ -117,29 +104,43 @@ test: $(WITH)test $(WITH)lint
 test-without-lint: $(VENV)/.compiled-test
 	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),quick) $(PYTEST) --target=test -n $(BUSY_WORKERS) --dist=loadfile $(ARGS)
 
+# The modules that tests/selection/deferred.txt takes out of `make test`.
+test-rest: $(WITH)test bytecode
+	$(PYTEST) --target=test-rest -n $(BUSY_WORKERS) --dist=loadfile $(ARGS)
+
+# Renews that list by measuring both targets, which needs Python 3.12 or newer.
+select-tests:
+	$(MAKE) .venv-newest/.installed-test $(NEWEST)
+	rm -rf build/test-selection
+	HYPOTHESIS_PROFILE=quick .venv-newest/bin/python -m pytest -q -p no:randomly -p tests.selection.measuring \
+		--target=test --target=test-rest -n auto --dist=loadfile
+	.venv-newest/bin/python -m tests.selection.choosing
+
 test-full: $(VENV)/.compiled-test-full $(VENV)/kafka-python-2 bytecode
 	$(PYTEST) --target=test-full -n $(BUSY_WORKERS) $(ARGS)
 
 # The long tests, and the properties of `make test` again, with random examples and in a random order.
-# HISTORY_PERCENT=20 shortens the searches over hundreds of seeds.
 test-long: $(WITH)test-long bytecode
 	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),random) $(BIN)/python -m pytest --durations=30 \
 		--target=test-long -n auto $(ARGS)
 	$(if $(ARGS),,$(MAKE) test-properties)
 
 test-properties: $(WITH)test-long
-	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),random) $(BIN)/python -m pytest --target=test -n auto \
-		-k 'hypothesis or _model.py'
+	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),random) $(BIN)/python -m pytest -n auto \
+		--target=test --target=test-rest -k 'hypothesis or _model.py'
 
-# The long tests in two parts and without chance, for CI. The simulations run in virtual time, so they can
-# take what other tests leave of the cores, however little that is.
-SIMULATIONS := tests/chaos tests/quorum
+# Simulated histories with fixed seeds. They run in virtual time, so in CI they can take what other tests leave
+# of the cores, however little that is.
+test-simulations: $(WITH)test-full bytecode
+	$(PYTEST) --target=test-simulations -n auto --dist=worksteal -o faulthandler_timeout=3000 $(ARGS)
 
-test-simulations: $(WITH)test-long bytecode
-	$(PYTEST) --target=test-long -n auto -o faulthandler_timeout=3000 $(SIMULATIONS)
+# Each planted bug must be found. These tests check the checks, and not the product.
+test-planted: $(WITH)test-full bytecode
+	$(PYTEST) --target=test-planted -n auto --dist=worksteal -o faulthandler_timeout=3000 $(ARGS)
 
-test-long-runs: $(VENV)/.compiled-test-long bytecode
-	$(PYTEST) --target=test-long -n $(BUSY_WORKERS) $(addprefix --ignore=,$(SIMULATIONS))
+# New seeds of all simulations. ARGS="--for 5m --layer bucket" narrows the search.
+search: bytecode
+	$(BIN)/python -m chaos search --for 1h --jobs $$(nproc) $(ARGS)
 
 # The console in a browser, the metrics in Prometheus, `kraft top` in a terminal, and buckets on real servers.
 test-tools: lint-console bytecode
@@ -182,10 +183,10 @@ LIBRARY_TESTS := $(addprefix tests/, \
 test-lowest:
 	$(MAKE) $(LOWEST_VENV)/.installed-test-lowest $(LOWEST)
 	HYPOTHESIS_PROFILE=quick $(LOWEST_VENV)/bin/python -m pytest --durations=30 -p no:randomly -n $(BUSY_WORKERS) \
-		--target=test --target=test-full --ignore=tests/sdk/celery/test_chords.py $(or $(ARGS),$(LIBRARY_TESTS))
+		--target=test --target=test-rest --target=test-full --ignore=tests/sdk/celery/test_chords.py \
+		$(or $(ARGS),$(LIBRARY_TESTS))
 
-# The code that reads bytecode, on each Python that pyproject.toml names. Django 5 is tested here too, because
-# CI runs `test-full` on the newest Python, which gets Django 6.
+# The code that reads bytecode, on each Python that pyproject.toml names.
 PYTHONS := $(shell sed -n 's/.*"Programming Language :: Python :: \(3\.[0-9]*\)".*/\1/p' pyproject.toml)
 NEWEST_PYTHON := $(lastword $(PYTHONS))
 
@@ -194,9 +195,8 @@ test-pythons:
 		python=$$(.ci/find-python $$version); \
 		$(MAKE) test-bytecode PYTHON=$$python VENV=$(VENV)/pythons/$$version; \
 	done
-	$(MAKE) test-django
 
-# `test-full` on the newest Python, in an environment of its own.
+# `test-full` on the newest Python, which also gets the newest Django, in an environment of its own.
 NEWEST = PYTHON=$$(.ci/find-python $(NEWEST_PYTHON)) VENV=.venv-newest
 
 test-newest:
@@ -219,7 +219,7 @@ test-compiled: $(WITH)test compiled
 	site=$$(echo $(COMPILED)/lib/python*/site-packages); \
 	export PYTHONPATH=$$site:$$site/kraft/_bundled:$(CURDIR) HYPOTHESIS_PROFILE=quick; \
 	$(COMPILED)/bin/kraft --version | grep compiled && \
-	$(COMPILED)/bin/python -P -m pytest -p no:randomly --target=test -n auto --dist=loadfile \
+	$(COMPILED)/bin/python -P -m pytest -p no:randomly --target=test --target=test-rest -n auto --dist=loadfile \
 		-k 'not hypothesis and not _model.py' $(or $(ARGS),tests/node/protocol tests/logstore tests/replication)
 	$(COMPILED)/bin/kraft chaos sim --histories 10 --jobs 2
 	$(COMPILED)/bin/kraft chaos demo
@@ -254,6 +254,10 @@ docs: $(WITH)docs
 pictures: $(WITH)test-tools bytecode
 	$(BIN)/python -m tests.admin.top.picture
 	$(BIN)/python -m tests.admin.console.browser.pictures
+
+# Everything that CI leaves out. ARGS=test-windows runs one stage again.
+release-check:
+	$(PYTHON) .ci/release_check.py $(ARGS)
 
 # The sdist and two wheels in dist/, each installed outside the checkout and tried with the README's first example.
 release:

@@ -1,7 +1,8 @@
 """A pytest plugin: each test belongs to one target of the Makefile, which `--target` selects.
 
-The first of these markers decides: `apache`, `tools`, `long`, `quick`, `cluster`. A test without any of them
-starts no process, and belongs to `make test`.
+The first marker of TARGETS that a test has decides. A test without any of them starts no process, and belongs
+to `make test`. To keep that target short, `make test-rest` takes over the modules that are listed in
+`selection/deferred.txt`.
 
 A module that cannot hold a test of the target is not imported. So a target needs only its own libraries.
 """
@@ -21,11 +22,19 @@ TESTS = Path(__file__).parent
 TARGETS = {
     "apache": "test-apache",
     "tools": "test-tools",
+    "planted": "test-planted",
     "long": "test-long",
+    "simulation": "test-simulations",
     "quick": "test",
     "cluster": "test-full",
 }
 """The target of each marker."""
+ALL_TARGETS = (*TARGETS.values(), "test-rest")
+
+DEFERRED_LIST = TESTS / "selection" / "deferred.txt"
+DEFERRED = {
+    str(TESTS.parent / line) for line in DEFERRED_LIST.read_text().splitlines() if not line.startswith("#")
+}
 
 PROCESS_FOLDERS = tuple(f"{TESTS / name}/" for name in ("node", "interop", "cluster"))
 """Folders whose tests all have the `cluster` marker."""
@@ -37,9 +46,10 @@ SHARED_BROKER = "broker"
 """The fixture of PROTOCOL_FOLDER that may start a process for quick tests, once in a session."""
 
 
-def target_of(markers: Collection[str]) -> str:
-    """The target that runs a test with these markers."""
-    return next((target for marker, target in TARGETS.items() if marker in markers), "test")
+def target_of(path: str, markers: Collection[str]) -> str:
+    """The target that runs a test of this module with these markers."""
+    target = next((target for marker, target in TARGETS.items() if marker in markers), "test")
+    return "test-rest" if target == "test" and path in DEFERRED else target
 
 
 def possible_targets(path: str, source: str) -> set[str]:
@@ -50,7 +60,7 @@ def possible_targets(path: str, source: str) -> set[str]:
         of_all.add("cluster")
     # Shared parameters bring `apache` and `cluster`.
     of_some = {"apache", "cluster", *re.findall(r"mark\.(\w+)", source)}
-    return {target_of(of_all), *(target_of({*of_all, marker}) for marker in of_some)}
+    return {target_of(path, of_all), *(target_of(path, {*of_all, marker}) for marker in of_some)}
 
 
 @functools.cache
@@ -61,7 +71,7 @@ def _targets_below(path: Path) -> set[str]:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--target", action="append", choices=TARGETS.values(), help="a target of the Makefile")
+    parser.addoption("--target", action="append", choices=ALL_TARGETS, help="a target of the Makefile")
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -73,7 +83,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 
 def _target(item: pytest.Item) -> str:
-    return target_of({marker.name for marker in item.iter_markers()})
+    return target_of(str(item.path), {marker.name for marker in item.iter_markers()})
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
@@ -89,7 +99,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Keep the target's tests. Without a target, leave out those that need Java, unless `-m` names them."""
-    wanted = set(config.option.target or TARGETS.values())
+    wanted = set(config.option.target or ALL_TARGETS)
     if not config.option.target and "apache" not in config.option.markexpr:
         wanted.remove("test-apache")
     config.hook.pytest_deselected(items=[item for item in items if _target(item) not in wanted])

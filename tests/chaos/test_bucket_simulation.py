@@ -38,7 +38,7 @@ def test_a_failed_put_may_have_stored_or_may_store_later() -> None:
     assert in_a_child(stored_by_failed_puts) == ({"LOSES_REPLIES"}, {"LOSES_REPLIES", "LATE"})
 
 
-@pytest.mark.long
+@pytest.mark.simulation
 def test_one_seed_is_one_history_through_two_restores() -> None:
     scenario = small_story(SECOND_DISASTER, Trouble.FAILS_DELETES.value)
     (first,), (second,) = (run_seeds("bucket", 0, 1, 1, scenario) for _ in range(2))
@@ -51,13 +51,6 @@ def test_one_seed_is_one_history_through_two_restores() -> None:
         "cold reads counted",
     }
     assert wanted <= dict(first.exercised).keys()
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("seed", [1202, 1424])
-def test_a_former_coordinator_forgets_that_its_repacking_has_failed(seed: int) -> None:
-    (outcome,) = run_seeds("bucket", seed, 1, 1)
-    assert outcome.problem is None
 
 
 def starts_after_retention() -> list[int]:

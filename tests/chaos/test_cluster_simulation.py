@@ -58,7 +58,7 @@ def test_a_cluster_that_takes_no_record_does_not_hold(monkeypatch: pytest.Monkey
     ]
 
 
-@pytest.mark.long
+@pytest.mark.simulation
 def test_a_history_is_the_same_in_every_process() -> None:
     said = {
         chaos("sim", "--seed", "40", "--histories", "4", hash_seed=hash_seed).stdout.rsplit(",", 2)[0]
@@ -101,7 +101,7 @@ def test_recreators_delete_and_recreate_their_topic() -> None:
     assert in_a_child(trace_with, "topic-recreators").count(FIRST_BATCH) > 2
 
 
-@pytest.mark.long
+@pytest.mark.simulation
 def test_a_member_whose_session_expired_cannot_commit_its_transaction() -> None:
     """A zombie's offsets must be rejected.
 

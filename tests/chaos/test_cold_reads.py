@@ -13,7 +13,7 @@ import pytest
 from chaos.cluster import simulation
 from chaos.cluster.plan import Plan
 from chaos.cluster.scenarios import small_cluster
-from chaos.simulation.layers import _set_up_worker, run_plan
+from chaos.simulation.layers import run_plan, set_up_worker
 from logstore.disk.memory import MemoryFile
 from logstore.log import Log
 from logstore.segments.loads import DiskLoad
@@ -101,5 +101,5 @@ def witnessed_histories() -> tuple[set[str], set[str]]:
 
 
 def test_no_reader_touches_a_cold_range_on_the_loop() -> None:
-    with multiprocessing.get_context("fork").Pool(1, _set_up_worker) as pool:
+    with multiprocessing.get_context("fork").Pool(1, set_up_worker) as pool:
         assert pool.apply(witnessed_histories) == (set(), set())

@@ -44,7 +44,7 @@ def test_dead_letters_are_written_whichever_clock_is_behind(slow_broker: int) ->
     assert in_a_child(is_drained, slow_broker)
 
 
-@pytest.mark.long
+@pytest.mark.simulation
 def test_a_queue_stalls_if_dead_letters_keep_their_senders_time() -> None:
     with Mutant("sender's time", ((dead_letter_appends, "stamp_create_time", lambda *_: None),)).applied():
         assert not all(in_a_child(is_drained, slow_broker) for slow_broker in BROKERS)

@@ -11,7 +11,7 @@ from chaos.simulation.layers import run_plan_in_worker
 pytestmark = pytest.mark.cluster
 
 
-@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.long)])
+@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.simulation)])
 def test_directories_fail_and_return_and_nothing_is_lost(seed: int) -> None:
     result = run_plan_in_worker(Plan(seed, scenario=FAILING_DIRECTORIES))
     assert result.problem is None

@@ -58,7 +58,7 @@ def test_a_queue_goes_on_without_its_state() -> None:
     assert in_a_child(is_drained)
 
 
-@pytest.mark.long
+@pytest.mark.simulation
 def test_a_queue_stalls_if_nobody_reports_the_loss() -> None:
     with Mutant("loss unreported", ((ShareGroupService, "report_missing", _keep_silent),)).applied():
         assert not in_a_child(is_drained)

@@ -11,7 +11,7 @@ from chaos.simulation.scenario import Scenario
 pytestmark = pytest.mark.cluster
 
 
-@pytest.mark.long
+@pytest.mark.simulation
 def test_thousands_of_partitions_do_not_hold_up_a_writer() -> None:
     scenario = Scenario(
         {"controllers": 3, "brokers": 3, "partitions": 3, "flush": False}, operation=HUGE_TOPIC

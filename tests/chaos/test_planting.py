@@ -85,7 +85,7 @@ A change of the timing may outdate a seed. The search then only takes longer.
 @pytest.mark.parametrize(
     ("layer", "name"), [(layer, name) for layer in LAYERS for name in LAYERS[layer].mutants]
 )
-@pytest.mark.long
+@pytest.mark.planted
 def test_a_planted_bug_is_found(layer: str, name: str) -> None:
     mutant = LAYERS[layer].mutants[name]
     found = find(layer, name, FIRST_SEEDS.get(name, 0), WITHIN[layer], jobs=1)

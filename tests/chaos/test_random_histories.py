@@ -7,47 +7,61 @@ from typing import NamedTuple
 
 import pytest
 
-from chaos.simulation.layers import run_seeds
+from chaos.simulation.layers import LAYERS, run_seeds
 from tests.example_counts import stride
-from tests.history_chunks import histories
 
 pytestmark = pytest.mark.cluster
 
 
 class Counts(NamedTuple):
-    """The histories of a layer: in `make test`, in a full run of the long tests, and in one long test."""
+    """The histories of a layer. Each level of checks goes on at the seed where the level before it ends."""
 
     quick: int
-    full: int
+    """In `make test`. The profile `quick` runs a fifth of them."""
+    ci: int
+    """In `make test-simulations`."""
+    release: int
+    """In `make test-long`."""
     chunk: int
+    """In one test."""
 
 
 COUNTS = {
-    "bucket": Counts(1, 80, 6),
-    "cluster": Counts(3, 500, 15),
-    "damage": Counts(1, 100, 15),
-    "disks": Counts(1, 60, 15),
-    "losses": Counts(2, 60, 15),
-    "mirrors": Counts(1, 60, 10),
-    "operations": Counts(4, 60, 15),
-    "registry": Counts(1, 40, 15),
-    "replication": Counts(6, 500, 25),
-    "windows": Counts(1, 200, 15),
-    "quorum": Counts(20, 2000, 100),
+    "bucket": Counts(1, 14, 66, 5),
+    "cluster": Counts(3, 75, 425, 15),
+    "damage": Counts(1, 20, 80, 10),
+    "disks": Counts(1, 9, 51, 15),
+    "losses": Counts(2, 9, 51, 15),
+    "mirrors": Counts(1, 9, 51, 10),
+    "operations": Counts(4, 9, 51, 15),
+    "registry": Counts(1, 6, 34, 15),
+    "replication": Counts(6, 80, 420, 20),
+    "windows": Counts(1, 30, 170, 15),
+    "quorum": Counts(20, 300, 1700, 100),
 }
 
 
 def chunks() -> list:
-    """The long tests go on where `make test` ends. The profile `quick` runs a fifth of the first chunk."""
     found = []
-    for layer, (quick, full, chunk) in COUNTS.items():
+    for layer, (quick, ci, release, chunk) in COUNTS.items():
         found.append(pytest.param(layer, 0, math.ceil(quick / stride()), marks=pytest.mark.quick))
-        end = quick + histories(full)
-        found += [
-            pytest.param(layer, first, min(chunk, end - first), marks=pytest.mark.long)
-            for first in range(quick, end, chunk)
-        ]
+        for start, count, mark in (
+            (quick, ci, pytest.mark.simulation),
+            (quick + ci, release, pytest.mark.long),
+        ):
+            end = start + count
+            found += [
+                pytest.param(layer, first, min(chunk, end - first), marks=mark)
+                for first in range(start, end, chunk)
+            ]
     return found
+
+
+@pytest.mark.quick
+def test_ci_keeps_its_histories() -> None:
+    """If CI is too slow, move other tests to the release check. test_simulated_soak.py runs the soak."""
+    assert {*COUNTS, "soak"} == LAYERS.keys()
+    assert sum(counts.ci for counts in COUNTS.values()) >= 560
 
 
 @pytest.mark.parametrize(("layer", "first", "count"), chunks())

@@ -163,7 +163,7 @@ def test_failovers_deletions_and_a_new_topic_sync_in_threads() -> None:
     in_a_child(live_through_a_topics_life)
 
 
-@pytest.mark.long
+@pytest.mark.simulation
 @pytest.mark.parametrize(
     ("layer", "seed", "scenario"),
     [("cluster", 3, MOVING_LOGS), ("mirrors", 1, RANDOM), ("damage", 1, RANDOM), ("damage", 5, RANDOM)],

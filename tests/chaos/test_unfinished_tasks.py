@@ -203,6 +203,6 @@ def work_during_failovers(seed: int) -> None:
     assert site.starts_after_expiry() == {finished[-1]} != {0}
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(each, marks=pytest.mark.long) for each in (1, 2))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(each, marks=pytest.mark.simulation) for each in (1, 2))])
 def test_no_replica_deletes_an_unfinished_task_during_failovers(seed: int) -> None:
     in_a_child(work_during_failovers, seed)

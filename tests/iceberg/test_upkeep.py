@@ -14,7 +14,6 @@ from kraft.iceberg.files import MissingFileError
 from kraft.iceberg.rows import Rows
 from kraft.iceberg.table import Progress, load_table, new_table
 from kraft.iceberg.writer import TableWriter
-from tests.history_chunks import histories
 
 
 class MemoryFiles(dict):
@@ -90,9 +89,11 @@ class Scene:
         return {row.get("text") for name in self.files if name.startswith("data/") for row in self.read(name)}
 
 
-@pytest.mark.long
-async def test_ten_thousand_commits_leave_a_bounded_number_of_files_and_snapshots():
-    scene, commits, most_files = Scene(), histories(10_000, at_least=500), 0
+@pytest.mark.parametrize(
+    "commits", [pytest.param(500, marks=pytest.mark.simulation), pytest.param(10_000, marks=pytest.mark.long)]
+)
+async def test_many_commits_leave_a_bounded_number_of_files_and_snapshots(commits):
+    scene, most_files = Scene(), 0
     for number in range(commits):
         await scene.commit((None, f"{number:05}"))
         most_files = max(most_files, len(scene.files))

@@ -11,7 +11,7 @@ import pytest
 from tests.planted.bugs import BUGS
 
 
-@pytest.mark.long
+@pytest.mark.planted
 @pytest.mark.cluster
 def test_each_planted_bug_fails_its_test(pytestconfig: pytest.Config, tmp_path: Path) -> None:
     """The tests run in another process, because a failing test may leave sockets and tasks behind."""

@@ -47,7 +47,7 @@ def test_histories_meet_what_they_are_to_meet() -> None:
     assert sum(result.lost_disks for result in results) > 5
 
 
-@pytest.mark.long
+@pytest.mark.simulation
 def test_nothing_is_unpickled(monkeypatch: pytest.MonkeyPatch) -> None:
     """Snapshots are sent and installed, and commands applied, while every way to load a pickle is blocked."""
 

@@ -31,6 +31,8 @@ MODULES = {
     "node/protocol/test_protocol.py": PROTOCOL,
     "cluster/test_other.py": "import missing_library",
     "test_unit.py": "import os\ndef test_unmarked(): os.system('true')",
+    "test_deferred.py": "import missing_library",
+    "selection/deferred.txt": "tests/test_deferred.py",
     "test_hidden.py": "import pytest\n@getattr(pytest.mark, 'long')\ndef test_hidden(): pass",
 }
 

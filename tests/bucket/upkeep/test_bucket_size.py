@@ -12,7 +12,6 @@ from logstore.remote.upload import merging, packing
 from tests.bucket.restore.scripts import create
 from tests.bucket.rounds.scripts import forked, points
 from tests.bucket.upkeep.test_forgetting import send
-from tests.history_chunks import histories
 
 pytestmark = pytest.mark.cluster
 
@@ -30,7 +29,8 @@ def ratio(cluster):
 
 
 @pytest.mark.parametrize(
-    "retention_times", [4, pytest.param(histories(100, at_least=20), marks=pytest.mark.long)]
+    "retention_times",
+    [4, pytest.param(20, marks=pytest.mark.simulation), pytest.param(100, marks=pytest.mark.long)],
 )
 @forked
 def test_the_bucket_is_at_most_twice_the_data_that_its_points_need(retention_times):

@@ -10,7 +10,6 @@ import pytest
 
 import kraft
 from kraft.testing import ALL_FAULTS, Simulation, simulated
-from tests.history_chunks import histories
 
 pytestmark = pytest.mark.cluster
 
@@ -158,7 +157,9 @@ async def delays(sim: Simulation, orders: kraft.Topic, output: kraft.Topic) -> N
     assert by_key(await sim.values(orders)) == by_key(NUMBERS)
 
 
-@pytest.mark.parametrize("count", [1, pytest.param(histories(12, at_least=4), marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "count", [1, pytest.param(4, marks=pytest.mark.simulation), pytest.param(12, marks=pytest.mark.long)]
+)
 @pytest.mark.parametrize(
     "scenario", [processing, transactions, dead_letters, process_handlers, replays, delays]
 )

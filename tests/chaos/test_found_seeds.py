@@ -1,0 +1,21 @@
+"""The seeds that have exposed a bug. Add each failure of `kraft chaos search` here, together with its fix.
+
+A later change of the timing may give a seed another history, so the fix also needs a test of its own.
+"""
+
+import pytest
+
+from chaos.simulation.layers import run_seeds
+
+pytestmark = [pytest.mark.cluster, pytest.mark.simulation]
+
+FOUND = [
+    ("bucket", 1202),  # a former coordinator went on reporting that its repacking had failed
+    ("bucket", 1424),  # the same
+]
+
+
+@pytest.mark.parametrize(("layer", "seed"), FOUND)
+def test_a_seed_that_has_exposed_a_bug_passes(layer, seed):
+    (outcome,) = run_seeds(layer, seed, 1, jobs=1)
+    assert outcome.problem is None
