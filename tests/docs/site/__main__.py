@@ -15,6 +15,7 @@ from tests.docs.snippets import ROOT
 
 HERE = Path(__file__).parent
 BUILD = ROOT / "build/docs"
+CONSOLE = ROOT / "kraft/admin/console/static"
 _FOREIGN_FILE = re.compile(r"<(?:script|link|img|iframe)\b[^>]*\b(?:src|href)=\"?(?:https?:)?//[^>]*>")
 
 
@@ -23,6 +24,7 @@ def prepare() -> Path:
     shutil.rmtree(BUILD, ignore_errors=True)
     gather(ROOT / INDEX, BUILD / "sources")
     shutil.copy(HERE / "manual.css", BUILD / "sources")
+    shutil.copy(CONSOLE / "icon.svg", BUILD / "sources")
     settings = (HERE / "settings.yml").read_text(encoding="utf-8")
     navigation = navigation_of((ROOT / INDEX).read_text(encoding="utf-8"))
     configuration = BUILD / "mkdocs.yml"

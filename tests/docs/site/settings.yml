@@ -5,11 +5,13 @@ docs_dir: sources
 site_dir: site
 extra_css: [manual.css]
 theme:
+  logo: icon.svg  # copied from the console
+  favicon: icon.svg
   font: false  # the reader's own fonts, in place of Google's
   features: [content.code.copy, navigation.footer, navigation.path]
   palette:
-    - {media: "(prefers-color-scheme: light)", scheme: default}
-    - {media: "(prefers-color-scheme: dark)", scheme: slate}
+    - {media: "(prefers-color-scheme: light)", scheme: default, primary: custom, accent: custom}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: custom, accent: custom}
 # Only what GitHub renders too.
 markdown_extensions:
   - tables
