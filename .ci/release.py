@@ -108,7 +108,7 @@ def first_example() -> list[list[str]]:
     """The README's commands before its first heading. The first of them starts the cluster."""
     first_screen = (CHECKOUT / "README.md").read_text("utf-8").partition("\n## ")[0]
     return [
-        shlex.split(line, comments=True) for line in first_screen.splitlines() if line.startswith("    kraft")
+        shlex.split(line, comments=True) for line in first_screen.splitlines() if line.startswith("kraft")
     ]
 
 

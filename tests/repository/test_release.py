@@ -22,6 +22,10 @@ def checkout(tmp_path):
     return tmp_path
 
 
+def test_the_first_example_of_the_readme_is_found():
+    assert [words[1] for words in RELEASE["first_example"]()] == ["dev", "topics", "produce", "consume"]
+
+
 def test_results_of_this_version_pass(checkout):
     assert list(RELEASE["stale_results"](checkout)) == []
 

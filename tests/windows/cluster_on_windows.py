@@ -28,7 +28,7 @@ QUICK = ("log.retention.check.interval.ms=200", "log.cleaner.backoff.ms=200")
 
 
 def readme_commands(*starts: str) -> list[list[str]]:
-    lines = re.findall(r"(?m)^    (?:\w\$ )?(.*)", README)
+    lines = "".join(re.findall(r"(?s)```sh\n(.*?)```", README)).splitlines()
     commands = [shlex.split(line, comments=True) for line in lines if line.startswith(starts)]
     assert commands
     return commands
@@ -92,20 +92,19 @@ def test_the_first_example_of_the_readme(dev: DevCluster) -> None:
 
 
 def test_a_cluster_of_several_machines_mirrors_a_topic(dev: DevCluster, tmp_path: Path) -> None:
-    """The README's machines differ in their ports and folders here."""
     with kraft.sync.connect(dev.bootstrap) as client:
         client.topic("moving").create(partitions=1)
         client.topic("moving").send(b"tea")
     token, ports = tmp_path / "node-0/join-token", []
     with contextlib.ExitStack() as nodes:
-        for number, command in enumerate(readme_commands("kraft-node run")):
+        for number, flags in enumerate([["--init"], ["--join", str(token)], ["--join", str(token)]]):
             ports.append(reserve_pair(1))
-            own = {"/var/lib/kraft": str(tmp_path / f"node-{number}"), "join-token": str(token)}
-            words = [*(own.get(word, word) for word in command), "--host=127.0.0.1", f"--port={ports[-1]}"]
+            words = ["kraft-node", "run", *flags, "--log-dirs", str(tmp_path / f"node-{number}")]
+            words += ["--host=127.0.0.1", f"--port={ports[-1]}"]
             nodes.enter_context(running(words, tmp_path / f"node-{number}.log", ready="node.ready"))
         at_copy = ["--bootstrap-server", f"127.0.0.1:{ports[0]}"]
-        for command in readme_commands("kraft mirrors"):
-            output_of([*(word.replace("kafka-1:9092", dev.bootstrap) for word in command), *at_copy])
+        for words in (["create", "old", "--source", dev.bootstrap, "--all"], ["promote", "old"]):
+            output_of(["kraft", "mirrors", *words, "--execute", *at_copy])
         output_of(["kraft", "produce", "moving", "milk", *at_copy])
         assert output_of(["kraft", "consume", "moving", "--exit", *at_copy]).split() == ["tea", "milk"]
 
@@ -180,11 +179,11 @@ def test_the_schemas_of_the_readme(dev: DevCluster, tmp_path: Path) -> None:
     eventually(subjects, equal_to(["tea-value"]))
 
 
-def test_the_backup_of_the_readme(dev: DevCluster, tmp_path: Path) -> None:
+def test_a_backup_to_a_folder(dev: DevCluster, tmp_path: Path) -> None:
     bucket = (tmp_path / "bucket").as_uri()
     (tmp_path / "bucket").mkdir()
-    for command in readme_commands("kraft configs set --cluster object.storage.url", "kraft backups create"):
-        output_of([word.replace("file:///tmp/bucket", bucket) for word in command])
+    output_of(["kraft", "configs", "set", "--cluster", f"object.storage.url={bucket}"])
+    output_of(["kraft", "backups", "create", "--execute"])
     output_of(["kraft", "backups", "verify", bucket])
 
 
