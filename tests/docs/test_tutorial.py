@@ -1,7 +1,7 @@
 """Follows the tutorial from top to bottom, as its reader does.
 
 A `python` block is saved under the name that the text before it gives. An `sh` block has commands that must
-succeed. A `console` block has commands with their output.
+succeed. A `console` block has commands with their output. The `bash` block, which installs, does not run.
 """
 
 from __future__ import annotations
