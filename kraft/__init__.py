@@ -75,9 +75,7 @@ _MOVED = {
         ("kraft.sdk.schemas", "kraft.schemas.protobuf", "proto_text"),
         ("kraft.process", "kraft.server.system", "long_lived loop_watch open_files sending"),
         ("kraft.broker.disks", "kraft.server.stepping", "disk_threads"),
-        ("kraft.broker.handlers.records", "kraft.server.stepping", "read_turns"),
         ("kraft.broker.network", "kraft.server.stepping", "turns"),
-        ("kraft.controller", "kraft.server.stepping", "step_queue"),
         ("kraft.launch.secure", "kraft.credentials", "certificate_folder client_forms"),
         ("kraft.console", "kraft.server", "gateway"),
         ("kraft.console.gateway", "kraft.admin.console", "handover"),
@@ -89,6 +87,8 @@ _MOVED = {
     for name in names.split()
 } | {
     "kraft.broker.disks.spread_steps": "kraft.server.stepping.spread",
+    "kraft.broker.handlers.records.read_turns": "kraft.server.stepping.scheduler",
+    "kraft.controller.step_queue": "kraft.server.stepping.scheduler",
     "kraft.formatting": "kraft.server.data_directories",
     "kraft.launch.secure.files": "kraft.credentials.private_files",
     "kraft.listening": "kraft.server.ports",

@@ -19,6 +19,8 @@ from kraft.server.broker.monitoring.traffic import BrokerTraffic
 from kraft.server.broker.network.dispatch import Request
 from kraft.server.broker.network.session import ClientSession
 from kraft.server.broker.transactions.verification import TransactionVerification
+from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.scheduler import Lane
 from kraft.server.stepping.turns import Turns
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
@@ -40,6 +42,7 @@ class RecordingConnection:
 
     def __init__(self) -> None:
         self.session = ClientSession("PLAINTEXT")
+        self.lane = Lane(WorkClass.REQUESTS, CLOCK.monotonic)
         self.expect()
 
     def expect(self) -> None:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.stepping import step_queue
+from kraft.server.stepping import scheduler
 from metadata.controller.commands.all_commands import (
     BrokerDisconnected,
     BrokerHeartbeat,
@@ -102,9 +104,10 @@ async def test_a_deposed_controller_does_not_stop_a_broker_that_knows_more(regis
 
 
 async def test_many_commands_at_once_do_not_hold_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(step_queue, "PASS_BUDGET", 0.0)  # virtual time stands still during a step
     quorum, node = await with_broker()
+    monkeypatch.setattr(scheduler, "PASS_BUDGET", 0.0)  # virtual time stands still during a step
     created = [node.service.execute(create(f"topic-{number}")) for number in range(50)]
+    await asyncio.sleep(0)
     assert len(node.service._state.speculative.topics) == 1
     node.service.execute(BrokerHeartbeat(1, node.service.image.brokers[1].epoch, 0))
     assert node.service.metadata_offset(1) == 0, "a heartbeat does not queue"

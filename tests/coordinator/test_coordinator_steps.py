@@ -11,7 +11,7 @@ from kafkawire.records import build_batch
 from kraft.server.broker.coordination.host import REPLIES_AT_ONCE
 from kraft.server.broker.coordination.replaying import REPLAYED_AT_ONCE
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeContext
-from kraft.server.stepping.budgets import PASS_BUDGET
+from kraft.server.stepping.scheduler import PASS_BUDGET
 from logstore.log import Origin
 from tests.background import running
 

@@ -23,7 +23,9 @@ from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.controller.elections import PartitionElections
 from kraft.server.controller.pipeline import CommitTimes, DecidedCommand, EncodedStep, Pipeline
-from kraft.server.stepping.step_queue import StepQueue
+from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.scheduler import Lane
+from kraft.server.stepping.turns import Turns
 from kraft.server.transport.bug_log import BugLog
 from logstore.invariants import violated
 from metadata.calls import not_controller
@@ -71,7 +73,7 @@ class _Active(msgspec.Struct):
     controller: Controller
     speculative: MetadataImage
     pipeline: Pipeline
-    steps: StepQueue
+    steps: Lane
 
 
 class _Standby(msgspec.Struct, frozen=True):
@@ -95,7 +97,7 @@ class ControllerService:
         on_change: Callable[[], None],
     ) -> None:
         self.leadership = Leadership(0, None)
-        self.coding = StepQueue(clock.monotonic)
+        self.coding = Turns(clock.monotonic, WorkClass.CONTROL)
         """Steps that decode long commands and encode their replies."""
         self.commit_times = CommitTimes(clock.monotonic)
         self._config = config
@@ -235,7 +237,7 @@ class ControllerService:
             self.commit_times,
         )
         self._state = state = _Active(
-            term, controller, self.image, pipeline, StepQueue(self._clock.monotonic)
+            term, controller, self.image, pipeline, Lane(WorkClass.CONTROL, self._clock.monotonic)
         )
         self.resigned.clear()
         unawaited: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
@@ -274,14 +276,14 @@ class ControllerService:
         if isinstance(command, _LIVENESS_COMMANDS):
             self._begin(state, command, future)
         elif (
-            state.pipeline.count + len(state.steps) >= MAX_IN_FLIGHT
+            state.pipeline.count + len(state.steps.waiting) >= MAX_IN_FLIGHT
             or state.pipeline.size >= MAX_BYTES_IN_FLIGHT
         ):
             future.set_exception(
                 KafkaError(ErrorCode.THROTTLING_QUOTA_EXCEEDED, "too many commands in flight")
             )
         else:
-            state.steps.run(partial(self._begin, state, command, future))
+            state.steps.call(partial(self._begin, state, command, future))
         return future
 
     def submit(self, command: Command) -> None:
@@ -298,7 +300,7 @@ class ControllerService:
     def _schedule_step(self, state: _Active, command: DecidedCommand) -> None:
         """Schedule the command's next step for a later pass of the event loop."""
         step = partial(self._decide_step, state, command)
-        asyncio.get_running_loop().call_soon(step if command.urgent else partial(state.steps.run, step))
+        asyncio.get_running_loop().call_soon(step if command.urgent else partial(state.steps.call, step))
 
     def _decide_step(self, state: _Active, command: DecidedCommand) -> None:
         """Decide a command's next step.

@@ -15,7 +15,8 @@ from prometheus_client import Metric, generate_latest
 from prometheus_client.registry import Collector
 
 from kraft.server.metrics.naming import MetricSpec, NameFamily
-from kraft.server.stepping.budgets import LONGEST_SCRAPE_TURN, SCRAPED_ITEMS_PER_STEP, SHORTEST_SCRAPE_TURN
+from kraft.server.stepping.budgets import SCRAPED_ITEMS_PER_STEP
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import Pace
 
 T = TypeVar("T")
@@ -36,8 +37,8 @@ def label(name: str, value: str) -> str:
 
 
 def scrape_pace(now: Callable[[], float] = time.monotonic) -> Pace:
-    """The turns of a scrape."""
-    return Pace(now, SHORTEST_SCRAPE_TURN, LONGEST_SCRAPE_TURN)
+    """The turns of a scrape: short on an idle node, and long on a busy node, lest the scrape time out."""
+    return Pace(now, WorkClass.BACKGROUND, backlog=1.0)
 
 
 class _Family(Collector):

@@ -1,45 +1,11 @@
-"""The table of budgets: the seconds that work may occupy the event loop, and the sizes of its steps.
+"""The sizes of the steps of long work. The `scheduler` decides how much time the steps get.
 
-The pure cores know no clock. They keep the sizes of their own steps, also under names with `_PER_STEP`.
+The pure cores keep the sizes of their own steps, also under names with `_PER_STEP`.
 """
 
 from __future__ import annotations
 
 from typing import Final
-
-# -- seconds --------------------------------------------------------------------------------------
-
-PASS_BUDGET: Final = 0.005
-"""The share of one pass of the event loop for each kind of long work.
-
-The kinds are pipelined requests, long requests, the appends of long produce requests, role changes, the
-timers of coordinators, and the decisions of a controller.
-"""
-READ_BUDGET: Final = 0.003
-"""The share of one pass for the reads of new fetches, and again for the reads of unfinished fetches."""
-NEGLIGIBLE: Final = 0.0002
-"""Work that is not counted against a budget, which spares ordinary requests a further pass of the loop."""
-
-FIRST_TURN: Final = 0.002
-"""The time that a request may take before it has to wait for its turn."""
-CROWDED_FIRST_TURN: Final = 0.0001
-"""Replaces FIRST_TURN when other requests in the same pass have used up PASS_BUDGET."""
-YOUNG_FOR: Final = 0.05
-"""The work after which a request moves to the queue of old requests."""
-
-BACKGROUND_TURN: Final = 0.002
-"""One turn of the upkeep of logs, or of a follower's appends."""
-BACKGROUND_PAUSE: Final = 0.004
-"""The pause after each turn of the upkeep of logs."""
-
-SHORTEST_UPLOAD_TURN: Final = 0.0002
-"""One turn of the uploads to the bucket. On a saturated node, turns grow up to BACKGROUND_TURN."""
-
-SHORTEST_SCRAPE_TURN: Final = 0.001
-LONGEST_SCRAPE_TURN: Final = 0.004
-"""One turn of a scrape of the metrics. Turns grow on a saturated node, where the scrape would time out."""
-
-# -- sizes of steps -------------------------------------------------------------------------------
 
 ITEMS_PER_STEP: Final = 128
 """Items of any work that takes microseconds for an item."""

@@ -1,55 +1,68 @@
-"""Lets a loop in a coroutine take one turn in each pass of the event loop."""
+"""Lets a coroutine work in the turns that the scheduler gives it."""
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable
 from typing import Final, TypeVar
 
 from kraft.process.clock import Clock
-from kraft.server.stepping.budgets import BACKGROUND_TURN
+from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.scheduler import Lane, turn_length
 
 T = TypeVar("T")
 
-BUSY_SHARE: Final = 0.25
-"""On a busy node, a turn lasts this share of the time that the work has waited for the turn.
-
-If other work takes 12 ms of each pass, a turn may last 3 ms. With turns of a fixed length, the work would get
-an ever smaller share as the load grows.
-"""
+FULL_BACKLOG_AFTER: Final = 10.0
+"""Seconds of waiting for turns after which a background job has its largest share."""
 
 
 class Pace:
-    """The turns of one piece of work. A turn lasts from `shortest` to `longest` seconds."""
+    """The turns of one job, of which the first begins at once. For `backlog`, see `Account.backlog`."""
 
-    def __init__(self, now: Callable[[], float], shortest: float, longest: float) -> None:
+    def __init__(self, now: Callable[[], float], work_class: WorkClass, backlog: float = 0.0) -> None:
         self._now = now
-        self._shortest = shortest
-        self._longest = longest
-        self._turn_ends = now() + shortest
+        self._lane = Lane(work_class, now)
+        self._lane.backlog = backlog
+        self.begin_turn()
+
+    def begin_turn(self) -> None:
+        """Begin a turn without queueing, because the job has just waited for something else."""
+        self.turn_ends = self._now() + turn_length(self._lane, is_contended=False)
+
+    @property
+    def is_turn_over(self) -> bool:
+        """Whether `pause` would wait."""
+        return self._now() >= self.turn_ends
 
     async def pause(self) -> None:
-        """Yield to the event loop if the turn is used up."""
+        """Wait for the next turn if this turn is used up."""
+        if self.is_turn_over:
+            await self.next_turn()
+
+    async def next_turn(self) -> None:
+        """Give up the rest of this turn, and wait for the next."""
         paused = self._now()
-        if paused >= self._turn_ends:
-            await asyncio.sleep(0)
-            resumed = self._now()
-            wanted = max(self._shortest, BUSY_SHARE * (resumed - paused))
-            self._turn_ends = resumed + min(self._longest, wanted)
+        length = await self._lane.next_turn()
+        resumed = self._now()
+        self.turn_ends = resumed + length
+        if self._lane.work_class is WorkClass.BACKGROUND:
+            self._lane.backlog += (resumed - paused) / FULL_BACKLOG_AFTER
 
 
-async def in_turns(items: Iterable[T], clock: Clock) -> AsyncIterator[T]:
-    """Yield the items, for one BACKGROUND_TURN in each pass. Suits work that must not rest in between."""
-    pace = Pace(clock.monotonic, BACKGROUND_TURN, BACKGROUND_TURN)
+async def in_turns(
+    items: Iterable[T], clock: Clock, work_class: WorkClass = WorkClass.BACKGROUND
+) -> AsyncIterator[T]:
+    """Yield the items, and pause whenever a turn is used up."""
+    pace = Pace(clock.monotonic, work_class)
     for item in items:
         await pace.pause()
         yield item
 
 
-async def apply_in_turns(work: Iterable[object], clock: Clock) -> None:
+async def apply_in_turns(
+    work: Iterable[object], clock: Clock, work_class: WorkClass = WorkClass.BACKGROUND
+) -> None:
     """Exhaust a lazy iterable as `in_turns` does, at a lower cost for each item."""
-    turn_ends = clock.monotonic() + BACKGROUND_TURN
+    pace = Pace(clock.monotonic, work_class)
     for _ in work:
-        if clock.monotonic() >= turn_ends:
-            await asyncio.sleep(0)
-            turn_ends = clock.monotonic() + BACKGROUND_TURN
+        if pace.is_turn_over:
+            await pace.next_turn()

@@ -1,7 +1,7 @@
 """The one runner for work whose steps may wait for a disk or for the bucket.
 
 `logstore.steps` has the closed set of these steps. `run_steps` tells them apart, and a `StepPolicy` says how
-each kind is carried out. The default policy is correct for every kind. A scheduler overrides only what it
+each kind is carried out. The default policy is correct for every kind. A caller overrides only what it
 does differently: when the work pauses, which threads it uses, and when it gives up.
 """
 

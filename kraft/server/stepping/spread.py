@@ -12,8 +12,9 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from kraft.process.clock import Clock
-from kraft.server.stepping.budgets import BACKGROUND_PAUSE, BACKGROUND_TURN
 from kraft.server.stepping.disk_threads import read_in_background
+from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.pace import Pace
 from kraft.server.stepping.runner import StepPolicy, run_steps
 from logstore.busy import Busy
 from logstore.steps import BlockingCall, BlockingRead, LogStep, RemoteLoad
@@ -27,30 +28,32 @@ async def spread(
     clock: Clock,
     bytes_per_second: Callable[[], float] = lambda: math.inf,
     check: Callable[[], object] = lambda: None,
+    backlog: float = 0.0,
 ) -> None:
     """Take the steps, throttled to the current number of disk bytes per second.
 
     `check` runs after each pause and may raise to abort the work. Exceptions of the steps propagate.
+    For `backlog`, see `Account.backlog`.
     """
-    await run_steps(iter(steps), _Background(clock, bytes_per_second, check))
+    await run_steps(iter(steps), _Background(clock, bytes_per_second, check, backlog))
 
 
 class _Background(StepPolicy):
-    """Rests after each turn, and after disk traffic for as long as the rate demands."""
+    """Works in the turns of a background job, and rests after disk traffic as long as the rate demands."""
 
     def __init__(
-        self, clock: Clock, bytes_per_second: Callable[[], float], check: Callable[[], object]
+        self, clock: Clock, bytes_per_second: Callable[[], float], check: Callable[[], object], backlog: float
     ) -> None:
         self._clock = clock
         self._bytes_per_second = bytes_per_second
         self._check = check
-        self._turn_began = clock.monotonic()
-        self._rate_used_until = self._turn_began
+        self._pace = Pace(clock.monotonic, WorkClass.BACKGROUND, backlog)
+        self._rate_used_until = clock.monotonic()
 
     async def pause(self) -> None:
-        if self._clock.monotonic() - self._turn_began >= BACKGROUND_TURN:
-            await asyncio.sleep(BACKGROUND_PAUSE)
-            self._begin_turn()
+        if self._pace.is_turn_over:
+            await self._pace.next_turn()
+            self._check()
 
     async def call(self, step: BlockingCall[Any]) -> None:
         await super().call(step)
@@ -76,7 +79,7 @@ class _Background(StepPolicy):
         self._begin_turn()
 
     def _begin_turn(self) -> None:
-        self._turn_began = self._clock.monotonic()
+        self._pace.begin_turn()
         self._check()
 
 

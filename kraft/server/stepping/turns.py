@@ -1,37 +1,35 @@
 """Runs long requests in steps, so that they do not block the event loop.
 
 A handler that loops over a request's names, keys or partitions is a generator. It yields every few items and
-returns the response. Short work finishes within the call. All longer work shares PASS_BUDGET seconds in each
-pass of the event loop, so other clients wait for that long at most.
+returns the response. Short work finishes within the call. Longer work gets its turns from the `scheduler`.
 
-Partial responses take memory, so only a few requests run concurrently. Young requests, which have used little
-time, have their own queue and do not wait behind old requests. A third queue holds the requests that arrived
-in a crowded pass, until they have had their first FIRST_TURN seconds.
+Partly built responses take memory, so only a few requests are worked on at a time. A request passes through
+three stages, each with a lane of its own, so that a short request never waits behind long ones: new requests
+have not had a whole turn yet, young requests have used little time, and old requests have used much.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
 import msgspec
 
 from kafkawire.steps import Done, Steps, advance
-from kraft.server.stepping.budgets import (
-    CROWDED_FIRST_TURN,
-    FIRST_TURN,
-    NEGLIGIBLE,
-    PASS_BUDGET,
-    YOUNG_FOR,
-)
+from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.scheduler import Lane, Work
 from kraft.server.stepping.steps import collect
 
 T = TypeVar("T")
 Item = TypeVar("Item")
 
 
+YOUNG_FOR: Final = 0.05
+"""The seconds of work after which a request counts as old."""
 MAX_YOUNG: Final = 32
 MAX_OLD: Final = 4
 """Maximum number of requests of each kind in progress at a time."""
@@ -42,6 +40,9 @@ class RequestOrigin(Protocol):
 
     @property
     def closed(self) -> bool: ...
+
+    @property
+    def lane(self) -> Lane: ...
 
 
 class _Job(msgspec.Struct, eq=False):
@@ -59,71 +60,46 @@ class _Job(msgspec.Struct, eq=False):
         return not self.result.done() and (self.client is None or not self.client.closed)
 
 
-class _Queue:
-    """Queued work. The first `concurrency` entries take turns, and the others wait."""
+class _Stage:
+    """Requests of a similar age. The first `concurrency` of them take turns, and the others wait."""
 
-    def __init__(self, concurrency: int) -> None:
-        self._concurrency = concurrency
-        self._running: deque[_Job] = deque()
-        self._waiting: deque[_Job] = deque()
+    def __init__(self, lane: Lane, concurrency: float) -> None:
+        self.lane = lane
+        self._free_places = concurrency
+        self._waiting: deque[Work] = deque()
 
-    def __len__(self) -> int:
-        return len(self._running) + len(self._waiting)
-
-    def add(self, work: _Job) -> None:
-        """Append new work."""
-        if len(self._running) < self._concurrency:
-            self._running.append(work)
+    def enter(self, work: Work) -> None:
+        """Add a request."""
+        if self._free_places:
+            self._free_places -= 1
+            self.lane.run_later(work)
         else:
             self._waiting.append(work)
 
-    def add_again(self, work: _Job) -> None:
-        """Requeue work after its turn."""
-        self._running.append(work)
-
-    def next(self) -> _Job | None:
-        """Remove and return the next work. Abandoned work is dropped."""
-        while self._running:
-            work = self._running.popleft()
-            if work.is_wanted:
-                return work
-            work.steps.close()
-            work.result.cancel()
-            self.fill()
-        return None
-
-    def fill(self) -> None:
-        """Start waiting work after other work has left the queue."""
-        if self._waiting and len(self._running) < self._concurrency:
-            self._running.append(self._waiting.popleft())
-
-    def close(self) -> None:
-        """Drop everything."""
-        for work in (*self._running, *self._waiting):
-            work.steps.close()
-            work.result.cancel()
-        self._running.clear()
-        self._waiting.clear()
+    def leave(self) -> None:
+        """Give a request's place to the next request."""
+        self._free_places += 1
+        if self._waiting:
+            self.enter(self._waiting.popleft())
 
 
 class Turns:
     """The long requests of one broker. `now` gives monotonic seconds, also within one pass of the loop."""
 
-    def __init__(self, now: Callable[[], float]) -> None:
+    def __init__(self, now: Callable[[], float], work_class: WorkClass = WorkClass.RESPONSES) -> None:
         self._now = now
-        self._young = _Queue(MAX_YOUNG)
-        self._old = _Queue(MAX_OLD)
-        self._postponed = _Queue(1)
-        self._queues = deque((self._young, self._old, self._postponed))
-        self._spent = 0.0
-        """Seconds that new requests have taken in this pass of the loop."""
-        self._next_pass: asyncio.Handle | None = None
+        self.lane = Lane(work_class, now)
+        """For the other work of started requests, which is no generator."""
+        self._new = _Stage(Lane(work_class, now), math.inf)
+        self._young = _Stage(Lane(work_class, now), MAX_YOUNG)
+        self._old = _Stage(Lane(work_class, now), MAX_OLD)
+        self._jobs: dict[_Job, None] = {}
         self.observers: list[Callable[[RequestOrigin, float], None]] = []
         """Get the payer and the seconds of each turn. Only a broker with request quotas has an observer."""
 
     def __len__(self) -> int:
         """Long requests that wait for their next turn."""
-        return sum(map(len, self._queues))
+        return len(self._jobs)
 
     def begin(
         self, steps: Steps[T], client: RequestOrigin | None = None, *, payer: RequestOrigin | None = None
@@ -135,25 +111,19 @@ class Turns:
         its client passes that connection as `payer` instead.
         """
         payer = client or payer
-        began = self._now()
-        is_crowded = self._spent >= PASS_BUDGET
+        began, lane = self._now(), self._new.lane
         try:
-            done = self._advance(steps, began + (CROWDED_FIRST_TURN if is_crowded else FIRST_TURN))
+            # Even without time, one step is taken: it completes most requests, and costs less than a queue.
+            done = lane.run_now(partial(self._advance, steps)) if lane.has_time() else advance(steps)
             if done is not None:
                 return done.result
         finally:
-            took = self._now() - began
-            if took > NEGLIGIBLE:
-                self._spent += took
-                self._schedule()
             if self.observers and payer is not None:
-                for observer in self.observers:
-                    observer(payer, took)
-        result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        queue = self._postponed if is_crowded else self._young
-        queue.add(_Job(steps, result, client, payer))
-        self._schedule()
-        return result
+                self._notify_observers(payer, self._now() - began)
+        job = _Job(steps, asyncio.get_running_loop().create_future(), client, payer)
+        self._jobs[job] = None
+        self._new.enter(partial(self._take_turn, job, self._new))
+        return job.result
 
     async def finish(
         self, steps: Steps[T], client: RequestOrigin | None = None, *, payer: RequestOrigin | None = None
@@ -181,58 +151,49 @@ class Turns:
             done = advance(steps)
         return done
 
-    def _schedule(self) -> None:
-        if self._next_pass is None:
-            self._next_pass = asyncio.get_running_loop().call_soon(self._pass)
-
-    def _pass(self) -> None:
-        """Give requests their turns for PASS_BUDGET seconds. Each pass begins with the next queue."""
-        self._next_pass = None
-        self._spent = 0.0
-        until = self._now() + PASS_BUDGET
-        for _ in range(len(self._queues)):
-            self._queues.rotate(-1)
-            if not self._serve(self._queues[-1], until):
-                break
-        if len(self):
-            self._schedule()
-
-    def _serve(self, queue: _Queue, until: float) -> bool:
-        """Give turns to the requests of one queue. Returns whether time is left."""
-        while (work := queue.next()) is not None:
-            self._take_turn(work, queue, until)
-            if self._now() >= until:
+    def _take_turn(self, job: _Job, stage: _Stage, until: float) -> bool:
+        """Work on a request. Returns whether the request has left its stage."""
+        if not job.is_wanted:
+            self._cancel(job)
+        elif self._work_on(job, until):
+            self._jobs.pop(job, None)
+        else:
+            following = self._young if job.used < YOUNG_FOR else self._old
+            if following is stage:
                 return False
+            following.enter(partial(self._take_turn, job, following))
+        stage.leave()
         return True
 
-    def _take_turn(self, work: _Job, queue: _Queue, until: float) -> None:
+    def _work_on(self, job: _Job, until: float) -> bool:
+        """Take a request's steps for one turn. Returns whether its future has an outcome."""
         began = self._now()
-        turn_ends = began + FIRST_TURN if queue is self._postponed else until
         try:
-            done = self._advance(work.steps, turn_ends)
+            done = self._advance(job.steps, until)
         except Exception as error:  # noqa: BLE001 - the caller gets the error through the future
-            work.result.set_exception(error)
-            del work.result  # avoids a cycle, as in `finish`
-        else:
-            if done is not None:
-                work.result.set_result(done.result)
-            else:
-                work.used += self._now() - began
-                following = self._young if work.used < YOUNG_FOR else self._old
-                if following is queue:
-                    queue.add_again(work)
-                    return
-                following.add(work)
+            job.result.set_exception(error)
+            del job.result  # avoids a cycle, as in `finish`
+            return True
         finally:
-            if work.payer is not None:
-                for observer in self.observers:
-                    observer(work.payer, self._now() - began)
-        queue.fill()
+            took = self._now() - began
+            job.used += took
+            if job.payer is not None:
+                job.payer.lane.add_debt(took)
+                self._notify_observers(job.payer, took)
+        if done is not None:
+            job.result.set_result(done.result)
+        return done is not None
+
+    def _notify_observers(self, payer: RequestOrigin, seconds: float) -> None:
+        for observer in self.observers:
+            observer(payer, seconds)
+
+    def _cancel(self, job: _Job) -> None:
+        self._jobs.pop(job, None)
+        job.steps.close()
+        job.result.cancel()
 
     def close(self) -> None:
         """Cancel all remaining work."""
-        if self._next_pass is not None:
-            self._next_pass.cancel()
-            self._next_pass = None
-        for queue in self._queues:
-            queue.close()
+        for job in tuple(self._jobs):
+            self._cancel(job)

@@ -28,6 +28,7 @@ from kafkawire.steps import Done, advance, interrupt
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.process.http_port import trust
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import apply_in_turns
 from kraft.server.system.sending import send_file
 from kraft.server.transport import handshake, messages
@@ -487,7 +488,7 @@ class CallFetcher:
             self._to_nudge.pop(leader_id, None)
         payload = memoryview(result.payload)
         reply = fetch_reply_from_wire(result.value)
-        await apply_in_turns(fetcher.apply_steps(reply, payload, now()), self._clock)
+        await apply_in_turns(fetcher.apply_steps(reply, payload, now()), self._clock, WorkClass.REPLICATION)
         self._reply_sizes[leader_id] = len(payload)
 
 

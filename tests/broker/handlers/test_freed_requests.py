@@ -16,7 +16,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch
 from kraft.launch.local_cluster import plan_cluster
 from kraft.server.broker.record_work import USUAL_BYTES
-from kraft.server.stepping import turns
+from kraft.server.stepping import scheduler
 from tests.broker.handlers.test_requests_in_steps import BATCHES, ask
 from tests.own_nodes import OwnNodes
 
@@ -38,7 +38,7 @@ def garbage() -> Iterator[list[object]]:
 async def test_checked_batches_are_not_left_to_the_garbage_collector(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(turns, "FIRST_TURN", 0)
+    monkeypatch.setattr(scheduler, "TURN", 0)
     cases = {
         "valid": (b"key", LARGE, Compression.NONE, ErrorCode.NONE),
         "without keys": (None, LARGE, Compression.NONE, ErrorCode.INVALID_RECORD),

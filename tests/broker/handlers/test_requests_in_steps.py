@@ -24,7 +24,7 @@ from kafkawire.records import build_batch
 from kraft.launch.local_cluster import HOST, plan_cluster
 from kraft.server.broker.handlers.configs import describe_configs
 from kraft.server.broker.handlers.records import fetch, produce
-from kraft.server.stepping import turns
+from kraft.server.stepping import scheduler
 from metadata.configs.keys import resolve_topic
 from metadata.records import ConfigResourceType
 from tests.own_nodes import OwnNodes
@@ -105,7 +105,7 @@ async def most_calls_in_a_pass(port: int, frame: bytes) -> int:
 async def test_no_pass_visits_every_item(
     port: int, monkeypatch: pytest.MonkeyPatch, key: ApiKey, path: str, version: int | None
 ) -> None:
-    for module, name in ((turns, "FIRST_TURN"), (turns, "PASS_BUDGET"), (produce, "PASS_BUDGET")):
+    for module, name in ((scheduler, "TURN"), (scheduler, "PASS_BUDGET"), (produce, "PASS_BUDGET")):
         monkeypatch.setattr(module, name, 0.00005)
     frame = long_request(
         key,
@@ -130,8 +130,8 @@ async def test_no_pass_visits_every_item(
 async def test_forwarded_commands_are_coded_in_steps(
     port: int, monkeypatch: pytest.MonkeyPatch, key: ApiKey, path: str
 ) -> None:
-    for name in ("FIRST_TURN", "PASS_BUDGET"):
-        monkeypatch.setattr(turns, name, 0.00005)
+    for name in ("TURN", "PASS_BUDGET"):
+        monkeypatch.setattr(scheduler, name, 0.00005)
     await exchange(port, frame := long_request(key, path, 2 * ITEMS))  # compiles the codecs
     assert await most_calls_in_a_pass(port, frame) < 4 * ITEMS
 

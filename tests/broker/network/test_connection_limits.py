@@ -12,7 +12,6 @@ import select
 import socket
 import struct
 import weakref
-from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 
 import pytest
@@ -27,6 +26,7 @@ from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.broker.network.session import MAX_LISTED_PARTITIONS
 from kraft.server.stepping.budgets import REQUEST_BYTES_PER_TURN
+from kraft.server.stepping.scheduler import PASS_BUDGET, TURN
 from kraft.server.system import open_files
 from tests.waiting import PATIENCE, until
 
@@ -272,20 +272,24 @@ def test_a_request_that_arrives_in_a_bulk_turn_goes_before_the_next_turn(new_loo
     assert order == ["small", *["bulk", "small"] * 3]
 
 
-async def test_busy_connections_share_a_turn(responses: Responses) -> None:
-    """Other work on the event loop does not wait a full turn per sender."""
-    milliseconds = itertools.count()
-    listeners = Listeners(responses, LIMITS, now=lambda: next(milliseconds) / 1000)
+@pytest.mark.parametrize(("count", "pipelined"), [(10, 400), (100, 5)])
+async def test_busy_connections_share_the_budget_of_a_pass(responses: Responses, count, pipelined) -> None:
+    """Other work on the event loop does not wait a turn for each sender. Each request takes a millisecond."""
+    listeners = Listeners(responses, ConnectionLimits(), now=lambda: len(responses.begun) / 1000)
     port = await listeners.bind("PLAINTEXT", "127.0.0.1", 0)
     listeners.listen()
     accepting = asyncio.create_task(listeners.accept())
-    clients = [await asyncio.open_connection("127.0.0.1", port) for _ in range(10)]
-    for number, (_, writer) in enumerate(clients):
-        writer.write(framed(b"a%d" % number) * 400)
-    await responses.until_begun(4000)
-    turns = Counter(len(list(turn)) for _, turn in itertools.groupby(responses.begun))
-    assert turns.most_common(1)[0][0] == 8
-    assert not listeners._shared.backlogged
+    clients = [await asyncio.open_connection("127.0.0.1", port) for _ in range(count)]
+    await until(lambda: len(listeners.connections) == count)
+    for _, writer in clients:
+        writer.write(b"".join(framed(b"a%d" % number) for number in range(pipelined)))
+    while (before := len(responses.begun)) < count * pipelined:
+        await asyncio.sleep(0)
+        assert len(responses.begun) - before <= 2 * (PASS_BUDGET + TURN) * 1000 + 2
+    for reader, _ in clients:
+        assert [await receive(reader) for _ in range(pipelined)] == [
+            b"a%d" % number for number in range(pipelined)
+        ]
     for _, writer in clients:
         writer.close()
     accepting.cancel()

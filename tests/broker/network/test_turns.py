@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from kafkawire.steps import Steps
-from kraft.server.stepping.budgets import FIRST_TURN, PASS_BUDGET
+from kraft.server.stepping.scheduler import PASS_BUDGET, TURN
 from kraft.server.stepping.turns import Turns
 
 STEP = 0.001
@@ -59,7 +59,7 @@ async def test_all_long_requests_share_the_budget_of_a_pass(work: Work) -> None:
 async def test_short_requests_that_arrive_together_do_not_add_up(work: Work) -> None:
     def short() -> Steps[None]:
         for _ in range(15):
-            work.time += FIRST_TURN / 16
+            work.time += TURN / 16
             yield
 
     for _ in range(100):
@@ -114,4 +114,4 @@ async def test_a_failure_reaches_the_caller(work: Work) -> None:
         work.turns.begin(fails(0))
     with pytest.raises(ValueError, match="50"):
         await work.turns.finish(fails(50))
-    assert FIRST_TURN < 50 * STEP
+    assert TURN < 50 * STEP

@@ -30,7 +30,7 @@ class NewLeader:
         (11, ErrorCode.OFFSET_NOT_AVAILABLE),
     ],
 )
-def test_old_clients_get_a_code_that_they_know(version: int, code: ErrorCode) -> None:
+async def test_old_clients_get_a_code_that_they_know(version: int, code: ErrorCode) -> None:
     make = request_class(ApiKey.LIST_OFFSETS)
     topic = make.ListOffsetsTopic
     asked = topic.ListOffsetsPartition(partition_index=0, timestamp=-1, current_leader_epoch=-1)

@@ -20,7 +20,9 @@ from kafkawire.messages import request_class
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
 from kraft.client.security.passwords import ScramLogin
-from kraft.server.broker.network import login, login_queue, logins
+from kraft.server.broker.network import login, logins
+from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.scheduler import PASS_BUDGET, Lane, single_step
 from tests.security.sasl.logins import SHA_256, SHA_512, Client, RefusedError, RunningNode, frame
 from tests.waiting import until
 
@@ -265,7 +267,7 @@ async def test_the_time_that_the_broker_takes_does_not_count_against_a_login(
     for _ in range(login.STEPS_OF_LOGIN * is_stalling):
         await first.call(ApiKey.API_VERSIONS, 0)
     with monkeypatch.context() as busy:
-        busy.setattr(login_queue.LoginQueue, "add", lambda _, step: steps.put_nowait(step))
+        busy.setattr(login, "single_step", lambda step, _: steps.put_nowait(step) or True)
         shaking = asyncio.create_task(first.handshake("PLAIN"))
         step = await steps.get()
     silent = await node.connect()
@@ -366,11 +368,11 @@ async def test_the_users_of_plain_cannot_be_stored_or_seen(start: Any) -> None:
 
 async def test_all_logins_share_one_turn_of_a_pass() -> None:
     order: list[object] = []
-    queue = login_queue.LoginQueue(lambda: len(order) * login_queue.PASS_BUDGET * 0.3)
+    queue = Lane(WorkClass.RESPONSES, lambda: len(order) * PASS_BUDGET * 0.3)
     done = asyncio.Event()
     for number in range(6):
-        queue.add(partial(order.append, number))
-    queue.add(done.set)
+        queue.run_later(partial(single_step, partial(order.append, number)))
+    queue.call(done.set)
     asyncio.get_running_loop().call_soon(order.append, "another client")
     await done.wait()
     assert order == [0, 1, 2, 3, "another client", 4, 5]

@@ -43,7 +43,8 @@ from kraft.process.events import Events
 from kraft.server.broker.coordination.host import ShardHost, as_coordinator, resolve, room_in
 from kraft.server.broker.coordination.replaying import OneStepInEachPass, replay_log
 from kraft.server.stepping.backoff import Backoff
-from kraft.server.stepping.budgets import PASS_BUDGET
+from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.pace import Pace
 from kraft.server.stepping.runner import run_steps
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.steps import LogSteps
@@ -369,20 +370,20 @@ class CoordinatorRuntime(Generic[S]):
     async def _tick(self) -> float:
         """Tick the shards that are due; return the next deadline."""
         monotonic = self._context.clock.monotonic
-        earliest, until = FOREVER, monotonic() + PASS_BUDGET
+        earliest, pace = FOREVER, Pace(monotonic, WorkClass.CONTROL)
         for index, host in tuple(self._states.items()):
             if not isinstance(host, ShardHost) or self._states.get(index) is not host:
                 continue
             now = monotonic()
             if max(host.shard.next_deadline(), host.paused_until) <= now:
                 try:
-                    host.tick(partial(self._observer.committed, index), until, self._context.is_date_held)
+                    host.tick(
+                        partial(self._observer.committed, index), pace.turn_ends, self._context.is_date_held
+                    )
                 except KafkaError:
                     # Timers pause while the partition is unwritable: their effects could not be stored.
                     host.paused_until = now + BACKOFF
-                if monotonic() >= until:
-                    await asyncio.sleep(0)
-                    until = monotonic() + PASS_BUDGET
+                await pace.pause()
             earliest = min(earliest, max(host.shard.next_deadline(), host.paused_until))
         return earliest
 

@@ -20,7 +20,7 @@ from kraft.process.events import Events
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.part import Part, Stage
-from kraft.server.stepping.budgets import BACKGROUND_PAUSE, CLEANER_LOGS_PER_STEP
+from kraft.server.stepping.budgets import CLEANER_LOGS_PER_STEP
 from kraft.server.stepping.loading import when_at_hand
 from kraft.server.stepping.spread import spread
 from logstore.compaction.cleanable import CleanableRange
@@ -33,6 +33,11 @@ from replication.backups.cleaning import cleanable_end, purgeable_end
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 from replication.tiers.limits import uploaded_end
+
+SHORTEST_BACKOFF = 0.004
+"""Seconds. With `log.cleaner.backoff.ms=0`, an idle cleaner would keep a core busy."""
+FULL_BACKLOG_BYTES = 256 * 1024 * 1024
+"""The dirty bytes at which the cleaner gets its largest share of the event loop."""
 
 
 class _SettingsChangedError(Exception):
@@ -94,6 +99,8 @@ class LogCleaner(Part):
         """The end and the length of each log's last cleaning without progress, in monotonic seconds."""
         self._served: set[tuple[bytes, int]] = set()
         """The logs that have had their turn in this round."""
+        self.backlog_bytes = 0
+        """The dirty bytes of all logs that were due when the cleaner last chose a log."""
         self._configured = asyncio.Event()
         self._events = Events("log")
 
@@ -130,7 +137,7 @@ class LogCleaner(Part):
         with contextlib.suppress(TimeoutError):
             while True:
                 self._configured.clear()
-                async with asyncio.timeout_at(began + max(self._settings().backoff, BACKGROUND_PAUSE)):
+                async with asyncio.timeout_at(began + max(self._settings().backoff, SHORTEST_BACKOFF)):
                     await self._configured.wait()
 
     async def _next_log(self) -> LocalReplica | None:
@@ -156,6 +163,7 @@ class LogCleaner(Part):
             if now < ended + max(took, backoff)
         }
         due: dict[LocalReplica, float] = {}
+        backlog_bytes = 0
         for number, partition in enumerate(self._replicas, 1):
             if number % CLEANER_LOGS_PER_STEP == 0:
                 await asyncio.sleep(0)
@@ -173,6 +181,8 @@ class LogCleaner(Part):
                 continue
             if cleanable is not None and cleanable.is_due(partition.log.config):
                 due[partition] = cleanable.ratio
+                backlog_bytes += cleanable.dirty
+        self.backlog_bytes = backlog_bytes
         return due
 
     def _cleanable(self, partition: LocalReplica, now_ms: int) -> CleanableRange | Load | None:
@@ -247,7 +257,13 @@ class LogCleaner(Part):
             purge_below=min(purgeable_end(partition), self._needed_from(partition)),
         )
         with contextlib.closing(steps):
-            await spread(steps, self._clock, lambda: self._settings().bytes_per_second, check)
+            await spread(
+                steps,
+                self._clock,
+                lambda: self._settings().bytes_per_second,
+                check,
+                self.backlog_bytes / FULL_BACKLOG_BYTES,
+            )
 
     def _fixed_settings(self, partition: LocalReplica) -> tuple[int, ...]:
         """The settings that a cleaning reads only at its start."""

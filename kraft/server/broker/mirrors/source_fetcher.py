@@ -15,7 +15,6 @@ from kafkawire.frequent.fetch_client import FetchResponse
 from kafkawire.private.mirrors import ProblemKind
 from kafkawire.steps import Done
 from kraft.client.connections import WITH_TOPIC_IDS, Connection, StallTimer
-from kraft.process.clock import Clock
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.mirrors.source import (
     EARLIEST,
@@ -28,8 +27,9 @@ from kraft.server.broker.mirrors.source import (
     records_of,
     source_errors,
 )
-from kraft.server.stepping.budgets import PASS_BUDGET
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.log_waits import until_ready
+from kraft.server.stepping.pace import Pace
 from kraft.server.stepping.runner import StepPolicy, run_steps
 from logstore.busy import Busy
 from logstore.disk.storage import StorageError
@@ -200,7 +200,7 @@ class SourceFetcher:
 
     async def _take(self, results: list[FetchResult]) -> None:
         clock, out_of_range = self._base.clock, []
-        turn_ends = clock.monotonic() + PASS_BUDGET
+        pace = Pace(clock.monotonic, WorkClass.RESPONSES)
         for result in results:
             asked, now = self._asked.get((result.topic, result.partition)), clock.monotonic()
             if asked is None or not self._is_awaited(asked):
@@ -219,10 +219,9 @@ class SourceFetcher:
                 steps = copy.take(
                     records, result.log_start_offset, result.high_watermark, now, clock.wall_ms()
                 )
-                copying = _Copying(copy, clock, turn_ends, self._is_copied)
+                copying = _Copying(copy, pace, self._is_copied)
                 with contextlib.closing(steps):
                     await run_steps(steps, copying)
-                turn_ends = copying.turn_ends
         if out_of_range:
             await self._look_up_ranges(out_of_range)
 
@@ -245,17 +244,14 @@ class SourceFetcher:
 
 
 class _Copying(StepPolicy):
-    """Appends one partition's part of a response. All parts share turns of PASS_BUDGET seconds.
+    """Appends one partition's part of a response. All parts share the turns of `pace`.
 
     After each wait the work ends, unless the copy `is_wanted` still.
     """
 
-    def __init__(
-        self, copy: PartitionCopy, clock: Clock, turn_ends: float, is_wanted: Callable[[PartitionCopy], bool]
-    ) -> None:
-        self.turn_ends = turn_ends
+    def __init__(self, copy: PartitionCopy, pace: Pace, is_wanted: Callable[[PartitionCopy], bool]) -> None:
+        self._pace = pace
         self._copy = copy
-        self._now = clock.monotonic
         self._is_wanted = is_wanted
         self._is_given_up = False
 
@@ -263,8 +259,8 @@ class _Copying(StepPolicy):
         return Done(None) if self._is_given_up else await super().next_step(steps)
 
     async def pause(self) -> None:
-        if self._now() > self.turn_ends:
-            await super().pause()
+        if self._pace.is_turn_over:
+            await self._pace.next_turn()
             self._begin_turn()
 
     async def wait_for_log(self, step: Busy) -> None:
@@ -272,5 +268,5 @@ class _Copying(StepPolicy):
         self._begin_turn()
 
     def _begin_turn(self) -> None:
-        self.turn_ends = self._now() + PASS_BUDGET
+        self._pace.begin_turn()
         self._is_given_up = not self._is_wanted(self._copy)

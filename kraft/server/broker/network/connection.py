@@ -26,12 +26,12 @@ from kraft.server.broker.network.request_memory import RequestMemory
 from kraft.server.broker.network.response_slot import Amend, ResponseSlot
 from kraft.server.broker.network.session import ClientSession
 from kraft.server.broker.network.unread_responses import UnreadResponses
-from kraft.server.stepping.budgets import PASS_BUDGET, REQUEST_BYTES_PER_TURN
+from kraft.server.stepping.budgets import REQUEST_BYTES_PER_TURN
+from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.scheduler import Lane
 
 FLUSH_FROM: Final = 64 * 1024
 """Bytes up to which the responses of pipelined requests are collected into one write."""
-_CLOCK_CHECK_EVERY: Final = 8
-"""Requests between two readings of the clock."""
 _IDLE: Final = Turn.IDLE  # looking up an enum member would cost every request
 _RUNNING: Final = Turn.RUNNING
 
@@ -68,8 +68,8 @@ class SharedByConnections:
         self.unread = UnreadResponses()
         self.open: dict[ClientConnection, None] = {}
         """Open connections, oldest first."""
-        self.backlogged: set[ClientConnection] = set()
-        """Connections with requests left after their turn. They share the time of one turn."""
+        self.writes = Lane(WorkClass.RESPONSES, now)
+        """Writes the finished responses of connections that cannot have a turn now."""
         self.refusals = RefusalLog()
 
 
@@ -109,6 +109,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         gate: LoginGate | None = None,
     ) -> None:
         self.session = ClientSession(listener)
+        self.lane = Lane(WorkClass.REQUESTS, shared.now)
         self._flow = FlowControl()
         self._dispatch = gate or dispatch
         self._gate = gate
@@ -343,48 +344,62 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _process_scheduled(self) -> None:
         self._next_turn = None
-        self._shared.backlogged.discard(self)
         if self._flow.life in WITHOUT_SOCKET:
-            self._process_leftovers()
+            self.lane.call(self._process_leftovers)
         else:
             self._process()
 
     def _process(self) -> None:
-        """Take a turn: start the buffered requests, write the responses, and prepare for more bytes."""
-        flow = self._flow
-        if flow.turn is _RUNNING:
+        """Take a turn now if the scheduler has time, and otherwise wait for one."""
+        if self._flow.turn is _RUNNING:
             return  # a handler has called back, and the running turn goes on
+        if self._flow.turn is _IDLE and self.lane.has_time():
+            self.lane.run_now(self._take_turn)
+        else:
+            self._go_on_without_turn()
+
+    def _go_on_without_turn(self) -> None:
+        """Only the start of a request needs a turn. Finished responses leave, and a partial frame arrives."""
+        if self._flow.turn is _IDLE and self._frames.has_frame and not self._next_must_wait():
+            self._flow.turn = Turn.YIELDED
+            self.lane.run_later(self._take_turn)
+        if self._ready:
+            self._shared.writes.call(self._flush)
+        if self._flow.turn is _IDLE:
+            self._prepare_to_read()
+        else:
+            self._adjust_reading()
+
+    def _take_turn(self, until: float) -> bool:
+        """Start the buffered requests, write the responses, and prepare for more bytes. See `Work`."""
+        flow = self._flow
+        if flow.life in WITHOUT_SOCKET:
+            return True
         flow.turn = _RUNNING
         try:
-            self._start_requests()
+            self._start_requests(until)
         except FrameError as error:
             self._close_after_bad_frame(str(error))
-            return
+            return True
         finally:
             flow.end_turn()
         self._flush()
         self._prepare_to_read()
+        return True
 
-    def _start_requests(self) -> None:
-        """Dispatch frames until none is left, the next request must wait, or the turn's time is over.
-
-        All backlogged connections share one PASS_BUDGET. The clock is read only now and then.
-        """
-        must_wait = self._next_must_wait()
-        turn_ends = self._shared.now() + PASS_BUDGET / (1 + len(self._shared.backlogged))
-        since_clock_check = 0
-        while not must_wait and (frame := self._frames.next_frame()) is not None:
+    def _start_requests(self, until: float) -> None:
+        """Dispatch frames until none is left, the next request must wait, or the turn's time is over."""
+        frames, must_wait = self._frames, self._next_must_wait()
+        while not must_wait and (frame := frames.next_frame()) is not None:
             response = self._dispatch(self, frame)  # None if the handler responds later, or never
             # Both branches tell whether the next request must wait.
             must_wait = self._next_must_wait() if response is None else self._queue_response(response)
             if must_wait and Pause.LONG_REQUEST in self._flow.pauses:
                 return  # the pause lets others go first already, and yielding would cost two more passes
-            since_clock_check += 1
-            if since_clock_check == _CLOCK_CHECK_EVERY or len(frame) >= LONG_REQUEST:
-                since_clock_check = 0
-                if self._spend(len(frame)) or self._shared.now() > turn_ends:
-                    self._yield_turn()
-                    return
+            has_used_bytes = len(frame) >= LONG_REQUEST and self._spend(len(frame))
+            if has_used_bytes or (frames.buffered and self._shared.now() >= until):
+                self._yield_turn()
+                return
 
     def _spend(self, size: int) -> bool:
         """Count bytes, and tell whether to yield. Without further bytes the turn ends by itself, for less."""
@@ -403,15 +418,8 @@ class ClientConnection(asyncio.BufferedProtocol):
     def _yield_turn(self) -> None:
         """Leave the other requests to a later turn. Reading stops, or uvloop would go on with this socket."""
         self._flow.turn, self._bytes_in_turn = Turn.YIELDED, 0
-        self._shared.backlogged.add(self)
-        if self._next_turn is not None:
-            self._next_turn.cancel()
-        self._next_turn = self._loop.call_soon(self._skip_pass)
-
-    def _skip_pass(self) -> None:
-        """Let the requests that arrived during the turn go first. Callbacks run before sockets are read."""
-        self._next_turn = None
-        self.process_soon()
+        # Callbacks run before sockets are read. The extra pass lets requests that have just arrived go first.
+        self._loop.call_soon(self.lane.run_later, self._take_turn)
 
     def _close_after_bad_frame(self, reason: str) -> None:
         if self._gate is None or not self._gate.bad_frame(reason):

@@ -19,7 +19,9 @@ A client that has LEFT gets no responses, but its buffered requests with acks=0 
 `turn` says whether the connection has the event loop. A turn starts requests until the buffer is empty, the
 gate shuts, or the turn's time is over:
 
-    IDLE or YIELDED ---- bytes, a response or a timer ----> RUNNING ----> IDLE, or YIELDED if time is over
+    IDLE ------- bytes, a response or a timer ----> RUNNING, or YIELDED if the scheduler has no time
+    YIELDED ---- the scheduler gives a turn ------> RUNNING
+    RUNNING --------------------------------------> IDLE, or YIELDED if the turn's time is over
 
 A *hold* is a pending response that later requests must wait for. A `Pause` is a reason to leave the client
 alone altogether. Pauses are independent: the connection goes on when the last pause has ended.

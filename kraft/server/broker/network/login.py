@@ -31,7 +31,6 @@ from kafkawire.protocol.security.sasl_handshake import SaslHandshakeResponse
 from kraft.process.clock import Clock
 from kraft.server.broker.network.connection import ClientConnection, Dispatch
 from kraft.server.broker.network.dispatch import FrameHandler, Request, close_after, unsupported_api_versions
-from kraft.server.broker.network.login_queue import LoginQueue
 from kraft.server.broker.network.login_report import LoginReport
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.request_memory import RequestMemory
@@ -49,6 +48,7 @@ from kraft.server.security.sasl.steps import (
     Step,
     Verify,
 )
+from kraft.server.stepping.scheduler import Lane, single_step
 
 MIN_REAUTHENTICATION_GAP: Final = 1.0
 """Seconds between two re-authentications of a connection, as in Kafka."""
@@ -67,7 +67,8 @@ class SharedByLogins(msgspec.Struct, frozen=True):
     dispatch: Dispatch
     api_versions: FrameHandler
     clock: Clock
-    queue: LoginQueue
+    lane: Lane
+    """All logins share one lane, so that a storm of them does not delay other clients."""
     memory: RequestMemory
     report: LoginReport
     admitted: dict[Login, LoginIdentity] = {}
@@ -187,7 +188,7 @@ class Login:
     # -- requests ---------------------------------------------------------------------------------
 
     def _later(self, work: Callable[[], None]) -> None:
-        self._shared.queue.add(partial(self._do, work))
+        self._shared.lane.run_later(partial(single_step, partial(self._do, work)))
 
     def _do(self, work: Callable[[], None]) -> None:
         if self._phase is _Phase.ENDED:

@@ -9,11 +9,12 @@ from kraft.process.clock import Clock
 from kraft.server.broker.network.connection import Dispatch
 from kraft.server.broker.network.dispatch import FrameHandler
 from kraft.server.broker.network.login import Login, SharedByLogins
-from kraft.server.broker.network.login_queue import LoginQueue
 from kraft.server.broker.network.login_report import LoginReport
 from kraft.server.broker.network.request_memory import RequestMemory
 from kraft.server.security.audit import AuditLog
 from kraft.server.security.sasl.authenticator import Authenticator
+from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.scheduler import Lane
 from metadata.delta import MetadataDelta
 
 STRANGERS_MEMORY: Final = 32 * 1024 * 1024
@@ -44,7 +45,7 @@ class Logins:
             dispatch,
             api_versions,
             clock,
-            LoginQueue(clock.monotonic),
+            Lane(WorkClass.RESPONSES, clock.monotonic),
             RequestMemory(STRANGERS_MEMORY),
             self.report,
         )

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from time import perf_counter
 from typing import Any, Final
 
-from kraft.server.stepping.budgets import PASS_BUDGET
+from kraft.server.stepping.scheduler import TURN
 
 READ_SIZE: Final = 256 * 1024
 """The most bytes in one read of the socket."""
@@ -128,7 +128,7 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
 
     def _deliver(self) -> None:
         """Pass on what has arrived, while the connection wants it and the turn lasts."""
-        until = perf_counter() + PASS_BUDGET
+        until = perf_counter() + TURN
         has_backlog = self._has_backlog()
         while has_backlog and self._wants_data:
             count, error = self._decrypt(self._room(), until)

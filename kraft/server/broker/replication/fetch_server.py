@@ -10,6 +10,7 @@ from kraft.process.clock import Clock
 from kraft.server.broker.part import Part
 from kraft.server.broker.replication.fetch_streams import STREAM, StreamSender
 from kraft.server.broker.replication.fetcher_manager import CHECKSUMS
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.loading import when_at_hand
 from kraft.server.stepping.pace import in_turns
 from kraft.server.transport.before_0_5 import FETCH, NUDGE, FetchCallServer
@@ -93,7 +94,9 @@ class FetchServer(Part):
         """Handle `CHECKSUMS`. Raises KafkaError for a malformed request, StorageError."""
         found = []
         try:
-            async for batch in in_turns(decode_as(value, list[ComparedBatch]), self._clock):
+            async for batch in in_turns(
+                decode_as(value, list[ComparedBatch]), self._clock, WorkClass.REPLICATION
+            ):
                 checksum: int | EpochEnd = await when_at_hand(partial(self._checksum, batch))
                 found.append(checksum)
         except StorageError as error:

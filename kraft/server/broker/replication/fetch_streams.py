@@ -16,8 +16,10 @@ import msgspec
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
 from kraft.server.broker.disks.disk_waits import DiskWaits
-from kraft.server.stepping.budgets import BACKGROUND_TURN
+from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.pace import Pace
 from kraft.server.stepping.runner import StepPolicy, run_steps
+from kraft.server.stepping.scheduler import Lane
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerTimeout, ProtocolError
 from kraft.server.transport.server.channel import ServedChannel
@@ -77,6 +79,7 @@ class StreamSender:
         self._follower_id = channel.link.peer_id
         self._stream = stream
         self._monotonic = clock.monotonic
+        self._lane = Lane(WorkClass.REPLICATION, clock.monotonic)
         self._admit = admit
         self._on_storage_failure = on_storage_failure
         self._loop = asyncio.get_running_loop()
@@ -85,7 +88,13 @@ class StreamSender:
         self._timer_at = inf
 
     def received(self, data: memoryview) -> None:
-        """Take a fetch, and reply if a reply is due. Raises KafkaError, StorageError."""
+        """Take a fetch, and reply if a reply is due. Raises KafkaError, StorageError.
+
+        A fetch never waits for a turn: it is the follower's sign of life, and releases waiting producers.
+        """
+        self._lane.run_now(lambda _: self._take_fetch(data))
+
+    def _take_fetch(self, data: memoryview) -> None:
         request = decode_fetch(data)
         if request.replica_id != self._follower_id:
             raise KafkaError(ErrorCode.INVALID_REQUEST, "a replica fetch in another node's name")
@@ -122,7 +131,7 @@ class StreamSender:
 
     def _reply_or_fail(self, now: float) -> None:
         try:
-            self._reply(now)
+            self._lane.run_now(lambda _: self._reply(now))
         except Exception as error:  # noqa: BLE001 - the root of a callback; the channel classifies the error
             self._channel.fail(error)
 
@@ -176,6 +185,8 @@ class StreamReceiver:
         self._fetcher = fetcher
         self._wake = wake
         self._clock = clock
+        self._lane = Lane(WorkClass.REPLICATION, clock.monotonic)
+        self._pace = Pace(clock.monotonic, WorkClass.REPLICATION)
         self._next_fetch = next_fetch
         self._compare = compare
         self._is_idle = False
@@ -197,10 +208,9 @@ class StreamReceiver:
                 elif self._replies:
                     reply, steps = self._replies.popleft()
                     await self._wait_for_disks(reply)
-                    await run_steps(steps, _Applying(self._clock))
+                    await self._pace.pause()
+                    await run_steps(steps, _Applying(self._pace))
                     self._fetch(self._clock.monotonic())
-                    if self._replies:
-                        await asyncio.sleep(0)
                 elif self._fetcher.has_changes and self._fetcher.may_fetch:
                     self._fetch(self._clock.monotonic())
                     await asyncio.sleep(0)
@@ -243,7 +253,7 @@ class StreamReceiver:
             # A reply without slow work takes no step, and is then applied here. Otherwise the first step is
             # only a pause, and the task takes the others.
             may_apply_here = self._is_idle and not self._behind
-            if may_apply_here and next(steps, _APPLIED) is _APPLIED:
+            if may_apply_here and self._lane.try_now(lambda _: next(steps, _APPLIED) is _APPLIED):
                 self._fetch(now)
             elif len(self._replies) < MAX_REPLIES:
                 self._replies.append((reply, steps))
@@ -278,16 +288,13 @@ class StreamReceiver:
 
 
 class _Applying(StepPolicy):
-    """Applies one reply, for one BACKGROUND_TURN in each pass. Waits only briefly for a busy log."""
+    """Applies one reply in the turns of `pace`. Waits only briefly for a busy log."""
 
-    def __init__(self, clock: Clock) -> None:
-        self._now = clock.monotonic
-        self._turn_ends = self._now() + BACKGROUND_TURN
+    def __init__(self, pace: Pace) -> None:
+        self._pace = pace
 
     async def pause(self) -> None:
-        if self._now() >= self._turn_ends:
-            await super().pause()
-            self._turn_ends = self._now() + BACKGROUND_TURN
+        await self._pace.pause()
 
     async def wait_for_log(self, step: Busy) -> None:
         with contextlib.suppress(TimeoutError):

@@ -16,6 +16,7 @@ from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.disks.disk_waits import DiskWaits
 from kraft.server.broker.part import Part, Stage
 from kraft.server.broker.replication.fetch_streams import FetchSettings, StreamReceiver
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.loading import loaded
 from kraft.server.stepping.pace import in_turns
 from kraft.server.transport.before_0_5 import CallFetcher
@@ -165,7 +166,9 @@ class ReplicaFetcherManager(Part):
             if error.code is not ErrorCode.UNSUPPORTED_VERSION:
                 raise
             checksums = [NO_CHECKSUM] * len(asked)  # the leader runs an earlier release
-        async for (replica, batch), checksum in in_turns(zip(asked, checksums, strict=True), self._clock):
+        async for (replica, batch), checksum in in_turns(
+            zip(asked, checksums, strict=True), self._clock, WorkClass.REPLICATION
+        ):
             still_follows = partial(replica.follows, fetcher.leader_id, batch.leader_epoch)
             while still_follows():
                 load = load_for_comparison(replica, batch)

@@ -21,8 +21,10 @@ from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.metadata.visible_metadata import without_unopened
 from kraft.server.broker.part import Part, Stage
-from kraft.server.stepping.budgets import DEADLINES_PER_STEP, PASS_BUDGET
+from kraft.server.stepping.budgets import DEADLINES_PER_STEP
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.runner import StepPolicy, run_steps
+from kraft.server.stepping.scheduler import Lane
 from kraft.server.system.long_lived import building_long_lived
 from logstore.steps import BlockingCall
 from metadata.image import EMPTY_IMAGE, MetadataImage
@@ -95,6 +97,7 @@ class ReplicaChanges(Part):
         self._complete = EMPTY_IMAGE
         """The last image of which all logs were open."""
         self._next_publish_at = 0.0
+        self._lane = Lane(WorkClass.CONTROL, self._clock.monotonic)
         self._roles_pending = asyncio.Event()
         self._deadlines_due = asyncio.Event()
         self._unopened = asyncio.Event()
@@ -110,7 +113,7 @@ class ReplicaChanges(Part):
         changed = self._replicas.begin(image, self._clock.monotonic())
         if changed:
             self._events.info("partitions.changed", offset=image.offset, **changed)
-        if self._change_roles():
+        if self._lane.run_now(self._change_roles):
             self._roles_pending.set()
         if self._replicas.has_unopened_logs:
             self._unopened.set()
@@ -152,10 +155,9 @@ class ReplicaChanges(Part):
                 await asyncio.sleep(skipped * SKIPPED_CHECK)
             self._deadlines_due.clear()
 
-    def _change_roles(self) -> bool:
+    def _change_roles(self, until: float) -> bool:
         """Change roles for one turn. Returns whether changes remain."""
         now = self._clock.monotonic
-        until = now() + PASS_BUDGET
         with contextlib.closing(self._replicas.change_roles()) as steps:
             for _ in steps:
                 if now() >= until:
@@ -166,8 +168,8 @@ class ReplicaChanges(Part):
         while True:
             await self._roles_pending.wait()
             self._roles_pending.clear()
-            await asyncio.sleep(0)
-            if self._change_roles():
+            await self._lane.next_turn()
+            if self._lane.run_now(self._change_roles):
                 self._roles_pending.set()
             self._roles_changed()
 

@@ -27,6 +27,7 @@ from kraft.server.http_api.consumers.bodies import ConsumedRecord
 from kraft.server.http_api.errors import RestCode, RestError, RestFailure
 from kraft.server.http_api.producing.schemas import SCHEMA_TYPES, registry_refusal
 from kraft.server.http_api.producing.v2 import KINDS
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import in_turns
 
 MEDIA_TYPES: Final = {kind: media_type for media_type, kind in KINDS.items()}
@@ -87,7 +88,7 @@ class RecordFormat:
     async def _plain(self, call: RestCall, stored: list[bytes | None]) -> _Column:
         as_json = checked_json if self._kind == "JSON" else msgspec.json.encode
         documents: list[bytes] = []
-        async for data in in_turns(stored, call.context.clock):
+        async for data in in_turns(stored, call.context.clock, WorkClass.RESPONSES):
             try:
                 documents.append(_NULL if data is None else as_json(data))
             except MISFITS as error:

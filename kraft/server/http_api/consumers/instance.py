@@ -32,6 +32,7 @@ from kraft.server.http_api.clients import PATIENCE, CallerClient, check_partitio
 from kraft.server.http_api.consumers import offsets
 from kraft.server.http_api.consumers.bodies import MAX_ITEMS, PartitionOffset
 from kraft.server.http_api.errors import FAILURES, RestCode, RestError
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import in_turns
 
 AUTO_COMMIT_SECONDS: Final = 5.0
@@ -160,7 +161,7 @@ class ConsumerInstance:
         def search() -> Iterable[int]:
             matches.extend((yield from matching(pattern, names)))
 
-        async for _ in in_turns(search(), self._clock):
+        async for _ in in_turns(search(), self._clock, WorkClass.RESPONSES):
             pass
         self._match_at = self._clock.monotonic() + MATCH_SECONDS
         return matches

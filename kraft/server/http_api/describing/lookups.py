@@ -13,6 +13,7 @@ from kraft.server.http_api.call import RestCall
 from kraft.server.http_api.clients import PATIENCE
 from kraft.server.http_api.errors import RestCode, RestError
 from kraft.server.security.audit import AuditedAction
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import in_turns
 from metadata.image import BrokerImage, PartitionImage, TopicImage
 
@@ -27,7 +28,9 @@ async def visible_topics(call: RestCall) -> list[TopicImage]:
     """The topics that the caller may describe, by name. As in the REST Proxy, no internal topic is listed."""
     visible = [
         topic
-        async for topic in in_turns(call.context.metadata.image.topics, call.context.clock)
+        async for topic in in_turns(
+            call.context.metadata.image.topics, call.context.clock, WorkClass.RESPONSES
+        )
         if not topic.internal and call.callers.would_allow(call.caller, _describing(topic.name))
     ]
     return sorted(visible, key=lambda topic: topic.name)

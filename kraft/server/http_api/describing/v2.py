@@ -14,6 +14,7 @@ from kraft.server.http_api.call import RestCall
 from kraft.server.http_api.clients import PATIENCE
 from kraft.server.http_api.describing import lookups
 from kraft.server.http_api.producing.v2 import RESPONSE_TYPE
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import in_turns
 from metadata.image import PartitionImage, TopicImage
 
@@ -93,7 +94,10 @@ async def list_brokers(call: RestCall) -> web.StreamResponse:
 
 
 async def _partitions(call: RestCall, topic: TopicImage) -> list[PartitionV2]:
-    return [_partition(*each) async for each in in_turns(enumerate(topic.partitions), call.context.clock)]
+    return [
+        _partition(*each)
+        async for each in in_turns(enumerate(topic.partitions), call.context.clock, WorkClass.RESPONSES)
+    ]
 
 
 def _partition(index: int, state: PartitionImage) -> PartitionV2:

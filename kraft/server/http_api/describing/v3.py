@@ -14,6 +14,7 @@ from msgspec import Meta
 from kraft.server.http_api.call import RestCall
 from kraft.server.http_api.describing import lookups
 from kraft.server.http_api.errors import RestError
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import in_turns
 from metadata.configs.types import ConfigSource
 from metadata.image import BrokerImage, PartitionImage, TopicImage
@@ -193,7 +194,7 @@ async def describe_topics(call: RestCall) -> web.StreamResponse:
     cluster = _cluster(call)
     if "topic" in call.path:
         return await call.reply(_topic(cluster, await lookups.named_topic(call)))
-    visible = in_turns(await lookups.visible_topics(call), call.context.clock)
+    visible = in_turns(await lookups.visible_topics(call), call.context.clock, WorkClass.RESPONSES)
     topics = [_topic(cluster, each) async for each in visible]
     return await call.reply(TopicsV3(*cluster.list_head("KafkaTopic", "topics"), topics))
 
@@ -212,7 +213,7 @@ async def describe_partitions(call: RestCall) -> web.StreamResponse:
     place = _cluster(call).child("topic", topic.name)
     if "partition" in call.path:
         return await call.reply(_partition(place, topic, *lookups.named_partition(call, topic)))
-    states = in_turns(enumerate(topic.partitions), call.context.clock)
+    states = in_turns(enumerate(topic.partitions), call.context.clock, WorkClass.RESPONSES)
     partitions = [_partition(place, topic, *each) async for each in states]
     return await call.reply(PartitionsV3(*place.list_head("KafkaPartition", "partitions"), partitions))
 

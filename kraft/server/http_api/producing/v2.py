@@ -16,6 +16,7 @@ from kraft.server.http_api.clients import check_partition
 from kraft.server.http_api.errors import RestCode, RestError, failure_of
 from kraft.server.http_api.producing.schemas import SCHEMA_TYPES, SchemaChoice, SchemaNumber, SchemaWriters
 from kraft.server.http_api.producing.sending import NULL, OutgoingRecord, plain_bytes, send
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import in_turns
 
 RESPONSE_TYPE: Final = "application/vnd.kafka.v2+json"
@@ -80,9 +81,9 @@ async def produce_v2(writers: SchemaWriters, call: RestCall) -> web.StreamRespon
     now_ms = clock.wall_ms()
     sent = [
         await send(call, topic, OutgoingRecord(*each, now_ms))
-        async for each in in_turns(zip(partitions, keys, values, strict=True), clock)
+        async for each in in_turns(zip(partitions, keys, values, strict=True), clock, WorkClass.RESPONSES)
     ]
-    offsets = [await _result(*each) async for each in in_turns(sent, clock)]
+    offsets = [await _result(*each) async for each in in_turns(sent, clock, WorkClass.RESPONSES)]
     status = 403 if any(each.error_code == RestCode.DENIED for each in offsets) else 200
     return await call.reply(ProducedV2(offsets, key_id, value_id), status, RESPONSE_TYPE)
 
@@ -109,7 +110,7 @@ async def _column(
             code = RestCode.NO_KEY_SCHEMA if side == "key" else RestCode.NO_VALUE_SCHEMA
             raise RestError(code, f"The records have {side}s. Add {side}_schema or {side}_schema_id.")
     column: list[bytes | None] = []
-    async for each in in_turns(data, call.context.clock):
+    async for each in in_turns(data, call.context.clock, WorkClass.RESPONSES):
         try:
             column.append(plain_bytes(choice.type or "", each, is_key=side == "key"))
         except ValueError as error:

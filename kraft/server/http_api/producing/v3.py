@@ -31,7 +31,7 @@ from kraft.server.http_api.producing.schemas import (
 )
 from kraft.server.http_api.producing.sending import NULL, OutgoingRecord, plain_bytes, send
 from kraft.server.http_api.shown import RestHeader
-from kraft.server.stepping.budgets import BACKGROUND_TURN
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import Pace
 
 SILENT_SECONDS: Final = 60.0
@@ -102,7 +102,7 @@ class _Stream:
         self._writers = writers
         self._call = call
         self._splitter = ObjectSplitter(call.max_bytes)
-        self._pace = Pace(call.context.clock.monotonic, BACKGROUND_TURN, BACKGROUND_TURN)
+        self._pace = Pace(call.context.clock.monotonic, WorkClass.RESPONSES)
         self._response = web.StreamResponse(headers=HEADERS | {"Content-Type": JSON})
         self._round: list[tuple[ProducedV3, Delivery] | RestFailure] = []
         self._schemas: dict[tuple[str, SchemaChoice], ChosenSchema] = {}

@@ -25,7 +25,7 @@ from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.upload.log_upload import LogUpload, UploadContext, leads_as_at_snapshot
 from kraft.server.broker.bucket.upload.puts import Puts
 from kraft.server.broker.bucket.upload.turns import UploadTurns
-from kraft.server.stepping.budgets import BACKGROUND_TURN, SHORTEST_UPLOAD_TURN
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import Pace, in_turns
 from logstore.disk.storage import StorageError
 from logstore.remote.extents import BucketError, Extent
@@ -121,7 +121,7 @@ class Uploader:
                     self._attempt, self._uncommitted = attempt, {}
                 packer = Packer(lambda: data_name(number, access.token()))
                 puts = Puts(store, packer, group, is_short_of_room=self._found_store_full)
-                pace = Pace(self._clock.monotonic, SHORTEST_UPLOAD_TURN, BACKGROUND_TURN)
+                pace = Pace(self._clock.monotonic, WorkClass.BACKGROUND)
                 context = UploadContext(access, puts, pace, self._producer_layers)
                 works = {
                     replica.key: self._plan(context, replica, snapshots[replica.key], remote)

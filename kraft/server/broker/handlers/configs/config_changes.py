@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from msgspec.structs import replace
 
 from coordinator.work import in_steps
@@ -44,7 +42,7 @@ async def change_configs(
             passed.append(await _checked(context, each, replace=command.replace))
         except KafkaError as error:
             refused.append(AlterConfigsResult(each.type, each.name, error.code, shorten_message(error)))
-        await asyncio.sleep(0)  # a long list must not hold the event loop
+        await context.turns.lane.next_turn()  # a long list must not hold the event loop
     return (*await _forward(context, replace(command, resources=tuple(passed))), *refused)
 
 

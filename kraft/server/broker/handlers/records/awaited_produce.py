@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Protocol
 
 from kafkawire.codec.primitives import TopicRef
@@ -96,7 +97,11 @@ class AwaitedProduce:
         if error:
             self._refuse(partition, error)
         if not self._outstanding and self._slot is not None:
-            self._respond(self._slot)
+            lane = self._responses.turns.lane
+            if lane.has_time():
+                self._respond(self._slot)
+            else:  # one change of the ISR may release thousands of requests
+                lane.call(partial(self._respond, self._slot))
 
     def _refuse(self, partition: LocalReplica, error: ErrorCode) -> None:
         for topic in (partition.topic, partition.key[0]):

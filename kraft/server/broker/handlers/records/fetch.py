@@ -56,7 +56,8 @@ from kraft.server.broker.network.dispatch import Request, close_after, continue_
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.stepping.budgets import FETCHED_PARTITIONS_PER_STEP
-from kraft.server.stepping.read_turns import ReadTurns
+from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.scheduler import Lane
 from kraft.server.stepping.steps import clear_in_steps, in_chunks
 from logstore.segments.loads import Load
 from metadata.configs.remote_read_keys import FETCH_WAIT, effective
@@ -102,9 +103,9 @@ class FetchHandler:
         self._count = context.traffic.fetched
         self.turns = context.turns
         self.now = context.clock.monotonic
-        self.read_turns = ReadTurns(self.now)
+        self.reads = Lane(WorkClass.RESPONSES, self.now)
         self.waiting_partitions = 0
-        self.coalescer = FetchCoalescer(context, self.read_turns, self._read_alone)
+        self.coalescer = FetchCoalescer(context, self.reads, self._read_alone)
 
     def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
         if len(request.body) >= LONG_REQUEST:
@@ -141,7 +142,7 @@ class FetchHandler:
         fetched = self.fetched(connection, request.header, fetch, session, wanted)
         linger = None if key is None else self.coalescer.lingers.of(connection)
         if linger is None:
-            is_read = self.read_turns.read_now(partial(fetched.read, self.now))
+            is_read = self.reads.try_now(partial(fetched.read, self.now))
             if not is_read or fetched.awaited or fetched.awaited_remote:
                 _DelayedFetch(self, request, fetch, session, fetched).continue_in_steps()
                 return None
@@ -379,7 +380,7 @@ class _DelayedFetch:
 
     def _read_later(self) -> None:
         self._is_reading = True
-        self._handler.read_turns.read_later(self._read_and_respond)
+        self._handler.reads.run_later(self._read_and_respond)
 
     def _watch_in_steps(self) -> Steps[None]:
         for index, part in enumerate(self.fetched.wanted):
@@ -444,11 +445,11 @@ class _DelayedFetch:
         if len(self._changed) > MANY_PARTITIONS:
             changed, self._changed = self._changed, {}
             self._read(self._read_changed(changed))
-        elif not self._handler.read_turns.read_now(self._read_and_respond):
+        elif not self._handler.reads.try_now(self._read_and_respond):
             self._read_later()
 
     def _read_and_respond(self, until: float) -> bool:
-        """See `TimedRead`."""
+        """See `scheduler.Work`."""
         if self._slot is None:
             return True
         try:

@@ -30,7 +30,7 @@ from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.dispatch import Request, close_after
 from kraft.server.broker.network.outgoing import ResponsePart, joined_if_small
 from kraft.server.broker.network.response_slot import ResponseSlot
-from kraft.server.stepping.read_turns import ReadTurns
+from kraft.server.stepping.scheduler import Lane
 from kraft.server.system.loop_load import LoopLoad
 
 NO_BODY = memoryview(b"")
@@ -93,13 +93,13 @@ class FetchCoalescer:
     def __init__(
         self,
         context: BrokerContext,
-        read_turns: ReadTurns,
+        reads: Lane,
         read_alone: Callable[[JoinedFetch, CoalescedFetches | None], None],
     ) -> None:
         self._rights = context.rights if context.rights.enabled else None
         self._count = context.traffic.fetched
         self._now = context.clock.monotonic
-        self._read_turns = read_turns
+        self._reads = reads
         self._read_alone = read_alone
         self._by_key: dict[Hashable, CoalescedFetches] = {}
         self.lingers = Lingers(self._now, LoopLoad(self._now).is_busy)
@@ -139,8 +139,7 @@ class FetchCoalescer:
         response = _SharedResponse(head.request.version, fetched.results, self._count)
         self._send_copy(response, head)
         send = partial(self._send_copies, response, coalesced)
-        if not self._read_turns.read_now(send):
-            self._read_turns.read_later(send)
+        self._reads.run(send)
 
     def replace_head(self, coalesced: CoalescedFetches) -> None:
         """Let the oldest joined fetch read, after the head has ended without records for the others."""
@@ -166,7 +165,7 @@ class FetchCoalescer:
         return True
 
     def _send_copies(self, response: _SharedResponse, coalesced: CoalescedFetches, until: float) -> bool:
-        """See `TimedRead`."""
+        """See `scheduler.Work`."""
         while coalesced.joined:
             self._send_copy(response, coalesced.joined.popitem(last=False)[1])
             if self._now() > until:

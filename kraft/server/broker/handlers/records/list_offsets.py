@@ -77,7 +77,7 @@ class ListOffsetsHandler:
         async def search_remote(keys: Iterator[PartitionName]) -> None:
             for key in keys:
                 searched[key] = await self._search(request, message, key[0], searches[key])
-                await asyncio.sleep(0)
+                await self._context.turns.lane.next_turn()
 
         for key, asked in searches.items():
             if request.connection.closed:
@@ -88,7 +88,7 @@ class ListOffsetsHandler:
                 searched[key] = self._partition(key[1], ErrorCode.REQUEST_TIMED_OUT, _NOTHING)
             else:
                 searched[key] = await self._search(request, message, key[0], asked)
-            await asyncio.sleep(0)
+            await self._context.turns.lane.next_turn()
         if remote:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._remote_timeout(message)), asyncio.TaskGroup() as tasks:

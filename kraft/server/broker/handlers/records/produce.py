@@ -54,8 +54,10 @@ from kraft.server.broker.network.flow_control import Pause
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.broker.transactions.verification import PartitionCheck, TransactionVerification
-from kraft.server.stepping.budgets import PASS_BUDGET, PRODUCED_PARTITIONS_PER_STEP
+from kraft.server.stepping.budgets import PRODUCED_PARTITIONS_PER_STEP
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.owned_tasks import OwnedTasks
+from kraft.server.stepping.scheduler import PASS_BUDGET, Lane
 from kraft.server.stepping.steps import clear_in_steps, in_chunks
 from replication.leader import ReplicaRole
 from replication.partition import LocalReplica
@@ -98,7 +100,7 @@ class ProduceHandler:
         self._rights = context.rights if context.rights.enabled else None
         self.failed = self._appender.failed
         self.turns = context.turns
-        self._one_at_a_time = asyncio.Lock()
+        self._appends = Lane(WorkClass.RESPONSES, self._clock.monotonic)
         self._tasks = OwnedTasks()
 
     def handle(self, request: Request) -> Sequence[ResponsePart] | None:
@@ -301,7 +303,7 @@ class ProduceHandler:
         return await self.turns.finish(steps)
 
     async def _append_rest(self, progress: _Progress) -> None:
-        """Take turns until each partition has a result. All tasks together take one turn in each pass."""
+        """Take turns until each partition has a result."""
         request, produce, results = progress.request, progress.produce, progress.results
         while len(results) < len(produce.partitions) and is_wanted(request, produce):
             batch = progress.unfinished
@@ -311,10 +313,10 @@ class ProduceHandler:
                     await self._appender.finish(request, produce, part, batch, progress.uncommitted)
                 )
                 continue
-            async with self._one_at_a_time:
-                self._append_turn(progress)
-                if progress.unfinished is None:
-                    await asyncio.sleep(0)
+            if not self._appends.has_time():
+                await self._appends.next_turn()
+            if is_wanted(request, produce):
+                self._appends.run_now(lambda _: self._append_turn(progress))
 
     def _respond_to_short(self, progress: _Progress, slot: ResponseSlot) -> None:
         """Respond like `_respond`, to a short request that has its slot. This costs less than steps."""
