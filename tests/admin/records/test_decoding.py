@@ -20,6 +20,7 @@ from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.records.decoding import decoders
 from kraft.admin.operations.records.decoding.decoders import MAX_UNKNOWN_SCHEMAS, RecordDecoder, ValueDecoder
 from kraft.admin.operations.records.decoding.schemas import MAX_IMPORTS
+from kraft.admin.operations.records.decoding.values import json_text
 from kraft.admin.operations.records.json_lines import format_line, parse_line
 from kraft.admin.operations.records.producing import RecordDraft
 from kraft.admin.operations.records.query import RecordFilter, RecordQuery
@@ -65,6 +66,13 @@ async def shown(form: object, *payloads: bytes | None, registry: str = "") -> li
 )
 async def test_formats_without_a_schema(form, data, text):
     assert await shown(form, data) == [text]
+
+
+def test_the_depth_of_json_is_limited_on_every_python(monkeypatch):
+    monkeypatch.setattr("kraft.admin.operations.records.decoding.values.MAX_DEPTH", 2)
+    assert json_text(rb'[{"a\"[[[": 1}, [], []]')
+    with pytest.raises(ValueError, match="more than 2 levels"):
+        json_text(b'["]]", [{}]]')
 
 
 async def check_round_trip(form: str, data: bytes | None) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
+from itertools import accumulate
 from typing import Final
 
 import msgspec
@@ -13,6 +14,9 @@ MALFORMED: Final = (ValueError, msgspec.MsgspecError, RecursionError, OverflowEr
 
 _BINARY: Final = bytes(set(range(0x20)) - set(b"\a\b\t\n\v\f\r\x1b"))
 """Control characters that mark a value as binary. Even a terminal's log does not contain them."""
+MAX_DEPTH: Final = 1000
+"""Indenting JSON takes memory in the square of its depth, and Python 3.14 parses very deep documents."""
+_ALL_BUT_BRACKETS: Final = re.compile(rb'[^][{}"]+|"[^"\\]*(?:\\.[^"\\]*)*"')
 _LONG_BYTES: Final = 8
 _LIKE_JSON: Final = re.compile(rb'\s*(\{\s*"|\[\s*[{"])')
 _MSGPACK_CONTAINERS: Final = frozenset((*range(0x81, 0xA0), *range(0xDC, 0xE0)))
@@ -85,7 +89,14 @@ def recognised_value(data: bytes) -> DecodedValue:
 def json_text(data: bytes) -> str:
     """Check a JSON document, and return the document as it was written."""
     _check_json(data)
+    if data.count(b"[") + data.count(b"{") > MAX_DEPTH and _depth_of(data) > MAX_DEPTH:
+        raise ValueError(f"nested more than {MAX_DEPTH} levels deep")
     return data.decode()
+
+
+def _depth_of(document: bytes) -> int:
+    brackets = _ALL_BUT_BRACKETS.sub(b"", document)
+    return max(accumulate(1 if bracket in b"[{" else -1 for bracket in brackets), default=0)
 
 
 def msgpack_text(data: bytes) -> str:
