@@ -31,6 +31,7 @@ from metadata.records import (
     FreshIdsRecord,
     IcebergTableRecord,
     JoinTokenRecord,
+    KeptPointRecord,
     LeaderRecoveryState,
     MirroredTopicRecord,
     MirrorRecord,
@@ -366,6 +367,8 @@ class MetadataImage(msgspec.Struct, frozen=True):
     fresh_ids: FreshIdsRecord = NEVER_RESTORED
     iceberg_tables: Mapping[str, IcebergTableRecord] = msgspec.field(default_factory=dict)
     """By folder, with the tables that have ended and still have files."""
+    kept_points: Mapping[str, KeptPointRecord] = msgspec.field(default_factory=dict)
+    """By catalog, with the latest releases and the points in earlier buckets."""
 
     def live_iceberg_tables(self) -> dict[UUID, IcebergTableRecord]:
         """The Iceberg table of each existing topic that has one, by the topic's id."""

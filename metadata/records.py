@@ -588,10 +588,26 @@ class BucketRecord(msgspec.Struct, frozen=True):
     """The catalogs in which restored topics first appear, with objects that their predecessors lack."""
     damage: tuple[BucketDamage, ...] = ()
     """The damage that brokers have found, and that no later check has refuted. Needs level 12."""
+    announced: tuple[str, ...] = ()
+    """The catalogs that this cluster has begun to store since its last commit. Needs level 14."""
 
     def has_expired(self, catalog: str, number: int) -> bool:
         """Whether a catalog may lack its objects. Kept points and the newest whole catalog never expire."""
         return number < self.expired_below and catalog != self.restore_point and KEPT_MARK not in catalog
+
+
+class KeptPointRecord(msgspec.Struct, frozen=True):
+    """The decision to keep a restore point in the bucket `url`, or to release it. Needs level 14."""
+
+    catalog: str
+    url: str
+    is_released: bool = False
+
+
+class RemoveKeptPointRecord(msgspec.Struct, frozen=True):
+    """Forgets an old release, or a point in a bucket that the cluster has left."""
+
+    catalog: str
 
 
 class RestoredTopicRecord(msgspec.Struct, frozen=True):
@@ -729,6 +745,8 @@ MetadataRecord: TypeAlias = (
     | FreshIdsRecord
     | IcebergTableRecord
     | RemoveIcebergTableRecord
+    | KeptPointRecord
+    | RemoveKeptPointRecord
     | NoOpRecord
     | PartitionsRecord
     | PartitionsChangeRecord
@@ -777,6 +795,8 @@ RECORD_TYPES: Mapping[int, type[MetadataRecord]] = MappingProxyType(
         1052: RestoreEndRecord,
         1060: IcebergTableRecord,
         1061: RemoveIcebergTableRecord,
+        1070: KeptPointRecord,
+        1071: RemoveKeptPointRecord,
     }
 )
 """Record class by its number in the log; Kafka uses no numbers from 1000 on. A number is never reused."""

@@ -39,6 +39,7 @@ from metadata.records import (
     FreshIdsRecord,
     IcebergTableRecord,
     JoinTokenRecord,
+    KeptPointRecord,
     LeaderEpochFloorRecord,
     MetadataIdRecord,
     MetadataRecord,
@@ -55,6 +56,7 @@ from metadata.records import (
     RemoveAccessControlEntryRecord,
     RemoveDelegationTokenRecord,
     RemoveIcebergTableRecord,
+    RemoveKeptPointRecord,
     RemoveMirrorRecord,
     RemoveTopicRecord,
     RemoveUserScramCredentialRecord,
@@ -206,6 +208,7 @@ class _Draft:
         self._is_floor_for_mirror = image.is_floor_for_mirror
         self._mirrors = _Lazy(image.mirrors)
         self._iceberg_tables = _Lazy(image.iceberg_tables)
+        self._kept_points = _Lazy(image.kept_points)
         self._bucket = image.bucket
         self._restore = image.restore
         self._fresh_ids = image.fresh_ids
@@ -264,6 +267,10 @@ class _Draft:
                 self._iceberg_tables.set(record.folder, record)
             case RemoveIcebergTableRecord():
                 self._iceberg_tables.remove(record.folder)
+            case KeptPointRecord():
+                self._kept_points.set(record.catalog, record)
+            case RemoveKeptPointRecord():
+                self._kept_points.remove(record.catalog)
             case NoOpRecord():
                 pass
             case _:
@@ -347,6 +354,7 @@ class _Draft:
             controller_marks=self._marks.result,
             mirrors=self._mirrors.result,
             iceberg_tables=self._iceberg_tables.result,
+            kept_points=self._kept_points.result,
             bucket=self._bucket,
             restore=self._restore,
             fresh_ids=self._fresh_ids,

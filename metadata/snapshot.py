@@ -112,6 +112,7 @@ def snapshot_records(image: MetadataImage) -> Iterator[MetadataRecord]:
     yield from image.controller_marks.values()
     yield from image.mirrors.values()
     yield from image.iceberg_tables.values()
+    yield from image.kept_points.values()
     if image.bucket != NO_BUCKET:
         yield image.bucket
     if image.restore.catalog:

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from logstore.log import Log
 from logstore.remote.extents import Reading
+from logstore.remote.remote_log import RemoteLog
 from logstore.remote.spans import Span, children, without_head
 from logstore.retention_policy import NO_END, RetentionPolicy, Rule
 
@@ -34,6 +35,15 @@ def retained_start(
     for rule in policy.rules(log_size):
         end = min(limit, head_end, rule.end_offset)
         start = max(start, (yield from _first_kept(spans, rule, end, head_end)))
+    return start
+
+
+def expirable_end(remote: RemoteLog, policy: RetentionPolicy, later: RemoteLog) -> Reading[int]:
+    """The offset up to which `policy` expires `remote`, if the log has since become the log `later`."""
+    size = later.size + (yield from _size_below(remote.spans, later.start_offset))
+    start, end = remote.start_offset, remote.end_offset
+    for rule in policy.rules(size):
+        start = max(start, (yield from _first_kept(remote.spans, rule, min(end, rule.end_offset), end)))
     return start
 
 

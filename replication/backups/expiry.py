@@ -80,9 +80,8 @@ def plan_expiry(
     earlier = [name for name in names if name.number < oldest]
     roots = [str(name) for name in names if name.number == oldest]
     roots += (str(name) for name in names if name.number > oldest and str(name) in bucket.revivals)
-    roots += (str(name) for name in earlier if str(name) == bucket.restore_point)
     # The newest catalogs guard tiered topics even if a catalog was deleted, or the metadata went back.
-    roots += bucket.catalog, str(max(names))
+    roots += bucket.restore_point, bucket.catalog, str(max(names))
     expired = tuple(name for name in earlier if str(name) != bucket.restore_point)
     return ExpiryPlan(oldest, expired, tuple(dict.fromkeys(filter(None, roots))))
 

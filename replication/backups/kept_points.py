@@ -1,7 +1,8 @@
 """The names of kept restore points, and the schedule that keeps some points by itself.
 
-A kept point is a copy of a catalog, whose object name has the point's name. So the bucket alone says what is
-kept, and metadata that go back to an older state cannot release a point.
+A kept point is a copy of a catalog, whose object name has the point's name. The metadata record each
+kept point and each release as well. A point is kept if either source has it, until its release is recorded.
+So neither a lost object nor metadata that go back to an older state can release a point.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from typing import Final, NamedTuple
 
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import KEEP_PERIODS
+from metadata.image import MetadataImage
 from replication.backups.names import CatalogName
 
 MAX_NAMED_POINTS: Final = 1000
@@ -70,6 +72,19 @@ def check_new_name(name: str) -> None:
         raise BucketError(f"names like {name} belong to the points that keep dropped records")
 
 
+def recorded_points(image: MetadataImage) -> set[CatalogName]:
+    """The points in the cluster's bucket that the metadata record as kept."""
+    points = image.kept_points.values()
+    kept = (point.catalog for point in points if point.url == image.bucket.url and not point.is_released)
+    return set(filter(None, map(CatalogName.parse, kept)))
+
+
+def released_points(image: MetadataImage) -> set[CatalogName]:
+    """The points whose release the metadata remember."""
+    released = (point.catalog for point in image.kept_points.values() if point.is_released)
+    return set(filter(None, map(CatalogName.parse, released)))
+
+
 def find_kept(url: str, names: Sequence[CatalogName], name: str) -> CatalogName:
     """The catalog of the kept point `name`. Raises BucketError."""
     for catalog in reversed(names):
@@ -85,7 +100,10 @@ def scheduled_name(period: str, time_ms: int) -> str:
 
 
 def plan_schedule(
-    names: Sequence[CatalogName], counts: Mapping[str, int], damaged: Container[CatalogName] = ()
+    names: Sequence[CatalogName],
+    counts: Mapping[str, int],
+    damaged: Container[CatalogName] = (),
+    released: Container[str] = (),
 ) -> SchedulePlan:
     """Keep the first whole point of each of the last `counts[period]` periods that have a point.
 
@@ -95,6 +113,8 @@ def plan_schedule(
 
     Neighbouring points share their objects, and so their damage. If a period's first point is `damaged`, its
     last point takes the place, since a repair may have come in between.
+
+    A period whose name was `released` gets no second point.
     """
     whole_points = [name for name in names if name.is_whole and not name.kept_as]
     kept = [name for name in names if is_scheduled(name.kept_as) and counts[name.kept_as.partition("-")[0]]]
@@ -106,7 +126,9 @@ def plan_schedule(
         chosen = {
             name: points[-1] if points[0] in damaged else points[0] for name, points in by_period.items()
         }
-        chosen = {name: point for name, point in chosen.items() if point not in damaged}
+        chosen = {
+            name: point for name, point in chosen.items() if point not in damaged and name not in released
+        }
         chosen |= {point.kept_as: point for point in kept if point.kept_as.startswith(period)}
         wanted.update(sorted(chosen.items(), reverse=True)[:count])
     return SchedulePlan(

@@ -44,6 +44,16 @@ def has_fork(names: Sequence[CatalogName], since_ms: int) -> bool:
     return False
 
 
+def after_gaps(names: Sequence[CatalogName], oldest: int) -> list[CatalogName]:
+    """The catalogs beyond the number `oldest` whose predecessor is not among the `names` that stay.
+
+    Expiry usually skips a catalog, because the predecessor accounts for its old objects. That fails if the
+    predecessor is lost or missing from the listing, so expiry must read these catalogs too.
+    """
+    marks = {_mark(str(name)) for name in names if name.number >= oldest}
+    return [name for name in names if name.number > oldest and name.token[:_DIGITS] not in marks]
+
+
 def is_overtaken(names: Sequence[CatalogName], bucket: BucketRecord) -> bool:
     """Whether the catalogs beyond the committed catalog are another copy's. `names` has them, sorted."""
     if (committed := CatalogName.parse(bucket.catalog)) is None:

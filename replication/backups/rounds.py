@@ -32,6 +32,7 @@ _TRANSIENT_FIELDS: Final = (
     "admitted_nodes",
     "controller_marks",
     "bucket",
+    "kept_points",
 )
 """Fields of an image that restarts, elections and the rounds themselves change."""
 

@@ -6,7 +6,7 @@ object, even while its cluster is idle:
 
     alive/BROKER-PATIENCE-TOKEN
 
-A coordinator remembers the names of its own signs. Any other sign is from an earlier coordinator, or from
+A coordinator recognizes its own signs by their tokens. Any other sign is from an earlier coordinator, or from
 another copy of the cluster. The two look alike, except that a living copy adds new signs. So deletion waits
 until no foreign sign has appeared for `PATIENCE` milliseconds. No wall clock takes part.
 
@@ -18,6 +18,7 @@ sees a new one every 10 minutes, and never deletes.
 from __future__ import annotations
 
 import re
+from collections import deque
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
@@ -30,6 +31,8 @@ LATE_PUT_MS: Final = 10_000
 """The time for which a store may still carry out a put, after the writer has died or given up."""
 SIGHTINGS_OF_A_COPY: Final = 3
 """Listings with new foreign signs that prove a living copy. Two may only show a predecessor's last signs."""
+
+REMEMBERED_SIGNS: Final = 1000
 
 _SIGN: Final = re.compile(rf"{SIGNS}/([0-9]{{1,10}})-([0-9]{{1,19}})-([0-9a-z]+)")
 
@@ -59,6 +62,33 @@ def sign_period_ms(interval_ms: int, retention_ms: int) -> int:
 def usual_patience_ms(period_ms: int) -> int:
     """The time for which deletion waits after a change of the coordinator, unless a clone was seen."""
     return max(PERIODS_OF_PATIENCE * period_ms, LATE_PUT_MS)
+
+
+class OwnSigns:
+    """Names the signs of one process, and recognizes them however long the store keeps them.
+
+    A token has the process's `writer` prefix, a counter, and a unique rest. A clone of a running machine has
+    the same prefix and counter, so the latest signs are compared in full.
+    """
+
+    def __init__(self, broker_id: int, writer: str) -> None:
+        self._broker_id = broker_id
+        self._writer = writer
+        self._count = 0
+        self._latest: deque[str] = deque(maxlen=REMEMBERED_SIGNS)
+
+    def next(self, patience_ms: int, unique: str) -> Sign:
+        """A new sign. Its token sorts after the earlier tokens."""
+        self._count += 1
+        self._latest.append(f"{self._writer}{self._count:010x}{unique}")
+        return Sign(self._broker_id, patience_ms, self._latest[-1])
+
+    def among(self, signs: Iterable[Sign]) -> list[Sign]:
+        """This process's signs, the oldest first."""
+        latest = set(self._latest)
+        oldest = min(latest, default="")
+        own = (sign for sign in signs if sign.token in latest or self._writer < sign.token < oldest)
+        return sorted(own, key=lambda sign: sign.token)
 
 
 class ForeignSigns:
@@ -99,11 +129,15 @@ class ForeignSigns:
         """Whether a clone writes signs, or a former coordinator that is isolated from this cluster."""
         return self._sightings >= SIGHTINGS_OF_A_COPY
 
+    @property
+    def show_clone(self) -> bool:
+        """Whether a living writer has this broker's id, which no former coordinator can have."""
+        return self._sightings_of_own_id >= SIGHTINGS_OF_A_COPY
+
     def own_patience_ms(self, period_ms: int, retention_ms: int) -> int:
         """The patience that this coordinator's next sign asks for.
 
         Another writer with this broker's id is certainly a copy. That copy must then outwait a long outage of
         this cluster, also after a restart of its own. So the demand travels in the sign.
         """
-        has_seen_copy = self._sightings_of_own_id >= SIGHTINGS_OF_A_COPY
-        return max(usual_patience_ms(period_ms), retention_ms if has_seen_copy else 0)
+        return max(usual_patience_ms(period_ms), retention_ms if self.show_clone else 0)

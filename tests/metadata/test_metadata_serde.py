@@ -160,6 +160,8 @@ def test_the_bytes_of_a_record_are_stable():
         1052: "RestoreEndRecord",
         1060: "IcebergTableRecord",
         1061: "RemoveIcebergTableRecord",
+        1070: "KeptPointRecord",
+        1071: "RemoveKeptPointRecord",
         1025: "BrokerLogDirsRecord",
     }
 

@@ -7,7 +7,7 @@ belongs to one bucket.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import assert_never
+from typing import Final, assert_never
 
 from msgspec.structs import replace
 
@@ -15,9 +15,11 @@ from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.bucket_keys import STORE_URL
 from metadata.controller.bucket.damage import lead_for_repair, update_damage
 from metadata.controller.bucket.iceberg import decide_iceberg
+from metadata.controller.bucket.kept_points import update_kept_points
 from metadata.controller.bucket.upkeep import expire_catalogs, finish_object_copy
 from metadata.controller.bucket.urls import check_move, dependent_topic, move_target, moved_topics, wanted_url
 from metadata.controller.commands.bucket_commands import (
+    AnnounceCatalog,
     BeginIcebergTable,
     BucketCommand,
     BucketReply,
@@ -33,6 +35,7 @@ from metadata.controller.commands.bucket_commands import (
     RaiseLeaderEpoch,
     SetBucket,
     UpdateDamage,
+    UpdateKeptPoints,
 )
 from metadata.controller.decision import Decision, View
 from metadata.image import MetadataImage
@@ -44,6 +47,8 @@ from metadata.records import (
     NoOpRecord,
     PartitionChangeRecord,
 )
+
+MAX_ANNOUNCED: Final = 32
 
 
 def decide_bucket(view: View, command: BucketCommand) -> Decision[BucketReply]:
@@ -58,6 +63,10 @@ def decide_bucket(view: View, command: BucketCommand) -> Decision[BucketReply]:
             records = _finish_move(image, command)
         case CommitCatalog():
             records = _commit(image, command)
+        case AnnounceCatalog():
+            records = [_announce(image, command.commit)]
+        case UpdateKeptPoints():
+            records = update_kept_points(image, command)
         case ExpireCatalogs():
             records = expire_catalogs(image, command)
         case FinishObjectCopy():
@@ -144,6 +153,13 @@ def check_commit(image: MetadataImage, command: CommitCatalog) -> None:
         )
 
 
+def _announce(image: MetadataImage, commit: CommitCatalog) -> BucketRecord:
+    require(image, Level.RECORDED_DELETIONS, "An announced catalog")
+    check_commit(image, commit)
+    announced = tuple(dict.fromkeys((*image.bucket.announced, commit.catalog)))
+    return replace(image.bucket, announced=announced[-MAX_ANNOUNCED:])
+
+
 def _commit(image: MetadataImage, command: CommitCatalog) -> list[BucketRecord]:
     bucket = image.bucket
     is_repeated_command = bucket.catalog == command.catalog and bucket.next_number == command.next_number
@@ -163,5 +179,6 @@ def _commit(image: MetadataImage, command: CommitCatalog) -> list[BucketRecord]:
             next_number=command.next_number,
             restore_point=restore_point,
             revivals=revivals,
+            announced=(),
         )
     ]

@@ -44,6 +44,23 @@ class CommitCatalog(msgspec.Struct, frozen=True):
     expired_below: int = 0
 
 
+class AnnounceCatalog(msgspec.Struct, frozen=True):
+    """Record a catalog as this cluster's own before it is stored. Raises as `commit` would.
+
+    Needs `Level.RECORDED_DELETIONS`.
+    """
+
+    commit: CommitCatalog
+
+
+class UpdateKeptPoints(msgspec.Struct, frozen=True):
+    """Record kept and released points of the bucket `url`, by catalog. Needs `Level.RECORDED_DELETIONS`."""
+
+    url: str
+    kept: tuple[str, ...] = ()
+    released: tuple[str, ...] = ()
+
+
 class ConfirmMetadata(msgspec.Struct, frozen=True):
     """Commit a record that changes nothing. All that was committed earlier lies below the reply's offset."""
 
@@ -134,6 +151,8 @@ class BucketReply(msgspec.Struct, frozen=True):
 BucketCommand: TypeAlias = (
     SetBucket
     | CommitCatalog
+    | AnnounceCatalog
+    | UpdateKeptPoints
     | ConfirmMetadata
     | ExpireCatalogs
     | FinishMove

@@ -6,13 +6,16 @@ import pytest
 from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
+from metadata.controller.bucket.kept_points import REMEMBERED_RELEASES, update_kept_points
 from metadata.controller.bucket.upkeep import expire_catalogs
-from metadata.controller.commands.bucket_commands import ExpireCatalogs
+from metadata.controller.commands.bucket_commands import ExpireCatalogs, UpdateKeptPoints
 from metadata.image import MetadataImage
-from metadata.records import BucketRecord, RestoredTopicRecord, TopicRecord
+from metadata.levels import CLUSTER_VERSION, Level
+from metadata.records import BucketRecord, FeatureLevelRecord, RestoredTopicRecord, TopicRecord
 from metadata.replay import rebuild
 from replication.backups.expiry import kept_revivals, plan_expiry
-from replication.backups.lineage import has_fork, is_overtaken, successor_mark
+from replication.backups.kept_points import recorded_points, released_points
+from replication.backups.lineage import after_gaps, has_fork, is_overtaken, successor_mark
 from replication.backups.names import CatalogName, data_name
 
 # Catalog 3 is partial, and catalog 7 is not committed.
@@ -92,3 +95,27 @@ def test_a_refused_expiry_speaks_of_a_restore_only_if_a_topic_is_being_restored(
     with pytest.raises(KafkaError) as refused:
         expire_catalogs(image, ExpireCatalogs(BUCKET.url, 2, (), ()))
     assert "topic" not in str(refused.value)
+
+
+def test_a_catalog_whose_predecessor_is_not_listed_keeps_its_objects():
+    third = after(NAMES[1], 3, 300)
+    later, failed_attempt = [third, after(third, 4, 400)], NAMES[1]._replace(token="b")
+    assert after_gaps([NAMES[1], *later], 2) == []
+    assert after_gaps([failed_attempt, *later], 2) == [third]
+
+
+def test_the_newest_whole_point_keeps_its_objects_even_if_it_is_not_listed():
+    bucket = replace(BUCKET, catalog=str(NAMES[2]), restore_point=str(NAMES[1]))
+    assert bucket.restore_point in plan_expiry([NAMES[2]], bucket, 900, 900).roots
+
+
+def test_a_release_outlasts_a_stale_listing_and_any_number_of_hourly_releases():
+    level = FeatureLevelRecord(CLUSTER_VERSION, Level.RECORDED_DELETIONS)
+    image = rebuild(MetadataImage(), [BUCKET, level], 1)
+    audit, yearly = (NAMES[0].kept_copy("a", name) for name in ("audit", "yearly-1970"))
+    hourly = (NAMES[1].kept_copy("a", f"hourly-{hour}") for hour in range(2 * REMEMBERED_RELEASES))
+    for point in (yearly, *hourly):
+        command = UpdateKeptPoints(BUCKET.url, (str(audit), str(yearly)), (str(point),))
+        image = rebuild(image, update_kept_points(image, command), 2)
+    assert (recorded_points(image), yearly in released_points(image)) == ({audit}, True)
+    assert len(image.kept_points) == REMEMBERED_RELEASES + 3

@@ -1,6 +1,6 @@
 """The rules of the signs of life."""
 
-from replication.backups.signs import ForeignSigns, Sign
+from replication.backups.signs import REMEMBERED_SIGNS, ForeignSigns, OwnSigns, Sign
 
 DAY_MS = 86_400_000
 
@@ -40,3 +40,10 @@ def test_only_a_proven_copy_is_asked_to_wait_for_the_whole_retention():
         assert (foreign.show_living_writer, foreign.own_patience_ms(5000, DAY_MS)) == (True, patience_ms)
         foreign.listed([], 3)
         assert (foreign.show_living_writer, foreign.are_silent(3)) == (False, True)
+
+
+def test_a_coordinator_knows_any_number_of_its_own_signs_and_none_of_a_running_copy():
+    own, copy = OwnSigns(1, "m"), OwnSigns(1, "m")
+    pairs = [(own.next(3000, "a"), copy.next(3000, "b")) for _ in range(2 * REMEMBERED_SIGNS)]
+    signs = [first for first, _ in pairs]
+    assert own.among({*signs, pairs[-1][1], sign("l1"), sign("n")}) == signs

@@ -84,6 +84,7 @@ class BucketAccess(Part):
         self._stores.configure(self.base.configuration.store_settings(image))
         self._catalogs.follow(image)
         self.damage.follow(image.bucket)
+        self.kept_list.follow(image, is_coordinator=bool(self.coordinated_url))
 
     def _keep_damaged_records(self) -> None:
         """Tell all logs in one step, since retention could remove a record between two steps."""

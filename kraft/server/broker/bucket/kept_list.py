@@ -1,11 +1,12 @@
-"""Reports the kept points that need a person: those with dropped records, and those that are damaged."""
+"""Knows the kept points, and reports those that need a person: they have dropped records, or are damaged."""
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final, Protocol
 
-from replication.backups.kept_points import holds_dropped_records
+from metadata.image import EMPTY_IMAGE, MetadataImage
+from replication.backups.kept_points import holds_dropped_records, recorded_points, released_points
 from replication.backups.names import CatalogName
 
 MAX_NAMED: Final = 5
@@ -16,29 +17,40 @@ class _NoteProblem(Protocol):
 
 
 class KeptList:
-    """The backup coordinator's list of kept points. Each new coordinator fills the list from the bucket.
+    """The backup coordinator's list of kept points: those in the metadata, and those seen in a listing.
 
-    The list is empty on any other broker, since only the coordinator learns of a release.
+    Only a release removes a point from the list. The list is empty on any other broker.
     """
 
     def __init__(self, note_problem: _NoteProblem) -> None:
         self.points: set[CatalogName] = set()
+        self.unrecorded: set[CatalogName] = set()
+        """The points that the metadata lack, as after an upgrade or a recovery of the metadata."""
+        self._image = EMPTY_IMAGE
         self._note_problem = note_problem
         self._faults: Mapping[CatalogName, str] = {}
 
-    def add(self, catalogs: Iterable[CatalogName]) -> None:
-        """Take the kept points among these catalogs."""
-        self.points.update(name for name in catalogs if name.kept_as)
-        self._report()
+    def follow(self, image: MetadataImage, *, is_coordinator: bool) -> None:
+        """Take the points that an image records."""
+        before, self._image = self._image, image if is_coordinator else EMPTY_IMAGE
+        if self._image.bucket.url != before.bucket.url:
+            self._update(())
+        elif self._image.kept_points is not before.kept_points:
+            self._update(self.unrecorded)
 
-    def remove(self, released: Container[CatalogName]) -> None:
-        """Forget catalogs that the bucket no longer has."""
-        self.points = {point for point in self.points if point not in released}
-        self._report()
+    def add(self, url: str, catalogs: Iterable[CatalogName]) -> None:
+        """Take the kept points among these catalogs of the bucket `url`."""
+        if url == self._image.bucket.url:
+            self._update(self.unrecorded.union(name for name in catalogs if name.kept_as))
 
-    def clear(self) -> None:
-        """End the report, since this broker is the coordinator no longer."""
-        self.points.clear()
+    def remove(self, released: Iterable[CatalogName]) -> None:
+        """Forget released points. Below level 14, the metadata do not record a release."""
+        self._update(self.unrecorded.difference(released))
+
+    def _update(self, seen: Iterable[CatalogName]) -> None:
+        recorded = recorded_points(self._image)
+        self.unrecorded = set(seen) - recorded - released_points(self._image)
+        self.points = recorded | self.unrecorded
         self._report()
 
     def note_faults(self, faults: Mapping[CatalogName, str]) -> None:
@@ -55,7 +67,8 @@ class KeptList:
         if not names:
             return None
         return (
-            f"an unclean election has dropped uploaded records of a tiered topic. "
+            "the bucket has records that a tiered topic lacks, after an unclean election, a clone or a "
+            "return to old disk images. "
             f"They are kept in {_listed(names)}. "
             f"Save them with `kraft backups restore TOPIC --at {names[0]} --as NAME`, "
             f"and then run `kraft backups release {names[0]}`"

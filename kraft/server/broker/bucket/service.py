@@ -60,7 +60,7 @@ class BucketService:
             Claiming(access, calls),
             Moving(access, calls),
             RoundMember(access, calls, Uploader(access)),
-            BackupCoordinator(access, calls, repacking),
+            BackupCoordinator(access, calls, repacking, guard),
             self.last_rounds,
             guard,
             self.keeping,

@@ -10,11 +10,13 @@ from uuid import UUID
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.backups import RestorePoint
 from kafkawire.private.restore_points import (
     BeyondRepair,
     Copies,
     CopiesQuery,
     Damage,
+    KeptPoint,
     PartitionCopies,
     PointChoice,
     PointContent,
@@ -29,6 +31,7 @@ from kraft.server.object_store.inspection import Inspection
 from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
 from metadata.controller.settings.tiering import is_tiered
 from metadata.records import BucketDamage
+from replication.backups.kept_points import recorded_points
 from replication.backups.names import CatalogName
 
 CONCURRENT_CALLS = 2
@@ -62,11 +65,16 @@ class Inspector:
     async def list_points(
         self, query: PointQuery, is_visible: Callable[[str], bool], timeout: float
     ) -> PointList:
-        """Answer LIST_POINTS."""
+        """Answer LIST_POINTS. A kept point whose catalog is lost is listed too, for its release."""
         async with self._inspection(timeout) as inspection:
             listed = await inspection.list_points(query)
         visible = tuple(topic for topic in listed.deleted_topics if is_visible(topic.name))
-        return replace(listed, deleted_topics=visible)
+        known = sorted(recorded_points(self._access.image) | self._access.kept_list.points, reverse=True)
+        points = (
+            KeptPoint(name.kept_as, RestorePoint(name.number, name.time_ms, name.is_whole)) for name in known
+        )
+        lost = (point for point in points if point not in listed.kept)
+        return replace(listed, deleted_topics=visible, kept=(*listed.kept, *lost))
 
     async def describe(
         self, choice: PointChoice, is_visible: Callable[[str], bool], timeout: float

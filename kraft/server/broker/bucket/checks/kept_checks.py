@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.checks.scrubber import FIRST_SCAN_AFTER
+from kraft.server.broker.bucket.store.listings import exists
 from kraft.server.broker.part import Part, Stage
 from kraft.server.object_store.reaching import reached_extents
 from kraft.server.object_store.reading import list_catalogs, read_catalog, read_extent
@@ -26,6 +27,7 @@ from logstore.remote.extents import BucketError, Extent
 from metadata.configs.bucket_keys import VERIFY_INTERVAL
 from metadata.image import MetadataImage
 from replication.backups.catalog import Catalog
+from replication.backups.kept_points import recorded_points
 from replication.backups.names import DATA, CatalogName, data_number
 
 RECHECK_AFTER: Final = 600.0
@@ -109,8 +111,6 @@ class KeptChecks(Part):
             origins = [await access.open(url) for url in catalog.origins]
             if fault := await self._fault([store, *origins], catalog, listing):
                 faults[point] = fault
-        if faults:  # a former coordinator may have released a point, or a person may have deleted it
-            access.kept_list.remove(faults.keys() - await list_catalogs(store, with_kept=True))
         access.kept_list.note_faults(faults)
         return not faults
 
@@ -125,6 +125,19 @@ class KeptChecks(Part):
             return str(error)
         listing.intact_pages.update(pages)
         return None
+
+
+async def missing_point_line(access: BucketAccess) -> str | None:
+    """Look for the catalogs of the recorded kept points, on any broker. Raises BucketError."""
+    if points := recorded_points(access.image):
+        store = await access.open(access.image.bucket.url)
+        for point in sorted(points.difference(await list_catalogs(store, with_kept=True))):
+            if not await exists(store, str(point)) and point in recorded_points(access.image):
+                return (
+                    f"the kept point {point.kept_as} has lost its catalog {point}, so nothing expires. "
+                    f"Put the object back, or run `kraft backups release {point.kept_as}`"
+                )
+    return None
 
 
 async def _list_objects(store: ObjectStore) -> _Listing:

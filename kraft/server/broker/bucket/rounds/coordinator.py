@@ -16,6 +16,7 @@ from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import CREATE, REPORT, Calls, Outcome, serving_brokers
 from kraft.server.broker.bucket.rounds.round import Result, RoundRunner
 from kraft.server.broker.bucket.rounds.status import STATUS_TIMEOUT, restore_point
+from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
 from kraft.server.broker.bucket.upkeep.repacking import Repacking
 from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.backoff import Backoff
@@ -38,10 +39,13 @@ class BackupCoordinator(Part):
 
     runs_from = Stage.UNFENCED
 
-    def __init__(self, access: BucketAccess, calls: Calls, repacking: Repacking) -> None:
+    def __init__(
+        self, access: BucketAccess, calls: Calls, repacking: Repacking, guard: DeletionGuard
+    ) -> None:
         self._access = access
         self._calls = calls
         self._repacking = repacking
+        self._guard = guard
         self._tenure: Tenure | None = None
         calls.serve(CREATE, self._create)
 
@@ -50,7 +54,9 @@ class BackupCoordinator(Part):
         async with asyncio.TaskGroup() as group:
             while True:
                 url = self._access.coordinated_url
-                self._tenure = Tenure(self._access, self._calls, self._repacking) if url else None
+                self._tenure = (
+                    Tenure(self._access, self._calls, self._repacking, self._guard) if url else None
+                )
                 task = group.create_task(self._tenure.run()) if self._tenure else None
                 while self._access.coordinated_url == url:
                     await self._access.base.metadata.changed()
@@ -77,13 +83,15 @@ class Tenure:
     until the request is served. One successful round serves all requests that came before its first attempt.
     """
 
-    def __init__(self, access: BucketAccess, calls: Calls, repacking: Repacking) -> None:
+    def __init__(
+        self, access: BucketAccess, calls: Calls, repacking: Repacking, guard: DeletionGuard
+    ) -> None:
         self._woken = asyncio.Event()
         """Set to have the time of the next round reconsidered."""
         self._access = access
         self._calls = calls
         self._now = access.base.clock.monotonic
-        self._rounds = RoundRunner(access, calls, repacking)
+        self._rounds = RoundRunner(access, calls, repacking, guard)
         self._token = access.token()
         self._asked = 0
         """The number of the last request."""
@@ -140,7 +148,6 @@ class Tenure:
                     await self._rest(began, backoff.next())
         finally:
             self._note({}, {})
-            self._access.kept_list.clear()
 
     async def _serve(self, began: float) -> Result:
         is_asked = self._is_asked

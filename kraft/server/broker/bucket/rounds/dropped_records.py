@@ -18,13 +18,15 @@ from msgspec.structs import replace
 from kafkawire.aliases import TopicIdPartition
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.rounds.calls import Calls
+from kraft.server.broker.bucket.upkeep.kept_records import record_kept
 from kraft.server.object_store.reading import list_catalogs
 from logstore.remote.remote_log import RemoteLog
 from metadata.controller.settings.tiering import is_tiered
 from metadata.image import MetadataImage
 from metadata.levels import Level, allows
 from replication.backups.catalog import Catalog, encode_catalog
-from replication.backups.kept_points import dropped_name
+from replication.backups.kept_points import dropped_name, released_points
 
 
 class DroppedRange(NamedTuple):
@@ -52,10 +54,12 @@ def dropped_ranges(
             yield DroppedRange(topic.name, key[1], kept_end, old.end_offset)
 
 
-async def keep_dropped_records(access: BucketAccess, before: Catalog, ranges: Sequence[DroppedRange]) -> None:
-    """Keep `before` until a person releases it, and log the ranges. Raises BucketError."""
+async def keep_dropped_records(
+    access: BucketAccess, calls: Calls, before: Catalog, ranges: Sequence[DroppedRange]
+) -> None:
+    """Keep `before` until a person releases it, and log the ranges. Raises BucketError, KafkaError."""
     if allows(access.image, Level.CHECKED_BACKUPS):
-        await _keep(access, before)
+        await _keep(access, calls, before)
     for dropped in ranges:
         Events("broker").error(
             "backup.records_dropped",
@@ -67,12 +71,13 @@ async def keep_dropped_records(access: BucketAccess, before: Catalog, ranges: Se
         )
 
 
-async def _keep(access: BucketAccess, before: Catalog) -> None:
+async def _keep(access: BucketAccess, calls: Calls, before: Catalog) -> None:
     store, name = await access.store(), dropped_name(before.name.number)
     catalogs = await list_catalogs(store, with_kept=True)
-    if not any(catalog.kept_as == name for catalog in catalogs):  # a failed round may have kept the point
+    copies = {catalog for catalog in catalogs if catalog.kept_as == name} - released_points(access.image)
+    if not copies:  # a failed round may have kept the point
         copy = replace(before, name=before.name.kept_copy(access.token(), name))
         await access.late_puts.put_catalog(store, copy.name, await asyncio.to_thread(encode_catalog, copy))
-        catalogs.append(copy.name)
+        copies.add(copy.name)
         Events("broker").info("backup.kept", name=name, point=before.name.number)
-    access.kept_list.add(catalogs)
+    await record_kept(access, calls, store.url, *copies)

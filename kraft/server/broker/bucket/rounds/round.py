@@ -22,6 +22,7 @@ from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.rounds.announcing import announce
 from kraft.server.broker.bucket.rounds.authority import authority_to_save
 from kraft.server.broker.bucket.rounds.calls import (
     POLL,
@@ -39,6 +40,7 @@ from kraft.server.broker.bucket.rounds.lost_catalog import check_covers, earlier
 from kraft.server.broker.bucket.rounds.member import UPLOAD_BUDGET
 from kraft.server.broker.bucket.rounds.snapshot_taker import SnapshotTaker
 from kraft.server.broker.bucket.rounds.takeover import adopt_newer_catalog
+from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
 from kraft.server.broker.bucket.upkeep.repacking import Repacked, Repacking
 from kraft.server.object_store.catalog_writing import encode_with_base
 from kraft.server.object_store.secrets import metadata_of, split_metadata
@@ -46,7 +48,6 @@ from kraft.server.stepping.pace import in_turns
 from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
 from logstore.remote.remote_log import RemoteLog
 from metadata.configs.bucket_keys import SECRETS_KEY
-from metadata.controller.bucket.bucket import check_commit
 from metadata.controller.bucket.urls import dependent_topic
 from metadata.controller.commands.bucket_commands import CommitCatalog, ConfirmMetadata
 from metadata.controller.settings.tiering import is_tiered
@@ -81,11 +82,14 @@ class Result(NamedTuple):
 class RoundRunner:
     """Runs the rounds of one backup coordinator, one at a time."""
 
-    def __init__(self, access: BucketAccess, calls: Calls, repacking: Repacking) -> None:
+    def __init__(
+        self, access: BucketAccess, calls: Calls, repacking: Repacking, guard: DeletionGuard
+    ) -> None:
         self._access = access
         self._base = access.base
         self._calls = calls
         self._repacking = repacking
+        self._guard = guard
         self._room = CatalogRoom(access)
         self._snapshots = SnapshotTaker(access, calls)
         self._saved: tuple[CatalogName, str | None, object] | None = None
@@ -95,6 +99,8 @@ class RoundRunner:
         """
         self._clock_error_ms = 0
         self._has_adopted = False
+        self._has_left_clone = False
+        """Whether the last catalog was written while a clone was seen, so that the two histories differ."""
         self._least_number = 0
         """The first number beyond the catalogs of a clone."""
         self.problems: dict[str, str] = {}
@@ -106,6 +112,7 @@ class RoundRunner:
         """One round. A `ticket` means that somebody waits for the point. Raises BucketError, KafkaError."""
         access, finish = self._access, self._base.turns.finish
         self.problems, self.absences = {}, {}
+        self._has_left_clone &= self._guard.sees_clone
         if ticket:  # the point must have each change of the metadata from before the request
             await self._calls.command(ConfirmMetadata())
         await access.check_marker(again=bool(ticket))
@@ -144,7 +151,14 @@ class RoundRunner:
         is_below_clone = number < self._least_number
         # The objects of a kept point can expire only once a catalog has their number.
         is_used_by_kept_point = number <= self._repacking.used_number
-        if is_below_clone or is_used_by_kept_point or rounds.is_newly_whole(snapshot, before):
+        # If this cluster stayed idle, the clone's catalogs would look like its successors after a restart.
+        must_leave_clone = self._guard.sees_clone and not self._has_left_clone
+        if (
+            is_below_clone
+            or must_leave_clone
+            or is_used_by_kept_point
+            or rounds.is_newly_whole(snapshot, before)
+        ):
             return True
         return not await self._has_metadata(before, snapshot.image)
 
@@ -258,7 +272,7 @@ class RoundRunner:
             )
             dropped = list(dropped_ranges(before, logs, snapshot.image)) if before else []
             if before and dropped:
-                await keep_dropped_records(self._access, before, dropped)
+                await keep_dropped_records(self._access, self._calls, before, dropped)
             await self._write(before, name, snapshot.image, topics)
         self._repacking.confirm(repacked)
         return is_late and any(snapshot.behind.get(key) is Obstacle.NOT_UPLOADED for key in logs)
@@ -334,11 +348,7 @@ class RoundRunner:
             revives=is_revival,
             expired_below=image.bucket.expired_below,
         )
-        # A restore may choose any stored catalog, committed or not. So check before the put that the commit
-        # can still succeed: if another round has won, the objects of `before` may be about to expire.
-        confirmed = await self._calls.command(ConfirmMetadata())
-        check_commit(confirmed, commit)
-        _check_left_out(confirmed, topics)
+        _check_left_out(await announce(self._calls, image, commit), topics)
         async with self._room.storing(catalog):
             await access.late_puts.put_catalog(store, name, data)
         _check_left_out(access.image, topics)
@@ -346,6 +356,7 @@ class RoundRunner:
         access.offer(catalog)
         self._saved = name, key, rounds.restorable(image)
         await self._calls.command(commit)
+        self._has_left_clone = self._guard.sees_clone
 
     async def _encode(
         self, catalog: Catalog, before: Catalog | None, image: MetadataImage

@@ -15,6 +15,7 @@ from kafkawire.private.backups import BackupProblem, BackupStatus, CreatedBackup
 from kafkawire.steps import Steps
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.checks.kept_checks import missing_point_line
 from kraft.server.broker.bucket.checks.scrubber import Scrubber
 from kraft.server.broker.bucket.checks.wording import damage_lines
 from kraft.server.broker.bucket.problems import backup_end, gather_problems
@@ -102,10 +103,22 @@ class BackupState:
         """Answer CHECK_BACKUPS."""
         failure = await self._scrubber.check_on_request(timeout)
         status = await self.describe(is_visible)
+        if failure is None:
+            status = replace(status, problems=(*status.problems, *await self._kept_problems()))
         if failure is None or any(failure in problem.message for problem in status.problems):
             return status
         problem = BackupProblem(self._base.identity.node_id, f"the bucket cannot be checked: {failure}")
         return replace(status, problems=(*status.problems, problem))
+
+    async def _kept_problems(self) -> list[BackupProblem]:
+        line = None
+        try:
+            with contextlib.suppress(TimeoutError):  # the regular check covers a large bucket
+                async with asyncio.timeout(STATUS_TIMEOUT):
+                    line = await missing_point_line(self._access)
+        except BucketError as error:
+            line = f"the kept points cannot be checked: {error}"
+        return [BackupProblem(self._base.identity.node_id, line)] if line else []
 
     async def describe(self, is_visible: IsVisible, *, asks_others: bool = True) -> BackupStatus:
         """Answer DESCRIBE_BACKUPS, or GLANCE_AT_BACKUPS."""

@@ -1,7 +1,8 @@
 """Finds the catalog from which the rounds go on, when the metadata and the prefix disagree.
 
-A coordinator may die between its put and its commit, and recovered metadata may be days old. Each stored
-catalog is valid. Tiered records may be only in the newest, so the rounds go on from that catalog.
+A coordinator may die between its put and its commit, and recovered metadata may be days old. Tiered records
+may be only in the newest catalog, so the rounds go on from there. A catalog that this cluster has not
+announced may also be a clone's, and `unknown_catalog` makes sure that it removes no record.
 """
 
 from __future__ import annotations
@@ -9,8 +10,11 @@ from __future__ import annotations
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import Calls
-from kraft.server.object_store.reading import list_catalogs
+from kraft.server.broker.bucket.rounds.unknown_catalog import reconcile
+from kraft.server.broker.bucket.store.listings import checked_catalogs
+from metadata.controller.bucket.urls import check_is_current_url
 from metadata.controller.commands.bucket_commands import CommitCatalog
+from metadata.levels import Level, allows
 from replication.backups.lineage import is_overtaken
 
 
@@ -19,16 +23,24 @@ async def adopt_newer_catalog(access: BucketAccess, calls: Calls) -> int:
 
     A clone's catalogs are not adopted. The result is then the first number beyond them, and otherwise 0.
     """
-    bucket = access.image.bucket
-    names = await list_catalogs(await access.store(), with_kept=True)
-    if access.coordinated_url:  # another broker would not learn of a release
-        access.kept_list.add(names)
+    store = await access.store()
+    names = await checked_catalogs(store, access.image.bucket)
+    access.kept_list.add(store.url, names)
+    image = access.image
+    if names and names[-1].number >= image.bucket.next_number:  # this broker may lack the announcement
+        image = await calls.confirmed_image()
+    bucket = image.bucket
+    check_is_current_url(bucket, store.url)
     newer = [name for name in names if name.number >= bucket.next_number and not name.kept_as]
     if not newer:
         return 0
     if is_overtaken(newer, bucket):
         return newer[-1].number + 1
     newest = newer[-1]
+    if str(newest) in bucket.announced:
+        newer = [name for name in newer if str(name) in bucket.announced]
+    elif allows(image, Level.RECORDED_DELETIONS) and await reconcile(access, calls, image, newest):
+        return 0
     newer_whole = [name for name in newer if name.is_whole]
     commit = CommitCatalog(
         expected=bucket.next_number,

@@ -4,25 +4,30 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import deque
 from typing import Final
 
 from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.store.listings import (
+    IncompleteListingError,
+    check_absent,
+)
 from kraft.server.broker.part import Part, Stage
 from kraft.server.object_store.store import ObjectStore
 from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError, StoreFullError
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION
 from metadata.levels import Level, allows
-from replication.backups.signs import SIGNS, ForeignSigns, Sign, sign_period_ms
+from replication.backups.signs import SIGNS, ForeignSigns, OwnSigns, Sign, sign_period_ms
 
 FIRST_PAUSE: Final = 1.0
 LONGEST_PAUSE: Final = 30.0
-REMEMBERED_SIGNS: Final = 1000
+REPORTED_REFUSALS: Final = 3
+"""Failed deletions in a row that make a problem."""
 KEPT_SIGNS: Final = 2
 """A listing is not atomic. With two signs, it cannot miss both the new sign and the deleted one."""
 
 _SUBJECT: Final = "clone"
+_REFUSALS: Final = "deletion"
 
 
 class DeletionGuard(Part):
@@ -37,7 +42,9 @@ class DeletionGuard(Part):
         self._access = access
         self._now = access.base.clock.monotonic
         self._broker_id = access.base.identity.node_id
-        self._own: deque[Sign] = deque(maxlen=REMEMBERED_SIGNS)
+        self._own = OwnSigns(self._broker_id, access.token())
+        self._last_stored: Sign | None = None
+        self._refusals = 0
         self._foreign = ForeignSigns(self._broker_id)
         self._listing = asyncio.Lock()
 
@@ -49,6 +56,10 @@ class DeletionGuard(Part):
             return False
         await self._list(await self._access.store())
         return self._foreign.are_silent(self._now())
+
+    @property
+    def sees_clone(self) -> bool:
+        return self._foreign.show_clone
 
     def _duty(self) -> tuple[str, int, int]:
         """The bucket that needs this broker's signs, if any; their period; and the backup's retention."""
@@ -66,19 +77,20 @@ class DeletionGuard(Part):
             url, period_ms, retention_ms = duty
             if url != watched_url:
                 self._foreign, watched_url = ForeignSigns(self._broker_id), url
+                self._note_deletion(None)
             pause = period_ms / 1000 if url else None
-            is_full = False
+            failure = None
             try:
                 if url:
                     await self._sign(self._foreign.own_patience_ms(period_ms, retention_ms))
                 backoff.reset()
             except BucketError as error:  # the rounds and the checks report a store that fails
                 self._foreign.store_failed()
-                is_full = isinstance(error, StoreFullError)
-                if is_full:
+                failure = error
+                if isinstance(error, StoreFullError):
                     await self._list_without_sign()
                 pause = min(backoff.next(), period_ms / 1000)
-            self._note_problem(url, is_full=is_full)
+            self._note_problem(url, failure)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     while self._duty() == duty:
@@ -86,20 +98,31 @@ class DeletionGuard(Part):
 
     async def _sign(self, patience_ms: int) -> None:
         store = await self._access.store()
-        sign = Sign(self._broker_id, patience_ms, self._access.token())
-        self._own.append(sign)  # first, since a put that fails may take effect later
-        try:
-            await store.put(str(sign), b"")
-        except StoreFullError:
-            self._own.pop()  # or the refused signs would push the stored ones out of the memory
-            raise
+        sign = self._own.next(patience_ms, self._access.token())
+        await store.put(str(sign), b"")
+        self._last_stored = sign
         own = await self._list(store)
         outdated = own[:-KEPT_SIGNS]
         if self._foreign.are_silent(self._now()):
             outdated += sorted(self._foreign.present)
-        if outdated:
-            with contextlib.suppress(BucketError):  # the next sign tries again
+        try:
+            if outdated:
                 await store.delete([str(sign) for sign in outdated])
+        except BucketError as error:  # the next sign tries again
+            self._note_deletion(error)
+        else:
+            self._note_deletion(None)
+
+    def _note_deletion(self, failure: BucketError | None) -> None:
+        self._refusals = self._refusals + 1 if failure else 0
+        if failure is None:
+            self._access.note_problem(_REFUSALS, None)
+        elif self._refusals == REPORTED_REFUSALS:
+            problem = (
+                f"the store refuses deletions, so removed records may stay in the bucket: {failure}. "
+                "Check the right to delete, and any lock or retention policy of the bucket"
+            )
+            self._access.note_problem(_REFUSALS, problem, delays_backup=False)
 
     async def _list_without_sign(self) -> None:
         """Let deletion go on in a full store, if no other writer's sign is there.
@@ -115,18 +138,24 @@ class DeletionGuard(Part):
         """Note the foreign signs, and return the own signs that the store has, the oldest first."""
         async with self._listing:  # or an older listing could replace a newer one
             foreign = self._foreign
+            expected = [*filter(None, [self._last_stored]), *sorted(foreign.present)]
             signs = {sign async for name, _ in store.list(SIGNS) if (sign := Sign.parse(name)) is not None}
-            foreign.listed(signs.difference(self._own), self._now())
-        return [sign for sign in self._own if sign in signs]
+            # A listing that hides a clone's signs would allow deletions at once.
+            await check_absent(store, (str(sign) for sign in expected if sign not in signs))
+            own = self._own.among(signs)
+            foreign.listed(signs.difference(own), self._now())
+        return own
 
-    def _note_problem(self, url: str, *, is_full: bool) -> None:
+    def _note_problem(self, url: str, failure: BucketError | None) -> None:
         problem = None
         if self._foreign.show_living_writer:
             problem = (
                 f"two copies of this cluster write to {url}, so nothing is deleted there. Stop the clone. "
                 f"Deletion goes on after {BACKUP_RETENTION}, or when you delete the objects in {SIGNS}/"
             )
-        elif is_full and self._foreign.present:
+        elif isinstance(failure, IncompleteListingError):
+            problem = f"nothing is deleted, because {failure}"
+        elif isinstance(failure, StoreFullError) and self._foreign.present:
             problem = (
                 f"{url} is too full for a sign of life, so nothing is deleted there. "
                 f"If no clone runs, delete the objects in {SIGNS}/"

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
+from heapq import nsmallest
 from typing import Final
 
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import Calls
+from kraft.server.broker.bucket.store.listings import MAX_PROBES, check_absent
 from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
 from kraft.server.broker.bucket.upkeep.keeping import Keeping
 from kraft.server.object_store.reaching import reached_extents
-from kraft.server.object_store.reading import list_catalogs, read_catalog, read_extent
+from kraft.server.object_store.reading import read_catalog, read_extent
 from kraft.server.object_store.store import ObjectStore
 from kraft.server.stepping.pace import in_turns
 from logstore.remote.extents import BucketError, Extent
@@ -25,7 +28,8 @@ from replication.backups.expiry import (
     kept_revivals,
     plan_expiry,
 )
-from replication.backups.lineage import has_fork
+from replication.backups.kept_points import released_points
+from replication.backups.lineage import after_gaps, has_fork
 from replication.backups.names import DATA, CatalogName
 
 NAMES_PER_DELETE: Final = 1000
@@ -85,7 +89,8 @@ class Expiry:
 
     async def _own_catalogs(self, store: ObjectStore, clones_since_ms: int) -> list[CatalogName]:
         """Raises BucketError if a clone may be running, since each copy would delete the other's objects."""
-        names = await list_catalogs(store)
+        listed, _ = await self._keeping.list_points(store)
+        names = [name for name in listed if not name.kept_as]
         self._look_at = self._access.base.clock.monotonic() + LOOK_EVERY
         self._is_forked = has_fork(names, clones_since_ms)
         if self._is_forked:
@@ -107,14 +112,18 @@ class Expiry:
             if any(number <= plan.oldest for number in awaited_numbers):
                 return  # the expiry stays due
             known_pages: set[Extent] = set()
-            reached = await self._reached(store, plan.roots, known_pages)
+            unlinked = await asyncio.to_thread(after_gaps, names, plan.oldest)
+            roots = tuple(dict.fromkeys((*plan.roots, *map(str, unlinked))))
+            reached = await self._reached(store, roots, known_pages)
             revivals = kept_revivals(bucket, plan.oldest)
             image = await self._calls.command(
                 ExpireCatalogs(store.url, plan.oldest, bucket.revivals, revivals)
             )
             # The kept points are listed after the commit: see `keeping`.
-            kept = [str(name) for name in await list_catalogs(store, with_kept=True) if name.kept_as]
-            reached |= await self._reached(store, kept, known_pages)
+            listed, kept = await self._keeping.list_points(store)
+            reached |= await self._reached(store, sorted(map(str, kept)), known_pages)
+            if undeleted := released_points(image).intersection(listed):
+                await store.delete(sorted(map(str, undeleted)))
             check = partial(check_deletion, bucket=image.bucket, in_use=await self._objects_in_use())
             await _delete(store, plan, reached, check)
         young = (
@@ -158,8 +167,10 @@ async def _delete(
 
     for first in range(0, len(plan.expired), NAMES_PER_DELETE):
         await delete([str(name) for name in plan.expired[first : first + NAMES_PER_DELETE]])
+    unlisted = set(reached)
     garbage: list[str] = []
     async for name, _ in store.list(DATA):
+        unlisted.discard(name)
         if plan.is_garbage(name, reached):
             garbage.append(name)
         if len(garbage) == NAMES_PER_DELETE:
@@ -167,3 +178,4 @@ async def _delete(
             garbage = []
     if garbage:
         await delete(garbage)
+    await check_absent(store, nsmallest(MAX_PROBES, unlisted))  # or garbage could stay in an idle bucket

@@ -10,6 +10,8 @@ controller orders the two jobs as well:
 - Expiry lets the controller commit its plan, and then lists the kept points.
 
 So either expiry finds the copy and spares its objects, or keeping notices the expiry and gives the copy up.
+
+A request is done only when the metadata have the point or its release, so no later listing can undo either.
 """
 
 from __future__ import annotations
@@ -27,10 +29,12 @@ from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.checks.kept_checks import KeptChecks
 from kraft.server.broker.bucket.rounds.calls import KEEP, RELEASE_KEPT, Calls
+from kraft.server.broker.bucket.store.listings import checked_catalogs, exists
 from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
+from kraft.server.broker.bucket.upkeep.kept_records import record_kept, record_listed_points, record_released
 from kraft.server.broker.bucket.upkeep.repacking import Repacking
 from kraft.server.broker.part import Part
-from kraft.server.object_store.reading import list_catalogs, read_catalog, read_extent
+from kraft.server.object_store.reading import read_catalog, read_extent
 from kraft.server.object_store.repacking import RepackStep, Survey, survey
 from kraft.server.object_store.store import ObjectStore
 from kraft.server.object_store.verification import BAD_OBJECT
@@ -74,6 +78,9 @@ class Keeping(Part):
         """The waiting requests. The result of each is its error, if any."""
         self._followed: object = None
         """The schedule and the current periods, as they were when the schedule was last applied."""
+        self._counts: Mapping[str, int] = {}
+        self._scheduled_from = 0
+        """The number of the oldest point that the schedule may keep. See `restart_schedule`."""
         self._has_due_releases = False
         """Whether the schedule has points to release, once no clone can be running."""
         self._damaged: set[CatalogName] = set()
@@ -125,15 +132,17 @@ class Keeping(Part):
         names = await self._restorable(store)
         namesakes = [name for name in names if name.kept_as and name.kept_as == request.name]
         if isinstance(request, ReleasePoint):
+            self.restart_schedule()
+            # An earlier attempt may have recorded the release, and failed to delete the catalog.
+            released = kept_points.released_points(self._access.image)
+            namesakes += sorted(point for point in released if point.kept_as == request.name)
             await self._release(store, namesakes)
-            # An earlier delete may have lost its reply. The listing then lacks the point.
-            kept_list = self._access.kept_list
-            kept_list.remove([point for point in kept_list.points if point.kept_as == request.name])
             return
         kept_points.check_new_name(request.name)
         if namesakes and namesakes[0].number != request.number:
             raise BucketError(f"restore point {namesakes[0].number} is already kept as {request.name}")
         if namesakes:
+            await read_catalog(store, str(namesakes[0]))  # raises if the bucket has lost the point
             return
         named = [name for name in names if name.kept_as and not kept_points.is_scheduled(name.kept_as)]
         if len(named) >= kept_points.MAX_NAMED_POINTS:
@@ -141,14 +150,26 @@ class Keeping(Part):
         choose_catalog(store.url, names, number=request.number)  # raises the error for an unknown number
         await self._keep(store, names, request.number, request.name)
 
+    def restart_schedule(self) -> None:
+        """Let the schedule begin at the newest restore point.
+
+        An older point may have records that were erased since. Keeping that point after a restart, a release
+        or a change of `backup.keep.*` would prolong their life by months.
+        """
+        newest = CatalogName.parse(self._access.image.bucket.restore_point)
+        self._scheduled_from = newest.number if newest else 0
+
     async def follow_schedule(self) -> None:
         """Apply `backup.keep.*` when a new period has its first point. Raises BucketError, KafkaError."""
         access, image = self._access, self._access.image
         newest = CatalogName.parse(image.bucket.restore_point)
+        counts = {name: access.base.configuration.current(image, keep_key(name)) for name in KEEP_PERIODS}
+        if counts != self._counts:
+            self._counts = counts
+            self.restart_schedule()
         is_restoring = any(topic.restored for topic in image.topics)
         if newest is None or is_restoring or not allows(image, Level.CHECKED_BACKUPS):
             return
-        counts = {name: access.base.configuration.current(image, keep_key(name)) for name in KEEP_PERIODS}
         periods = [kept_points.scheduled_name(name, newest.time_ms) for name in counts if counts[name]]
         if not periods:
             return
@@ -161,10 +182,10 @@ class Keeping(Part):
             self._has_due_releases = bool(plan.release) and not await self._guard.may_delete()
             if not self._has_due_releases:
                 await self._release(store, plan.release)
-                access.kept_list.remove(plan.release)
         if damage is not None:
             raise BucketError(damage)
         self._followed = image.bucket.url, counts, periods
+        self._scheduled_from = max(self._scheduled_from, newest.number)
 
     async def _keep_scheduled(
         self, store: ObjectStore, counts: Mapping[str, int], newest: CatalogName
@@ -175,9 +196,11 @@ class Keeping(Part):
         reason. The schedule then tries again, since a repair may follow.
         """
         names = await self._restorable(store)
+        names = [name for name in names if name.kept_as or name.number >= self._scheduled_from]
+        released = {point.kept_as for point in kept_points.released_points(self._access.image)}
         self._damaged = self._damaged.intersection(names) - {newest}
         damage = None
-        while (plan := kept_points.plan_schedule(names, counts, self._damaged)).keep:
+        while (plan := kept_points.plan_schedule(names, counts, self._damaged, released)).keep:
             name, point = min(plan.keep.items())
             try:
                 names.append(await self._keep(store, names, point.number, name))
@@ -188,14 +211,24 @@ class Keeping(Part):
                     damage = str(error)
         return plan, damage
 
+    async def list_points(self, store: ObjectStore) -> tuple[list[CatalogName], set[CatalogName]]:
+        """A listing of all catalogs, and the kept points, listed or not. Raises BucketError, KafkaError."""
+        access = self._access
+        listed = await checked_catalogs(store, access.image.bucket)
+        access.kept_list.add(store.url, listed)
+        if access.coordinated_url != store.url:  # only the coordinator has the list
+            raise KafkaError(ErrorCode.NOT_COORDINATOR, "the backup coordinator has changed")
+        kept = access.kept_list.points
+        await record_listed_points(access, self._calls)
+        return listed, kept
+
     async def _restorable(self, store: ObjectStore) -> list[CatalogName]:
         bucket = self._access.image.bucket
-        return [
-            name
-            for name in await list_catalogs(store, with_kept=True)
-            if name.kept_as
-            or (name.number < bucket.next_number and not bucket.has_expired(str(name), name.number))
-        ]
+        listed, kept = await self.list_points(store)
+        committed = (name for name in listed if not name.kept_as and name.number < bucket.next_number)
+        return sorted(
+            kept.union(name for name in committed if not bucket.has_expired(str(name), name.number))
+        )
 
     async def _keep(
         self, store: ObjectStore, names: Sequence[CatalogName], number: int, name: str
@@ -216,8 +249,7 @@ class Keeping(Part):
         except (BucketError, KafkaError):
             await store.delete([str(copy.name)])
             raise
-        if self._access.coordinated_url == store.url:
-            self._access.kept_list.add([copy.name])
+        await record_kept(self._access, self._calls, store.url, copy.name)
         self._events.info("backup.kept", name=name, point=number)
         return copy.name
 
@@ -242,7 +274,7 @@ class Keeping(Part):
     async def _check_unexpired(self, store: ObjectStore, source: CatalogName, object_number: int) -> None:
         """Raise BucketError if some expiry may delete the source's objects, or the copy's new objects."""
         bucket = (await self._calls.command(ConfirmMetadata())).bucket
-        is_released = source.kept_as and source not in await list_catalogs(store, with_kept=True)
+        is_released = source.kept_as and not await exists(store, str(source))
         has_expired = bucket.has_expired(str(source), source.number) or bucket.expired_below >= object_number
         if is_released or has_expired or bucket.url != store.url:
             raise BucketError(f"restore point {source.number} has expired meanwhile")
@@ -259,6 +291,8 @@ class Keeping(Part):
                     "After a change of the backup coordinator, that doubt lasts up to 30 minutes"
                 )
             self.has_released = True
+            await record_released(self._access, self._calls, store.url, *points)
             await store.delete(catalogs)
+            self._access.kept_list.remove(points)
         for point in points:
             self._events.info("backup.released", name=point.kept_as, point=point.number)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final
 
 from kafkawire.errors import KafkaError
@@ -12,6 +13,7 @@ from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
 from kraft.server.broker.bucket.upkeep.expiry import Expiry
 from kraft.server.broker.bucket.upkeep.keeping import Keeping
+from kraft.server.broker.bucket.upkeep.kept_records import record_listed_points
 from kraft.server.broker.bucket.upkeep.origins import OriginCopies
 from kraft.server.broker.bucket.upkeep.repacking import Repacking
 from kraft.server.broker.part import Part, Stage
@@ -45,12 +47,17 @@ class Upkeep(Part):
                 self._serve("expiry", lambda: Expiry(access, calls, self._keeping, self._guard).run_if_due)
             )
             group.create_task(self._serve("repacking", self._new_repacking))
-            group.create_task(self._serve("the schedule", lambda: self._keeping.follow_schedule))
             group.create_task(self._serve("copying", lambda: OriginCopies(access, calls).run_if_due))
+            group.create_task(self._serve("the schedule", self._new_schedule))
+            group.create_task(self._serve("keeping", lambda: partial(record_listed_points, access, calls)))
 
     def _new_repacking(self) -> Callable[[], Awaitable[None]]:
         self._repacking.restart()
         return self._repacking.survey_if_due
+
+    def _new_schedule(self) -> Callable[[], Awaitable[None]]:
+        self._keeping.restart_schedule()
+        return self._keeping.follow_schedule
 
     async def _serve(self, subject: str, new_work: Callable[[], Callable[[], Awaitable[None]]]) -> None:
         """Each job follows the coordinator's role by itself: the other job may sleep through a change."""

@@ -1,0 +1,202 @@
+"""Only a recorded decision removes records: no lost object, short listing or catalog of a clone does."""
+
+import pytest
+
+from chaos.bucket import stores
+from chaos.bucket.cluster import scripted_cluster
+from chaos.cluster.checks.committed_metadata import CommittedMetadata
+from kafkawire.private.backups import CHECK_BACKUPS
+from kafkawire.private.call import Nothing
+from kafkawire.private.restore_points import KEEP_POINT, RELEASE_POINT, KeepPoint, ReleasePoint
+from kraft.client.admin import Admin
+from logstore.remote.extents import BucketError
+from tests.bucket.rounds.scripts import back_up, forked, order, points, problems, restart, setting
+from tests.bucket.tiers.scenes import TOPIC, VALUE, Scene
+from tests.bucket.upkeep.test_kept_points import call, keep, kept, put_kept_copy, refusal
+
+pytestmark = pytest.mark.cluster
+
+SHORT = {"backup.interval.ms": "200", "backup.retention.ms": "2000"}
+
+
+def offloaded(settings=SHORT, **configs):
+    scene = Scene(1, settings, **configs)
+    scene.produce(range(4))
+    scene.until_all_logs_have(start=0, local_start=4, end=4)
+    return scene
+
+
+def delete_topic(scene):
+    scene.cluster.do(lambda client: Admin(client).delete_topic(TOPIC))
+    back_up(scene.cluster)
+
+
+def has_records(scene):
+    return any(VALUE in data for data in scene.cluster.store.objects.values())
+
+
+def hide_from_listings(part):
+    complete = stores._NodeStore.list
+    stores._NodeStore.list = lambda *args: (
+        entry async for entry in complete(*args) if part not in entry.name
+    )
+
+
+def in_a_clone(scene, work):
+    """Work on a copy of the machines, and start the originals again. Only the bucket remembers the work."""
+    images = {machine: machine.storage.contents() for machine in scene.machines.values()}
+    work(scene)
+    back_up(scene.cluster)
+    scene.stop(*scene.machines)
+    scene.cluster._metadata = CommittedMetadata(scene.world.simulator.checks, lambda *_: None)
+    for machine, image in images.items():
+        machine.storage.put_back(image)
+    scene.cluster.start()
+    scene.until_in_sync()
+    back_up(scene.cluster)
+
+
+def truncate(scene):
+    scene.delete_records(4)
+
+
+def truncate_and_produce(scene):
+    scene.delete_records(3)
+    scene.produce([4, 5])
+
+
+@pytest.mark.parametrize("work", [truncate, delete_topic, truncate_and_produce])
+@forked
+def test_the_catalog_of_a_clone_removes_no_record(work):
+    scene = offloaded(SHORT | {"backup.retention.ms": "5000"})
+    in_a_clone(scene, work)
+    number = scene.cluster.catalog.name.number
+    assert (scene.ranges(), scene.remote.start_offset, scene.remote.end_offset) == ([(0, 4, 4)], 0, 4)
+    scene.world.until("nothing expires", lambda: scene.cluster.image.bucket.expired_below == number)
+    scene.world.run_for(1)
+    assert scene.read(0) == [*range(4)]
+    assert ("are kept in dropped-" in problems(scene.cluster)) == (work is truncate_and_produce)
+
+
+@forked
+def test_old_disk_images_go_on_from_a_catalog_whose_removals_the_retention_explains():
+    def outlast_the_retention(scene):
+        scene.until_all_logs_have(start=4, local_start=4, end=4)
+        scene.produce([4])
+
+    scene = offloaded({}, retention_ms=4000)
+    in_a_clone(scene, outlast_the_retention)
+    assert (scene.remote.end_offset, problems(scene.cluster)) == (5, "")
+
+
+@forked
+def test_a_clone_that_was_seen_alive_is_never_followed():
+    scene = offloaded()
+    cluster, shared = scene.cluster, scene.cluster.image.bucket.catalog
+    for number in range(5):
+        cluster.store.objects[f"alive/1-60000-clone{number}"] = b""
+        scene.world.run_for(1.2)
+    assert [str(point.name) for point in points(cluster)[-2:]] == [shared, cluster.image.bucket.catalog]
+
+
+@forked
+def test_a_listing_without_the_signs_of_a_clone_allows_no_deletion():
+    scene = offloaded()
+    scene.cluster.store.objects["alive/1-60000-clone"] = b""
+    scene.world.run_for(1.5)
+    hide_from_listings("clone")
+    delete_topic(scene)
+    scene.world.run_for(9)
+    assert has_records(scene)
+    assert "incomplete listing" in problems(scene.cluster)
+
+
+@pytest.mark.parametrize("is_put_back", [True, False])
+@forked
+def test_the_lost_catalog_of_a_kept_point_is_a_problem_and_stops_expiry(is_put_back):
+    scene = offloaded()
+    keep(scene, "audit")
+    objects = scene.cluster.store.objects
+    lost = {name: objects.pop(name) for name in tuple(objects) if "audit" in name}
+    assert "audit has lost its catalog" in str(call(scene, CHECK_BACKUPS, Nothing()).problems)
+    delete_topic(scene)
+    restart(scene.cluster, *scene.machines)
+    scene.world.run_for(13)
+    assert (has_records(scene), "audit" in kept(scene), "audit" in problems(scene.cluster)) == (True,) * 3
+    if is_put_back:
+        objects |= lost
+    else:
+        assert call(scene, RELEASE_POINT, ReleasePoint("audit")).is_done
+    scene.world.run_for(5)
+    assert (has_records(scene), problems(scene.cluster)) == (is_put_back, "")
+
+
+@pytest.mark.parametrize("is_of_earlier_release", [False, True])
+@forked
+def test_a_kept_point_survives_listings_that_lack_it(is_of_earlier_release):
+    scene = offloaded()
+    if is_of_earlier_release:
+        put_kept_copy(scene.cluster, "audit")
+        restart(scene.cluster, 1)
+        scene.world.run_for(1)
+    else:
+        keep(scene, "audit")
+    hide_from_listings("audit")
+    delete_topic(scene)
+    restart(scene.cluster, 1)
+    scene.world.until("nothing expires", lambda: len(points(scene.cluster)) == 2)
+    scene.world.run_for(1)
+    assert has_records(scene)
+
+
+@forked
+def test_neither_a_restart_nor_a_new_schedule_undoes_a_release():
+    scene = offloaded({"backup.interval.ms": "200"})
+    cluster = scene.cluster
+    order(cluster, setting("backup.keep.monthly", "12"))
+    scene.world.run_for(1)
+    (name,) = kept(scene)
+    delete_topic(scene)
+    assert call(scene, RELEASE_POINT, ReleasePoint(name)).is_done
+    first_without_topic = cluster.catalog.name.number
+    restart(cluster, *scene.machines)
+    order(cluster, setting("backup.keep.yearly", "1"))
+    scene.world.run_for(2)
+    assert [(name[:6], number >= first_without_topic) for name, number in kept(scene).items()] == [
+        ("yearly", True)
+    ]
+
+
+@forked
+def test_a_store_that_refuses_deletions_is_reported():
+    async def refuse(*_):
+        raise BucketError("403 AccessDenied")
+
+    cluster = scripted_cluster(SHORT | {"backup.retention.ms": "8000"}, brokers=1)
+    delete, stores._NodeStore.delete = stores._NodeStore.delete, refuse
+    cluster.world.run_for(6)
+    assert "the store refuses deletions" in problems(cluster)
+    stores._NodeStore.delete = delete
+    cluster.world.run_for(2)
+    assert problems(cluster) == ""
+
+
+@forked
+def test_a_release_that_the_controller_has_not_recorded_deletes_nothing():
+    scene = offloaded({})
+    keep(scene, "audit")
+    scene.stop(*scene.cluster.site.controllers)
+    assert not call(scene, RELEASE_POINT, ReleasePoint("audit")).is_done
+    assert any("audit" in name for name in scene.cluster.store.objects)
+
+
+@forked
+def test_a_failed_keep_takes_back_only_its_own_copy():
+    scene = offloaded({})
+    keep(scene, "audit")
+    objects = scene.cluster.store.objects
+    (source,) = (name for name in objects if "audit" in name)
+    before, number = set(objects), kept(scene)["audit"]
+    scene.world.stores.on_put.append(lambda _, name: "second" in name and scene.world.stores.lost.add(source))
+    assert "expired meanwhile" in refusal(scene, KEEP_POINT, KeepPoint("second", number))
+    assert (before <= objects.keys(), list(kept(scene))) == (True, ["audit"])
