@@ -125,3 +125,19 @@ async def test_a_deleted_or_expired_row_leaves_the_files_of_a_quiet_table(settin
         await scene.wait(3_600_000)
     assert "Erika Mustermann" not in scene.stored_texts()
     assert scene.texts() == (["other"] * 9 if scene.settings.has_upserts else ["later"])
+
+
+@pytest.mark.parametrize("fault", ["short listing", "lost manifest list"])
+async def test_a_sweep_deletes_nothing_without_the_files_that_say_what_is_needed(fault):
+    scene = Scene()
+    for key in (b"a", b"b"):
+        await scene.commit((key, "text"))
+    files, table = scene.files, scene.writer.table
+    if fault == "short listing":
+        files.names = lambda: [name for name in files if not name.endswith(".avro")]
+    else:
+        del files[table.name_in_folder(table.snapshots[0]["manifest-list"])]
+    before, restarted = set(files), TableWriter(table, files, scene._swap, lambda: scene.now_ms)
+    with pytest.raises(MissingFileError):
+        await restarted.keep_up(scene.settings)
+    assert before <= files.keys()
