@@ -28,8 +28,8 @@ def _dotted(configs):
 class Scene:
     """Each batch has one record, and each segment two batches. Configs have underscores for dots."""
 
-    def __init__(self, brokers=3, settings=None, **configs):
-        self.cluster = scripted_cluster(settings, brokers=brokers)
+    def __init__(self, brokers=3, settings=None, world=None, **configs):
+        self.cluster = scripted_cluster(settings, brokers=brokers, world=world)
         self.world, self.machines = self.cluster.world, self.cluster.machines
         shape = {"partitions": 1, "replication_factor": brokers, "configs": _dotted(CONFIGS | configs)}
         self.cluster.do(lambda client: Admin(client).create_topic(TOPIC, **shape))
