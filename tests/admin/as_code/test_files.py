@@ -23,7 +23,8 @@ from metadata.configs.keys import BROKER_KEYS
 from tests.admin.frame.screen import seated
 from tests.docs.snippets import ROOT
 
-(SAMPLE,) = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/admin/as-code.md").read_text("utf-8"), re.DOTALL)
+PAGE = (ROOT / "docs/admin/as-code.md").read_text("utf-8")
+(SAMPLE,) = re.findall(r"## File format\n\n```yaml\n(.*?)```", PAGE, re.DOTALL)
 ORDERS = {"partitions": "6", "replication_factor": "3", "retention.ms": "604800000"}
 
 
