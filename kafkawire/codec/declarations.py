@@ -34,6 +34,13 @@ class Message(msgspec.Struct, gc=False):
         """Fill the fields of `version` from the newest fields."""
 
 
+class Encoded:
+    """A mixin for an array's struct that is encoded already. Encoders copy `data`, and ignore the fields."""
+
+    __slots__ = ()
+    data: bytes
+
+
 class Since(msgspec.Struct, frozen=True):
     """The first version that has a field."""
 

@@ -11,7 +11,7 @@ from functools import cache
 from typing import Any
 
 from kafkawire.codec import values
-from kafkawire.codec.declarations import Fixed, Message
+from kafkawire.codec.declarations import Encoded, Fixed, Message
 from kafkawire.codec.layouts import Array, Layout, Nested, Scalar, WireType
 from kafkawire.codec.source import FunctionSource
 from kafkawire.codec.varints import unsigned
@@ -72,7 +72,10 @@ def _write_items(source: FunctionSource, item: WireType, items: str, out: str) -
         source.line(f"{out} += {source.name(struct.pack)}('>%d{item.code}' % count, *{items})")
         return
     with source.block(f"for index, item in enumerate({items})"):
-        _write(source, item, "item", out)
+        with source.block(f"if isinstance(item, {source.name(Encoded)})"):
+            source.line(f"{out} += item.data")
+        with source.block("else"):
+            _write(source, item, "item", out)
         source.step("index")
 
 

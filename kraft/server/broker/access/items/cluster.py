@@ -8,6 +8,7 @@ from uuid import UUID
 from msgspec.structs import replace
 
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
+from kafkawire.encoded_topics import with_operations
 from kafkawire.errors import ErrorCode
 from kafkawire.priorities import split_priority
 from kafkawire.private.table import PRIVATE_CALLS
@@ -103,10 +104,10 @@ def _is_by_id(asked: _Asked) -> bool:
     return asked.name is None or asked.topic_id is not None
 
 
-def _put_operations(call: Screening, topics: Iterable[_Topic]) -> Steps[None]:
-    for topic in topics:
-        name = topic.name
-        topic.authorized_operations = None if name is None else call.operations(ResourceType.TOPIC, name)
+def _put_operations(call: Screening, topics: list[_Topic]) -> Steps[None]:
+    for index, topic in enumerate(topics):
+        operations = None if topic.name is None else call.operations(ResourceType.TOPIC, topic.name)
+        topics[index] = with_operations(topic, call.request.version, operations)
         yield
 
 

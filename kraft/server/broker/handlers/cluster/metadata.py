@@ -10,19 +10,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from functools import partial
 from itertools import islice
 from uuid import UUID
 
 from kafkawire.authorized_operations import ON_CLUSTER, ON_TOPIC
+from kafkawire.encoded_topics import with_operations
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.cluster.metadata import MetadataRequest, MetadataResponse
 from kafkawire.steps import Steps
-from kafkawire.versions.admin import metadata_by_id, metadata_omits_dead_replicas
+from kafkawire.versions.admin import metadata_by_id
 from kraft.server.broker.context import BrokerContext
+from kraft.server.broker.handlers.cluster.described_topics import BrokerStates, DescribedTopics
 from kraft.server.broker.handlers.topic_names import find_topic, why_missing
 from kraft.server.broker.network.dispatch import Eventually, Request
-from kraft.server.stepping.budgets import DESCRIBED_PARTITIONS_PER_STEP
+from kraft.server.stepping.budgets import ITEMS_PER_STEP
 from kraft.server.stepping.steps import collect, in_chunks
 from metadata.autopilot.settings import is_enabled
 from metadata.controller.commands.all_commands import CreateTopics, CreateTopicsReply, NewTopic
@@ -31,7 +32,6 @@ from metadata.records import NO_LEADER
 
 _AskedTopic = MetadataRequest.MetadataRequestTopic
 _Topic = MetadataResponse.MetadataResponseTopic
-_Partition = _Topic.MetadataResponsePartition
 
 CREATION_TIMEOUT = 5.0
 TOPICS_PER_COMMAND = 200
@@ -49,6 +49,7 @@ class MetadataHandler:
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
+        self._described = DescribedTopics(BrokerStates())
 
     def __call__(self, request: Request, message: MetadataRequest) -> Eventually[MetadataResponse]:
         if not metadata_by_id(request.version) and _asks_by_id(message):
@@ -64,7 +65,8 @@ class MetadataHandler:
 
     async def _respond_to_many(self, request: Request, message: MetadataRequest) -> MetadataResponse:
         """Handle a request for many topics in steps."""
-        found = await self._context.turns.each(partial(self._name_to_create, message), message.topics or ())
+        steps = collect(self._name_to_create(message, topic) for topic in message.topics or ())
+        found = await self._context.turns.finish(steps, request.connection)
         names = [name for name in found if name]
         if names:
             return await self._create_and_respond(request, message, names)
@@ -87,7 +89,7 @@ class MetadataHandler:
                 self._context.node_id
             }
         asked = topics if message.topics is None else (topics.get(each.name or "") for each in message.topics)
-        leaders = {partition.leader for topic in asked if topic is not None for partition in topic.partitions}
+        leaders = {each for topic in asked if topic is not None for each in self._described.of(topic).leaders}
         return leaders - {self._context.node_id, NO_LEADER}
 
     async def _ping_and_respond(self, request: Request, message: MetadataRequest) -> MetadataResponse:
@@ -169,23 +171,25 @@ class MetadataHandler:
     ) -> Steps[MetadataResponse]:
         context = self._context
         image = context.metadata.image
-        topics = []
+        described, version = self._descriptions(image), request.version
+        topics: list[_Topic] = []
         if message.topics is None:
-            for known in image.topics:
-                described = yield from self._topic(image, known)
-                topics.append(described)
+            for known in map(described.of, image.topics):
+                topics.append(known.encoded.get(version) or (yield from known.encode(version)))
+                if len(topics) % ITEMS_PER_STEP == 0:
+                    yield
         else:
             distinct = set()
             for asked in message.topics:
                 if (key := asked.topic_id or asked.name) not in distinct:
                     distinct.add(key)
-                    topics.append((yield from self._requested_topic(image, asked, errors)))
+                    found = self._requested_topic(image, asked, errors)
+                    if isinstance(found, TopicImage):
+                        found = yield from described.of(found).encode(version)
+                    topics.append(found)
                 yield
-        if metadata_omits_dead_replicas(request.version):
-            yield from in_chunks(_omit_dead_replicas, (each for topic in topics for each in topic.partitions))
         if message.include_topic_authorized_operations:
-            for topic in topics:
-                topic.authorized_operations = ON_TOPIC
+            topics = yield from collect(with_operations(topic, version, ON_TOPIC) for topic in topics)
         brokers = []
         for broker in image.brokers_for_clients():
             endpoint = broker.endpoint(request.connection.session.listener)
@@ -204,18 +208,28 @@ class MetadataHandler:
             authorized_operations=ON_CLUSTER if message.include_cluster_authorized_operations else None,
         )
 
+    def _descriptions(self, image: MetadataImage) -> DescribedTopics:
+        """The descriptions for the present state of the brokers."""
+        unfenced = frozenset([broker_id for broker_id, each in image.brokers.items() if not each.fenced])
+        suspected = frozenset(filter(self._context.suspected_leaders.suspects, unfenced))
+        if self._described.brokers != (unfenced, suspected):
+            self._described = DescribedTopics(BrokerStates(unfenced, suspected))
+        self._described.trim(image.topics)
+        return self._described
+
     def _requested_topic(
         self, image: MetadataImage, asked: _AskedTopic, errors: dict[str, ErrorCode]
-    ) -> Steps[_Topic]:
+    ) -> TopicImage | _Topic:
+        """The topic to describe, or the entry with its error."""
         topic_id = asked.topic_id
         if asked.name is None or topic_id is not None:
             topic = find_topic(image.topics, "", topic_id, by_id=True)
             if topic is None:
                 return self._unknown(None, topic_id, ErrorCode.UNKNOWN_TOPIC_ID)
-            return (yield from self._topic(image, topic))
+            return topic
         topic, code = image.topics.get(asked.name), errors.get(asked.name)
         if topic is not None and code is None:
-            return (yield from self._topic(image, topic))
+            return topic
         return self._unknown(asked.name, None, why_missing(asked.name) if code is None else code)
 
     def _unknown(self, name: str | None, topic_id: UUID | None, code: ErrorCode) -> _Topic:
@@ -223,48 +237,9 @@ class MetadataHandler:
             error_code=code, name=name, topic_id=topic_id, is_internal=name in INTERNAL_TOPICS, partitions=[]
         )
 
-    def _topic(self, image: MetadataImage, topic: TopicImage) -> Steps[_Topic]:
-        partitions = []
-        for index, partition in enumerate(topic.partitions):
-            partitions.append(self._partition(image, index, partition))
-            if index % DESCRIBED_PARTITIONS_PER_STEP == 0:
-                yield
-        return _Topic(
-            error_code=0,
-            name=topic.name,
-            topic_id=topic.topic_id,
-            is_internal=topic.internal,
-            partitions=partitions,
-        )
-
-    def _partition(self, image: MetadataImage, index: int, partition: PartitionImage) -> _Partition:
-        leader = partition.leader
-        alive = (
-            leader in image.brokers
-            and not image.brokers[leader].fenced
-            and not self._context.suspected_leaders.suspects(leader)
-        )
-        return _Partition(
-            error_code=0 if alive else ErrorCode.LEADER_NOT_AVAILABLE,
-            partition_index=index,
-            leader_id=leader if alive else -1,
-            leader_epoch=partition.leader_epoch,
-            replica_nodes=list(partition.replicas),
-            isr_nodes=list(partition.isr),
-            offline_replicas=offline_replicas(image, partition),
-        )
-
 
 def _asks_by_id(message: MetadataRequest) -> bool:
     return any(asked.name is None or asked.topic_id is not None for asked in message.topics or ())
-
-
-def _omit_dead_replicas(partitions: Iterable[_Partition]) -> None:
-    for partition in partitions:
-        if dead := partition.offline_replicas:
-            partition.replica_nodes = [broker for broker in partition.replica_nodes if broker not in dead]
-            partition.isr_nodes = [broker for broker in partition.isr_nodes if broker not in dead]
-            partition.error_code = partition.error_code or ErrorCode.REPLICA_NOT_AVAILABLE
 
 
 def _is_led(image: MetadataImage, name: str) -> bool:

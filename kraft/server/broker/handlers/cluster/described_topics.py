@@ -1,0 +1,107 @@
+"""Keeps each topic's part of the Metadata response, so that an unchanged topic is encoded only once.
+
+The bytes depend on the topic's image, the state of the brokers and the version of the response, and are
+reused only while all three are the same. They do not depend on the client: ACLs select among them afterwards.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from kafkawire.encoded_topics import EncodedTopic, encode_topic
+from kafkawire.errors import ErrorCode
+from kafkawire.protocol.cluster.metadata import MetadataResponse
+from kafkawire.steps import Steps, advance
+from kafkawire.versions.admin import metadata_omits_dead_replicas
+from kraft.server.stepping.budgets import DESCRIBED_PARTITIONS_PER_STEP
+from metadata.image import PartitionImage, TopicImage, TopicsImage
+
+_Topic = MetadataResponse.MetadataResponseTopic
+_Partition = _Topic.MetadataResponsePartition
+
+
+class BrokerStates(NamedTuple):
+    """The ids of the unfenced brokers, and of those among them that are probably dead."""
+
+    unfenced: frozenset[int] = frozenset()
+    suspected: frozenset[int] = frozenset()
+
+
+class DescribedTopic:
+    """One state of a topic. `encoded` has the versions that clients have asked for."""
+
+    __slots__ = ("_brokers", "_unfinished", "encoded", "image", "leaders")
+
+    def __init__(self, image: TopicImage, brokers: BrokerStates) -> None:
+        self.image = image
+        self.leaders = tuple({partition.leader for partition in image.partitions})
+        self.encoded: dict[int, EncodedTopic] = {}
+        self._brokers = brokers
+        self._unfinished: dict[int, Steps[EncodedTopic]] = {}
+
+    def encode(self, version: int) -> Steps[EncodedTopic]:
+        """Encode the topic. Concurrent requests advance the same work, so any of them may be abandoned."""
+        while version not in self.encoded:
+            steps = self._unfinished.pop(version, None) or _encode(self.image, self._brokers, version)
+            if (done := advance(steps)) is None:
+                self._unfinished[version] = steps
+                yield
+            else:
+                self.encoded[version] = done.result
+        return self.encoded[version]
+
+
+class DescribedTopics:
+    """The descriptions that hold for one state of the brokers."""
+
+    def __init__(self, brokers: BrokerStates) -> None:
+        self.brokers = brokers
+        self._by_name: dict[str, DescribedTopic] = {}
+
+    def of(self, topic: TopicImage) -> DescribedTopic:
+        """The description of this image of a topic, which replaces that of any other image."""
+        described = self._by_name.get(topic.name)
+        if described is None or described.image is not topic:
+            described = self._by_name[topic.name] = DescribedTopic(topic, self.brokers)
+        return described
+
+    def trim(self, topics: TopicsImage) -> None:
+        """Forget deleted topics, once there are more descriptions than topics."""
+        if len(self._by_name) > len(topics):
+            for name in self._by_name.keys() - topics.by_name.keys():
+                del self._by_name[name]
+
+
+def _encode(topic: TopicImage, brokers: BrokerStates, version: int) -> Steps[EncodedTopic]:
+    omits_dead = metadata_omits_dead_replicas(version)
+    partitions = []
+    for index, partition in enumerate(topic.partitions):
+        partitions.append(_describe(index, partition, brokers))
+        if omits_dead:
+            _omit_dead_replicas(partitions[-1])
+        if index % DESCRIBED_PARTITIONS_PER_STEP == 0:
+            yield
+    described = _Topic(ErrorCode.NONE, topic.name, topic.topic_id, topic.internal, partitions)
+    return (yield from encode_topic(described, version))
+
+
+def _describe(index: int, partition: PartitionImage, brokers: BrokerStates) -> _Partition:
+    is_led = partition.leader in brokers.unfenced and partition.leader not in brokers.suspected
+    return _Partition(
+        error_code=ErrorCode.NONE if is_led else ErrorCode.LEADER_NOT_AVAILABLE,
+        partition_index=index,
+        leader_id=partition.leader if is_led else -1,
+        leader_epoch=partition.leader_epoch,
+        replica_nodes=list(partition.replicas),
+        isr_nodes=list(partition.isr),
+        offline_replicas=[
+            each for each in partition.replicas if each not in brokers.unfenced or each in partition.offline
+        ],
+    )
+
+
+def _omit_dead_replicas(partition: _Partition) -> None:
+    if dead := partition.offline_replicas:
+        partition.replica_nodes = [broker for broker in partition.replica_nodes if broker not in dead]
+        partition.isr_nodes = [broker for broker in partition.isr_nodes if broker not in dead]
+        partition.error_code = partition.error_code or ErrorCode.REPLICA_NOT_AVAILABLE
