@@ -4,7 +4,7 @@ Versions 4-18, by topic id from 13, with incremental sessions (KIP-227). Records
 the socket without decoding. A fetch waits for `min_bytes`, at most for `max_wait_ms`. From version 11,
 in-sync followers serve consumers too. Replicas do not use this API: they fetch over the links between nodes.
 Equal fetches wait together (`fetch_coalescing`). Many readers at the end of a partition linger between two
-responses (`fetch_lingers`).
+responses (`fetch_lingers`). A wide session reads only the partitions that changed (`quiet_partitions`).
 """
 
 from __future__ import annotations
@@ -44,12 +44,12 @@ from kraft.server.broker.handlers.records.fetch_sessions import (
     OPENING_EPOCH,
     FetchSession,
     FetchSessionCache,
-    WantedPartitions,
     by_partition,
 )
 from kraft.server.broker.handlers.records.fetched import FetchResults
 from kraft.server.broker.handlers.records.guarded_reads import GuardedReads, ReplicaRefusals
 from kraft.server.broker.handlers.records.leader_hints import endpoints_of_hints, hints_in_steps
+from kraft.server.broker.handlers.records.quiet_partitions import WantedPartitions
 from kraft.server.broker.handlers.request_timeouts import MAX_TIMEOUT
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.dispatch import Request, close_after, continue_in_turns
@@ -123,24 +123,37 @@ class FetchHandler:
             session.note_names(fetch.partitions, self._context.metadata.image.topics)
         if not request.connection.session.fetch_limit:
             return self.encode(request.connection, _correlation(request), [], 0, session.session_id)
-        if session.size > MANY_PARTITIONS:
-            fetched = self.fetched(request.connection, request.header, fetch, session, session.wanted())
+        wanted = self._wanted(request, fetch, session)
+        if len(wanted) > MANY_PARTITIONS:
+            fetched = self.fetched(request.connection, request.header, fetch, session, wanted)
             _DelayedFetch(self, request, fetch, session, fetched).begin_in_steps(
                 request.connection.defer(hold=True)
             )
             return None
-        return self._handle_few(request, fetch, session)
+        return self._handle_few(request, fetch, session, wanted)
+
+    def _wanted(self, request: Request, fetch: FetchRequest, session: FetchSession) -> list[FetchPartition]:
+        """The partitions that this fetch must read."""
+        if session.quiet is None:
+            return session.wanted()
+        context, client = self._context, request.connection.session
+        of_broker = context.metadata.image.offset, context.replicas.is_disconnected
+        of_request = request.version, fetch.isolation_level, fetch.replica_id, fetch.rack_id
+        return session.quiet.begin_fetch((of_broker, of_request, client.listener, client.address[0]))
 
     def _handle_few(
-        self, request: Request, fetch: FetchRequest, session: FetchSession
+        self, request: Request, fetch: FetchRequest, session: FetchSession, wanted: list[FetchPartition]
     ) -> Sequence[ResponsePart] | None:
         """Handle a fetch of few partitions: join an equal fetch, respond at once, or wait."""
-        connection, wanted = request.connection, session.wanted()
+        connection = request.connection
         key = None if self._is_far(fetch) else coalescing_key(request, fetch, wanted)
+        may_linger = key is not None
+        if session.quiet is not None:
+            key = None  # fetches with equal `wanted` may differ in their quiet partitions
         if key is not None and self.coalescer.join(key, request, fetch, session, wanted, _max_wait(fetch)):
             return None
         fetched = self.fetched(connection, request.header, fetch, session, wanted)
-        linger = None if key is None else self.coalescer.lingers.of(connection)
+        linger = self.coalescer.lingers.of(connection) if may_linger else None
         if linger is None:
             is_read = self.reads.try_now(partial(fetched.read, self.now))
             if not is_read or fetched.awaited or fetched.awaited_remote:
@@ -195,7 +208,8 @@ class FetchHandler:
         if not request.connection.session.fetch_limit:
             empty = self.encode(request.connection, _correlation(request), [], 0, session.session_id)
             return partial(slot.send, empty)
-        fetched = self.fetched(request.connection, request.header, fetch, session, session.wanted())
+        due = self._wanted(request, fetch, session)
+        fetched = self.fetched(request.connection, request.header, fetch, session, due)
         delayed = _DelayedFetch(self, request, fetch, session, fetched)
         return partial(delayed.begin_in_steps, slot)
 
@@ -214,12 +228,25 @@ class FetchHandler:
         if self._is_far(fetch):
             reads = RackAwareReads(self._context, fetch.rack_id, connection.session.listener)
         max_bytes = min(self._max_bytes, connection.session.fetch_limit)
+        guarded = None
         if self._rights is not None or fetch.replica_id >= 0:
             asker = Request(connection, header, NO_BODY)
             guard = ReplicaRefusals if fetch.replica_id >= 0 else GuardedReads
             guarded = guard(reads, self._context.rights, asker)
-            return FetchResults(guarded, fetch, wanted, session.names, max_bytes)
-        return FetchResults(reads, fetch, wanted, session.names, max_bytes)
+        fetched = FetchResults(guarded or reads, fetch, wanted, session.names, max_bytes)
+        if session.quiet is not None:
+            fetched.on_idle = partial(self._note_idle, session, wanted)
+        return fetched
+
+    def _note_idle(
+        self,
+        session: FetchSession,
+        wanted: Sequence[FetchPartition],
+        part: FetchPartition,
+        result: FetchResult,
+    ) -> None:
+        if (replica := self.partition(part)) is not None:
+            session.note_idle(wanted, result, replica)
 
     def start_load(self, load: Load, waiter: Callable[[], None]) -> None:
         """See `StartLoad`."""
@@ -361,6 +388,22 @@ class _DelayedFetch:
         self._slot = slot
         slot.on_lost += (self._leave,)
         self._began = self._loop.time()
+        quiet = self._session.quiet
+        if quiet is not None and quiet.fetching is self.fetched.wanted:
+            quiet.waiting = self
+        elif self.fetched.on_idle is not None:
+            self._is_expired = True  # as in `session_left`
+
+    def partition_added(self, partition: LocalReplica) -> None:
+        """See `WaitingFetch`."""
+        partition.watchers[self] = None
+        self._watched[partition] = len(self.fetched.wanted) - 1
+        self._complete_soon()
+
+    def session_left(self) -> None:
+        """See `WaitingFetch`. A longer wait could miss records."""
+        self._is_expired = True
+        self._complete_soon()
 
     def _watch(self, index: int, part: FetchPartition) -> None:
         partition = self._handler.partition(part)
@@ -404,6 +447,7 @@ class _DelayedFetch:
         for partition in changed:
             self.fetched.read_again(self._watched[partition])
             yield
+        yield from self.fetched.read_in_steps()
 
     def _read(self, steps: Steps[None]) -> None:
         """Take steps that read partitions. Notifications wait meanwhile."""
@@ -425,7 +469,8 @@ class _DelayedFetch:
         listed = self._connection.session.listed_partitions
         wait = _max_wait(self._fetch)
         if listed:
-            if not listed.issubset(partition.key for partition in self._watched):
+            quiet = [] if self._session.quiet is None else self._session.quiet.replicas()
+            if not listed.issubset(partition.key for partition in (*self._watched, *quiet)):
                 wait = min(wait, FIRST_FETCH_MAX_WAIT)
             listed.clear()
         return wait
@@ -433,6 +478,9 @@ class _DelayedFetch:
     def notify(self, partition: LocalReplica) -> None:
         """See `Watcher`. Several appends in one pass of the loop are read together."""
         self._changed[partition] = None
+        self._complete_soon()
+
+    def _complete_soon(self) -> None:
         if not self._scheduled and not self._is_reading:
             self._scheduled = True
             self._loop.call_soon(self._try_complete)
@@ -442,7 +490,7 @@ class _DelayedFetch:
         self._scheduled = False
         if self._slot is None or self._is_reading:
             return
-        if len(self._changed) > MANY_PARTITIONS:
+        if max(len(self._changed), self.fetched.unread) > MANY_PARTITIONS:
             changed, self._changed = self._changed, {}
             self._read(self._read_changed(changed))
         elif not self._handler.reads.try_now(self._read_and_respond):
@@ -456,6 +504,8 @@ class _DelayedFetch:
             if not self.fetched.results:
                 self._changed.clear()  # the first read sees all changes
             if not (self.fetched.read(self._handler.now, until) and self._read_changed_until(until)):
+                return False
+            if self.fetched.unread:  # a read has applied new metadata, and so woken another partition
                 return False
             self._is_reading = False
             waits_for_bucket = self.fetched.awaited_remote and self._waits_for_bucket()
@@ -541,6 +591,9 @@ class _DelayedFetch:
     def _stop(self) -> ResponseSlot | None:
         """Stop waiting, because the response is due or the client has left."""
         slot, self._slot = self._slot, None
+        if (quiet := self._session.quiet) is not None and quiet.waiting is self:
+            quiet.waiting = None
+            quiet.end_fetch()
         if self._timer is not None:
             self._timer.cancel()
         self._forget_loads()

@@ -14,26 +14,29 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections.abc import Sequence
+from itertools import chain
 from operator import attrgetter
 
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.fetch import MAX_PARTITIONS, FetchPartition, FetchRequest, FetchResult
 from kraft.server.broker.handlers.records.fetched import is_urgent
+from kraft.server.broker.handlers.records.quiet_partitions import QuietPartitions, WantedPartitions
 from metadata.controller.topics.topic_names import MAX_NAME_LENGTH
 from metadata.image import TopicsImage
+from replication.partition import LocalReplica
 
 EVICTION_AFTER = 120.0
 """Seconds (Kafka's MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS)."""
 MAX_CACHED_PARTITIONS = 500_000
 """Partitions of all sessions together. Sessions outlive their clients, and each partition takes memory."""
+WIDE_ABOVE = 32
+"""Size above which a session skips its quiet partitions. Smaller ones gain more from `fetch_coalescing`."""
 SESSIONLESS = 0
 OPENING_EPOCH = 0
 CLOSING_EPOCH = -1
 _LAST_EPOCH = 2**31 - 1
 _NOT_LISTED = -1
-
-WantedPartitions = dict[tuple[TopicRef, int], FetchPartition]
 
 
 def by_partition(parts: Sequence[FetchPartition]) -> WantedPartitions:
@@ -57,6 +60,9 @@ class FetchSession:
         self.topic_ids = fetch.topic_ids
         """Whether the client uses topic ids, which must not change within a session."""
         self._wanted = wanted
+        """The partitions that are not quiet, in the order in which they are served."""
+        self.quiet: QuietPartitions | None = None
+        """None unless the session is cached and wide."""
         self._reported: dict[tuple[TopicRef, int], tuple[int, int]] = {}
         self._opening = True
         self.names: dict[TopicRef, str] = {}
@@ -65,7 +71,7 @@ class FetchSession:
     @property
     def size(self) -> int:
         """The number of partitions."""
-        return len(self._wanted)
+        return len(self._wanted) + (0 if self.quiet is None else len(self.quiet.parts))
 
     def note_names(self, parts: Sequence[FetchPartition], topics: TopicsImage) -> None:
         """Remember the current names of the topics that the request adds."""
@@ -76,11 +82,17 @@ class FetchSession:
 
     def amend(self, fetch: FetchRequest, wanted: WantedPartitions | None) -> None:
         """Apply the changes of the next request."""
+        quiet: WantedPartitions = {}
+        if self.quiet is not None:
+            self.quiet.end_fetch()
+            quiet = self.quiet.parts
+            for key in chain(fetch.forgotten, wanted or by_partition(fetch.partitions)):
+                quiet.pop(key, None)
         for key in fetch.forgotten:
             self._wanted.pop(key, None)
             self._reported.pop(key, None)
         if fetch.forgotten and self.names:
-            kept = {topic for topic, _ in self._wanted}
+            kept = {topic for topic, _ in chain(self._wanted, quiet)}
             self.names = {topic: name for topic, name in self.names.items() if topic in kept}
         if wanted is None:
             for part in fetch.partitions:
@@ -89,10 +101,35 @@ class FetchSession:
             self._wanted |= wanted
         self.epoch = 1 if self.epoch == _LAST_EPOCH else self.epoch + 1
         self._opening = False
+        self.adapt_to_size()
+
+    def adapt_to_size(self) -> None:
+        """Begin or cease to skip quiet partitions."""
+        if self.size <= WIDE_ABOVE:
+            self.stop_watching()
+        elif self.quiet is None:
+            self.quiet = QuietPartitions(self._wanted)
+
+    def stop_watching(self) -> None:
+        """Let fetches read all partitions."""
+        if self.quiet is not None:
+            self.quiet.reset()
+            self.quiet = None
 
     def wanted(self) -> list[FetchPartition]:
-        """All partitions of the session."""
+        """The partitions that are not quiet."""
         return list(self._wanted.values())
+
+    def note_idle(self, wanted: Sequence[FetchPartition], result: FetchResult, replica: LocalReplica) -> None:
+        """Make a partition quiet, if the current fetch has just found nothing that is new to the client.
+
+        `wanted` identifies the fetch. The results of the first fetch count as known, because the client
+        learns the session's id only together with them.
+        """
+        key, state = (result.topic, result.partition), (result.high_watermark, result.log_start_offset)
+        is_known = self._opening or self._reported.get(key) == state
+        if is_known and self.quiet is not None and self.quiet.fetching is wanted:
+            self.quiet.add(key, replica)
 
     def select_results(self, results: Sequence[FetchResult]) -> list[FetchResult]:
         """Select the results to send: all in the first response, later only changed partitions."""
@@ -208,6 +245,7 @@ class FetchSessionCache:
         session = self._sessions.pop(session_id, None)
         if session is not None:
             self._room += session.size
+            session.stop_watching()
             self._unlist(session)
 
     def _unlist(self, session: FetchSession) -> None:
@@ -220,5 +258,6 @@ class FetchSessionCache:
         session.session_id = self._next_id
         self._next_id = 1 if self._next_id == 2**31 - 1 else self._next_id + 1
         self._room -= session.size
+        session.adapt_to_size()
         session.created = session.last_used = now
         self._sessions[session.session_id] = session

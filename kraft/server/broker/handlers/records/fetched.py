@@ -23,6 +23,8 @@ from logstore.steps import RemoteLoad
 READ_COMMITTED: Final = 1
 MAX_LOADS: Final = 64
 """Limit of the partitions that one fetch loads from disks, and of those from the bucket."""
+_QUICK_READS: Final = 100
+"""Reads without records that need no look at the clock."""
 
 
 def is_urgent(result: FetchResult) -> bool:
@@ -53,6 +55,7 @@ class FetchResults:
         "awaited",
         "awaited_remote",
         "is_urgent",
+        "on_idle",
         "results",
         "size",
         "wanted",
@@ -75,6 +78,11 @@ class FetchResults:
         self._is_single_look = fetch.min_bytes <= 0 and fetch.max_wait_ms <= 0
         """Whether the client waits for nothing, and so may not ask again."""
         self.results: list[FetchResult] = []
+        self.on_idle: Callable[[FetchPartition, FetchResult], None] | None = None
+        """Gets each result at the end of a partition, in a session with `quiet_partitions`.
+
+        In such a session `wanted` may be empty at first, and grows while the fetch waits.
+        """
         self.is_urgent = False
         """Whether a partition has an error, a preferred replica or a diverging epoch, which end the wait."""
         self._found: list[int] = []
@@ -95,7 +103,12 @@ class FetchResults:
     @property
     def is_enough(self) -> bool:
         """Whether to respond: enough bytes are found, a result is urgent, or nothing is wanted."""
-        return self._total_found >= self._min_bytes or self.is_urgent or not self.wanted
+        return self._total_found >= self._min_bytes or self.is_urgent or not (self.wanted or self.on_idle)
+
+    @property
+    def unread(self) -> int:
+        """The number of partitions that have no result yet."""
+        return len(self.wanted) - len(self.results)
 
     @property
     def has_fresh_records(self) -> bool:
@@ -125,11 +138,12 @@ class FetchResults:
 
         Returns False if the time `until` has passed first, and after each large read of a backlog.
         """
-        found = 0
-        for part in self.wanted[len(self.results) :]:
-            if found and (now() > until or self._has_read_backlog()):  # only records make a read slow
+        found, first = 0, len(self.results)
+        while (index := len(self.results)) < len(self.wanted):
+            may_be_slow = found or index - first > _QUICK_READS
+            if may_be_slow and (now() > until or self._has_read_backlog()):
                 return False
-            result, found = self._read_partition(part, len(self.results))
+            result, found = self._read_partition(self.wanted[index], index)
             self.results.append(result)
             self._found.append(found)
         return True
@@ -139,9 +153,9 @@ class FetchResults:
         return last.is_old and last.size >= BACKLOG_BYTES_PER_STEP
 
     def read_in_steps(self) -> Steps[None]:
-        """Read every partition, in steps."""
-        for number, part in enumerate(self.wanted):
-            result, found = self._read_partition(part, number)
+        """Read every partition that has no result yet, in steps."""
+        while (number := len(self.results)) < len(self.wanted):
+            result, found = self._read_partition(self.wanted[number], number)
             self.results.append(result)
             self._found.append(found)
             if found or number % FETCHED_PARTITIONS_PER_STEP == 0:
@@ -149,6 +163,8 @@ class FetchResults:
 
     def read_again(self, index: int) -> None:
         """Read the changed partition with this index again."""
+        if index >= len(self.results):
+            return  # its first read is still to come
         if self.awaited and _records(self.results[index]).is_old:
             return  # appends change nothing here, and the records might need another load
         self.awaited.pop(index, None)
@@ -179,6 +195,8 @@ class FetchResults:
         elif self._leaves_records(part, result):
             # Batches are not split, so a partition with more data counts as filled up to its limit.
             found = max(size, min(part.max_bytes, room))
+        elif self.on_idle is not None and not size and not is_urgent(result):
+            self.on_idle(part, result)
         if not size and is_urgent(result) and records.awaited is None and records is not AFTER_REMOTE_ERROR:
             self.is_urgent = True
         self.size += size
