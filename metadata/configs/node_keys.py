@@ -345,8 +345,8 @@ FAILURE_DETECTION: Final = (
         "controller.quorum.fetch.timeout.ms",
         _INT,
         250,
-        "Time without contact to a majority after which the active controller resigns. Larger values are "
-        "capped at 250 and at `controller.quorum.election.timeout.ms`. Kafka: 2000.",
+        "Time without contact to a majority after which the active controller resigns. It is capped at "
+        "`controller.quorum.election.timeout.ms`, and values above 250 at five sixths of that. Kafka: 2000.",
         _POSITIVE,
     ),
     controller_setting(

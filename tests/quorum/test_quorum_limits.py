@@ -142,3 +142,9 @@ def test_whatever_times_are_asked_for_the_others_fit_in(election_timeout, majori
         2 * election_timeout,
     )
     assert config.check_quorum_timeout <= majority_timeout
+
+
+def test_the_majority_timeout_can_be_raised_with_the_election_timeout():
+    assert tuned(2.4, 2.0).check_quorum_timeout == pytest.approx(2.0)
+    assert tuned(1.2, 2.0).check_quorum_timeout == pytest.approx(1.0)
+    assert tuned(2.4, 0.25).check_quorum_timeout == 0.25

@@ -119,10 +119,12 @@ class QuorumConfig(msgspec.Struct, frozen=True):
         """A config with these times.
 
         Other times keep their defaults, or are shortened to fit. `majority_timeout` limits how long a leader
-        continues without a majority.
+        continues without a majority. It can grow only in proportion to `election_timeout`, so that an
+        isolated leader resigns before the others elect its successor.
         """
         usual = replace(cls(node_id, voters), **limits)
-        check_quorum = min(usual.check_quorum_timeout, majority_timeout, election_timeout)
+        longest = usual.check_quorum_timeout * max(1.0, election_timeout / usual.election_timeout_min)
+        check_quorum = min(longest, majority_timeout, election_timeout)
         return replace(
             usual,
             election_timeout_min=election_timeout,
