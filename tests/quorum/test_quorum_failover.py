@@ -158,6 +158,24 @@ def test_a_paused_leader_that_nobody_missed_goes_on(make_cluster):
     assert leader.log.leadership.term == term
 
 
+def test_a_pause_of_all_voters_deposes_no_leader(make_cluster):
+    for seed in range(5):
+        cluster = make_cluster(3, seed)
+        cluster.commit([b"a"])
+        cluster.run(0.5)
+        leader = cluster.leader()
+        term = leader.log.leadership.term
+        for node in cluster.nodes:
+            node.pause()
+        cluster.run(2.0)
+        for node in cluster.others(leader):
+            node.resume()
+        cluster.run(0.04)
+        leader.resume()
+        cluster.run(1.0)
+        assert (cluster.leader(), leader.log.leadership.term) == (leader, term)
+
+
 def test_a_quorum_of_one_leads_at_once(make_cluster):
     cluster = make_cluster(1)
     assert cluster.until(lambda: cluster._leads(cluster.nodes[0])) < 0.05

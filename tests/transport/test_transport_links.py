@@ -12,6 +12,7 @@ import pytest
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.transport import CallResult, Limits, Link, PeerOptions, PeerTimeout, PeerUnavailable
 from logstore.disk.storage import StorageError
+from tests.stalls import skip_loop_time
 
 BULK = pytest.mark.parametrize("bulk", [False, True], ids=["link", "bulk"])
 
@@ -175,6 +176,19 @@ async def test_a_call_times_out_and_a_late_reply_harms_nothing(loopback: Any, bu
         await peer.call("never", None, timeout=0.05, bulk=bulk)
     assert (await peer.call("echo", 1, timeout=5, bulk=bulk)).value == 1
     assert peer.connected
+
+
+async def test_a_stall_of_the_caller_is_no_timeout(loopback: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def stall(link: Link, value: Any) -> CallResult:
+        skip_loop_time(monkeypatch, 60)
+        for _ in range(3):  # the timers fire first
+            await asyncio.sleep(0)
+        return CallResult(value)
+
+    server = loopback.server()
+    server.handlers.handle("stall", stall)
+    peer = await loopback.connect(await server.start("127.0.0.1", 0))
+    assert (await peer.call("stall", 1, timeout=30)).value == 1
 
 
 async def test_giving_a_call_up_cancels_its_handler(loopback: Any) -> None:

@@ -27,6 +27,7 @@ from kraft.server.controller.autopilot_rounds import Rounds
 from kraft.server.controller.private_calls import serve_private
 from kraft.server.controller.service import ControllerService
 from kraft.server.controller.voter_manager import VoterManager
+from kraft.server.system.stall_grace import grace_for
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
@@ -73,7 +74,11 @@ class Autopilot:
         while True:
             await self._engaged.wait()
             if self.rounds is not None:
-                await asyncio.sleep(await self.rounds.take())
+                pause = await self.rounds.take()
+                due = self._clock.monotonic() + pause
+                await asyncio.sleep(pause)
+                if grace := grace_for(due, self._clock.monotonic()):
+                    await asyncio.sleep(grace)
 
     def state_changed(self) -> None:
         """Follow the service's image and leadership."""

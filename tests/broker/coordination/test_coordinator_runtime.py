@@ -24,6 +24,7 @@ from kraft.server.broker.coordination.runtime import (
 from logstore.config import LogConfig
 from logstore.log import Origin
 from tests.background import running
+from tests.stalls import skip_loop_time
 
 
 class Counters:
@@ -289,6 +290,22 @@ async def test_a_new_leader_loads_what_the_log_holds(scene: Scene) -> None:
         assert await scene.runtime.observe(0, lambda shard, now, now_ms: shard.was_loaded)
         seen = await scene.runtime.observe(0, lambda shard, now, now_ms: shard.seen)
     assert [record.offset for record in seen] == list(range(50))
+
+
+async def test_after_a_stall_timers_wait_for_unread_heartbeats(
+    scene: Scene, clock: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    scene.lead()
+    shard = await scene.runtime.observe(0, lambda shard, now, now_ms: shard)
+    shard.deadline = clock.monotonic() + 45
+    async with running(scene.runtime.run()):
+        await run_callbacks()
+        shard.deadline = clock.monotonic()
+        skip_loop_time(monkeypatch, 60)
+        await run_callbacks()
+        assert b"ticks" not in shard.values
+        skip_loop_time(monkeypatch, 1)
+        await scene.followed.wait_for(("committed", 1))
 
 
 async def test_a_load_is_given_up_when_the_leadership_goes(scene: Scene) -> None:

@@ -10,12 +10,14 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from uuid import UUID
 
+from kafkawire.records import build_batch
 from kraft.process.clock import SystemClock
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.replication.replica_changes import ReplicaChanges
 from logstore.disk.memory import MemoryFile, MemoryStorage
 from metadata.image import MetadataImage, PartitionImage, TopicImage, TopicsImage
+from replication.isr import CommittedIsr, PendingShrink
 from replication.leader import LeaderRole
 from replication.outbox import PendingWork
 from replication.replicas import OPENED_TOGETHER, Replicas
@@ -63,7 +65,7 @@ class Broker:
     def __init__(self, storage: SlowStorage | None = None) -> None:
         self.storage = storage or SlowStorage()
         self.storage.make_directory(ROOT)
-        clock = SteppingClock()
+        self.clock = clock = SteppingClock()
         directories = LogDirectories(self.storage, [ROOT], clock)
         outbox = PendingWork(lambda: None, directories.checkpoints.log_truncated)
         self.replicas = Replicas(
@@ -172,3 +174,24 @@ async def test_heartbeats_have_their_turn_while_logs_are_opened() -> None:
         while (opened := len(broker.replicas)) < MANY:
             await asyncio.sleep(0)
             assert len(broker.replicas) - opened <= OPENED_TOGETHER
+
+
+async def test_a_stalled_leader_reads_the_fetches_before_it_shrinks_the_isr() -> None:
+    broker = Broker()
+
+    async def tick_after(seconds: float) -> None:
+        broker.clock._now += seconds
+        broker.changes.tick(broker.clock.monotonic())
+        for _ in range(3):
+            await asyncio.sleep(0)
+
+    async with running(broker):
+        broker.take(topic("t", 1, 1))
+        await broker.until_all_is_published()
+        (leader,) = broker.replicas.led()
+        now_ms = broker.clock.wall_ms()
+        leader.append(build_batch([(now_ms, None, b"")]), 1, broker.clock.monotonic(), now_ms)
+        await tick_after(600)
+        assert isinstance(leader.role.isr, CommittedIsr)
+        await tick_after(2)
+        assert isinstance(leader.role.isr, PendingShrink)

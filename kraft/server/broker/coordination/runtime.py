@@ -46,6 +46,7 @@ from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import Pace
 from kraft.server.stepping.runner import run_steps
+from kraft.server.system.stall_grace import grace_for
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.steps import LogSteps
 from replication.leader import LeaderRole
@@ -358,9 +359,13 @@ class CoordinatorRuntime(Generic[S]):
 
     async def _pause(self) -> None:
         delay = max(self._wakes_at - self._context.clock.monotonic(), MIN_TICK_INTERVAL)
+        loop = asyncio.get_running_loop()
+        due = loop.time() + delay
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(None if delay == FOREVER else delay):
                 await self._wake.wait()
+        if grace := grace_for(due, loop.time()):  # the members' heartbeats may be unread
+            await asyncio.sleep(grace)
 
     def _schedule_tick(self, host: ShardHost[S]) -> None:
         if host.shard.next_deadline() < self._wakes_at:

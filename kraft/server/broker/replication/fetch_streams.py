@@ -20,6 +20,7 @@ from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import Pace
 from kraft.server.stepping.runner import StepPolicy, run_steps
 from kraft.server.stepping.scheduler import Lane
+from kraft.server.system.stall_grace import StallGrace
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerTimeout, ProtocolError
 from kraft.server.transport.server.channel import ServedChannel
@@ -196,6 +197,7 @@ class StreamReceiver:
         self._failure: Exception | None = None
         self._unanswered_since = inf
         """The time of the first fetch since the last reply."""
+        self._stall_grace = StallGrace()
 
     async def run(self, peer: Peer, timeout: float) -> None:
         """Copy until the stream fails. Raises PeerError, KafkaError, StorageError."""
@@ -231,13 +233,14 @@ class StreamReceiver:
     async def _sleep(self, timeout: float) -> None:
         """Wait for work. Raises PeerTimeout if a fetch has been without a reply for `timeout` seconds."""
         now = self._clock.monotonic()
-        if now - self._unanswered_since >= timeout:
+        due = self._unanswered_since + timeout
+        if now >= due and not self._stall_grace.postpones(due, now):
             if not self._channel.has_progressed():
                 raise PeerTimeout(f"node {self._fetcher.leader_id} did not answer a fetch within {timeout} s")
             self._unanswered_since = now
         self._wake.clear()
         self._is_idle = True
-        times_out_at = min(self._unanswered_since, now) + timeout
+        times_out_at = max(min(self._unanswered_since, now) + timeout, self._stall_grace.ends)
         left = max(times_out_at - now, _SHORTEST_TIMER)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(left if self._fetcher.partitions else None):

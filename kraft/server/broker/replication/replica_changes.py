@@ -26,6 +26,8 @@ from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.runner import StepPolicy, run_steps
 from kraft.server.stepping.scheduler import Lane
 from kraft.server.system.long_lived import building_long_lived
+from kraft.server.system.loop_watch import LONG_STALL
+from kraft.server.system.stall_grace import StallGrace
 from logstore.steps import BlockingCall
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.replicas import Replicas
@@ -97,6 +99,8 @@ class ReplicaChanges(Part):
         self._complete = EMPTY_IMAGE
         """The last image of which all logs were open."""
         self._next_publish_at = 0.0
+        self._stall_grace = StallGrace()
+        self._ticked_at = self._checks_as_of = self._clock.monotonic()
         self._lane = Lane(WorkClass.CONTROL, self._clock.monotonic)
         self._roles_pending = asyncio.Event()
         self._deadlines_due = asyncio.Event()
@@ -137,8 +141,13 @@ class ReplicaChanges(Part):
         self._unopened.set()
 
     def tick(self, now: float) -> None:
-        """Trigger a check of the partitions' deadlines."""
+        """Trigger a check of the partitions' deadlines, unless a stall may have left fetches unread."""
+        previous, self._ticked_at = self._ticked_at, now
+        due = previous if now - previous >= LONG_STALL else now
+        if self._stall_grace.postpones(due, now):
+            return
         if self._replicas.outbox.awake:
+            self._checks_as_of = now  # a stall may come before the task runs
             self._deadlines_due.set()
         else:
             self._replicas.tick(now)  # an idle broker saves the task's wake-up
@@ -147,7 +156,7 @@ class ReplicaChanges(Part):
         while True:
             await self._deadlines_due.wait()
             skipped = min(len(self._replicas.outbox.awake) // MANY_LOGS, MOST_SKIPPED_CHECKS)
-            steps = self._replicas.tick_steps(self._clock.monotonic(), weight=1 + skipped)
+            steps = self._replicas.tick_steps(self._checks_as_of, weight=1 + skipped)
             for number, _ in enumerate(steps, start=1):
                 if number % DEADLINES_PER_STEP == 0:
                     await asyncio.sleep(0)

@@ -12,6 +12,7 @@ from kraft.server.quorum.raft.guarded import GuardedTransport
 from kraft.server.quorum.raft.prevote import PreVote, PreVoteState, would_vote
 from kraft.server.quorum.raft.raft import Raft
 from kraft.server.quorum.storage.journal import Journal
+from kraft.server.system.stall_grace import StallGrace
 
 PASSED = -math.inf
 """An election deadline that has passed."""
@@ -40,6 +41,7 @@ class Elections:
         self._pre_vote = PreVote(members.voters.majority)
         self._leader_contact_at = -math.inf
         self._requested_at = -math.inf
+        self._stall_grace = StallGrace(longest=config.heartbeat_interval)
 
     def between(self, low: float, high: float) -> float:
         """A uniformly random duration."""
@@ -96,12 +98,20 @@ class Elections:
             return
         if self._pre_vote.won():
             raft.election_deadline = PASSED
+        elif raft.election_deadline < now and self._may_have_unread_heartbeats(now):
+            raft.election_deadline = self._stall_grace.ends
         elif raft.election_deadline < now:
             raft.postpone_election(now + self._timeout())
             if not self._members.is_fixed:
                 self._look_for_leader()
             if self._could_win(disk_stalled):
                 self._request_pre_votes(now)
+
+    def _may_have_unread_heartbeats(self, now: float) -> bool:
+        """Whether the leader's silence may be due to a stall of this node."""
+        raft = self._raft
+        is_linked = raft.leader_id in self._links.connected()
+        return is_linked and self._stall_grace.postpones(raft.election_deadline, now)
 
     def _could_win(self, disk_stalled: bool) -> bool:
         members = self._members
@@ -163,4 +173,5 @@ class Elections:
         leader = self._raft.leader_id
         if leader is None or leader not in self._links.connected():
             return None
-        return leader if now - self._leader_contact_at < self._config.election_timeout_min else None
+        was_heard = now - self._leader_contact_at < self._config.election_timeout_min
+        return leader if was_heard or self._may_have_unread_heartbeats(now) else None

@@ -14,6 +14,7 @@ from yarl import URL
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.system.stall_grace import grace_for
 from kraft.server.transport import messages
 from kraft.server.transport.client.channel import Channel
 from kraft.server.transport.client.connector import AbortableConnector
@@ -270,7 +271,7 @@ class PeerConnection:
             raise PeerUnavailable(f"{self.url.authority}: the link is lost")
         future: asyncio.Future[CallReply] = self._loop.create_future()
         self._calls[id_] = future
-        timer = self._loop.call_later(timeout, self._expire, id_, method, timeout)
+        timer = self._start_timeout(id_, method, timeout)
         try:
             return await future
         except asyncio.CancelledError:
@@ -287,10 +288,20 @@ class PeerConnection:
         self._reassembly.forget(id_)
         self._post(Kind.CANCEL, id_, 0)
 
+    def _start_timeout(self, id_: int, method: str, timeout: float) -> asyncio.TimerHandle:
+        due = self._loop.time() + timeout
+        return self._loop.call_later(timeout, self._expire_after_grace, id_, method, timeout, due)
+
+    def _expire_after_grace(self, id_: int, method: str, timeout: float, due: float) -> None:
+        if grace := grace_for(due, self._loop.time()):
+            self._loop.call_later(grace, self._expire, id_, method, timeout)
+        else:
+            self._expire(id_, method, timeout)
+
     def _expire(self, id_: int, method: str, timeout: float) -> None:
         """Time out a call, or renew its timeout if parts of the reply arrived since the last check."""
         if self._reassembly.has_progressed(id_):
-            self._loop.call_later(timeout, self._expire, id_, method, timeout)
+            self._start_timeout(id_, method, timeout)
             return
         future = self._calls.pop(id_, None)
         if future is not None and not future.done():
