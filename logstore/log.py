@@ -32,6 +32,7 @@ from logstore.content import NEVER_LARGE, AppendObserver, LogContent
 from logstore.copying import append_copied
 from logstore.disk.storage import Storage, StorageError, Syncable
 from logstore.epochs import EpochEnd, EpochStart
+from logstore.erasure import Erasure
 from logstore.invariants import violated
 from logstore.leader_appends import append_for_client, append_for_cluster
 from logstore.manifest import read_manifest
@@ -89,6 +90,8 @@ class Log:
         """The data that recovery dropped when the log was opened, or None."""
         self.compaction = Compaction(content)
         """The log's compaction."""
+        self.erasure = Erasure(content)
+        """The removal of deleted records that share a segment with live records."""
         self.integrity = Integrity(content, loaded.inherited)
         """The log's verification and corruption state."""
         self.view = LogView(content, self.integrity)

@@ -44,13 +44,18 @@ class Branch:
         """The records under `read_committed`."""
         return stored_records(visible_batches([content for _, content in self.batches.values()]))
 
-    def has(self, batch: KnownBatch, content: bytes, *, compacts: bool) -> bool:
-        """Whether another cluster's batch is a copy, or the remainder of a copy after compaction."""
+    def has(self, batch: KnownBatch, content: bytes, *, compacts: bool, start: int) -> bool:
+        """Whether another cluster's batch is a copy, or the remainder of a copy after compaction.
+
+        Without compaction, only the erased records below the log start offset `start` may be missing.
+        """
         if batch.base not in self.batches:
             return False
         original, whole = self.batches[batch.base]
-        if compacts and batch.crc != original.crc:
-            if not set(stored_records([content])) <= set(stored_records([whole])):
+        if (compacts or batch.base < start) and batch.crc != original.crc:
+            left, records = set(stored_records([content])), set(stored_records([whole]))
+            lacks_live_record = any(record.offset >= start for record in records - left)
+            if not left <= records or (lacks_live_record and not compacts):
                 return False
             batch = batch._replace(crc=original.crc, records=original.records)
         return batch._replace(epoch=original.epoch) == original

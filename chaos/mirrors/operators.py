@@ -162,7 +162,11 @@ class Mender(SideClient):
         source, ours = self._source.ledger, self.side.ledger.branches[name][-1]
         offsets: dict[ProblemKind, int] = {}
         if name in source.unclean:
-            theirs = source.branches[name][-1]
-            lost = (base for base, batch in ours.batches.items() if not theirs.has(*batch, compacts=False))
+            theirs, start = source.branches[name][-1], self.side.ledger.starts[name]
+            lost = (
+                base
+                for base, batch in ours.batches.items()
+                if not theirs.has(*batch, compacts=False, start=start)
+            )
             offsets[ProblemKind.DIVERGED] = next(lost, ours.end)
         return offsets

@@ -111,7 +111,9 @@ class PrefixWatch:
                     raise ViolationError(f"the offsets from {offset} to {gap_end} are missing in {replica!r}")
                 if batch.records:
                     branches = [
-                        branch for branch in branches if branch.has(batch, content, compacts=compacts)
+                        branch
+                        for branch in branches
+                        if branch.has(batch, content, compacts=compacts, start=log.start_offset)
                     ]
                 if not any(branch.end >= batch.next_offset for branch in branches):
                     raise ViolationError(f"{replica!r} is no prefix of its source at {batch}")

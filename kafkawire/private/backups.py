@@ -9,6 +9,9 @@ import msgspec
 from kafkawire.access.acls import AclOperation
 from kafkawire.private.call import Nothing, PrivateCall
 
+OVERDUE_ERASURE: Final = "erasure from the disk is overdue"
+"""The beginning of each problem that concerns a broker's disks, and not the bucket."""
+
 BackupEnd = Literal["restored", "turned off", "removed"]
 """The cluster is a restore without a new URL; its URL is set to the empty value; or that key was deleted."""
 

@@ -55,6 +55,19 @@ def _compressed(kind: Compression, section: bytearray) -> LogSteps[bytes]:
     return (yield from in_thread(lambda: compress(kind, section)))
 
 
+def without_records_below(header: BatchHeader, data: bytes, start: int) -> LogSteps[bytes]:
+    """A data batch with the same offsets and sequences, and no record below `start`. Raises KafkaError."""
+    kept = _KeptRecords()
+    if header.next_offset > start:
+        yield from visit_records(header, data, lambda each: kept.add(each) if each.offset >= start else None)
+    if not kept.count:
+        return empty_batch(header)
+    if kept.count == header.record_count:
+        return data
+    section = yield from _compressed(header.compression, kept.section)
+    return shortened_batch(header, kept.count, kept.largest_timestamp, section, None)
+
+
 class KeepReason(Enum):
     """The reason to keep a batch without records."""
 

@@ -102,6 +102,14 @@ class Compaction:
             with contextlib.suppress(StorageFullError):
                 roll(content)
 
+    def was_due_before(self, time_ms: int) -> bool:
+        """Whether a segment is dirty that had been complete for twice `max.compaction.lag.ms` by then."""
+        content, allowed_ms = self._content, 2 * self._content.config.max_compaction_lag_ms
+        if allowed_ms >= time_ms or not content.config.compacts:
+            return False
+        first_dirty = content.segments.all[content.segments.holding(content.cleaned_to)]
+        return first_dirty.next_offset > content.cleaned_to and first_dirty.is_quiet(allowed_ms, time_ms)
+
     def cleanable(self, stable_offset: int, now_ms: int) -> CleanableRange:
         """The cleanable range below `stable_offset`, the last stable offset.
 

@@ -49,6 +49,7 @@ from kraft.server.broker.disks.full_disks import FullDisks
 from kraft.server.broker.disks.housekeeping import Housekeeping
 from kraft.server.broker.disks.log_cleaner import CleanerSettings, LogCleaner
 from kraft.server.broker.disks.log_directories import LogDirectories
+from kraft.server.broker.disks.log_eraser import LogEraser
 from kraft.server.broker.disks.log_moves import LogMoves
 from kraft.server.broker.disks.log_scrubber import LogScrubber, ScrubberSettings
 from kraft.server.broker.disks.log_syncs import LogSyncs
@@ -489,9 +490,10 @@ class BrokerServer:
             ),
         )
         self._replication = _replication(base, self._publish, self._roles_changed, self._fetcher_changed)
-        bucket = Bucket(self, base, self._replication.syncs, network.open_store)
+        bucket = Bucket(self, base, self._replication.syncs, network.open_store, self._overdue_erasures)
         iceberg = Iceberg(self, base, bucket)
         self._maintenance = _maintenance(base, self._replication.syncs, self._find_spared, bucket, iceberg)
+        self._eraser = LogEraser(base, self._maintenance.durability)
         self._liveness = _liveness(base, self._replication, self._roles_changed)
         self._coordination = _coordination(base, self._liveness.lease, self._share_states_pending)
         self._feed = MetadataFeed(links.peers, self, self._leader_changed, links.follow)
@@ -552,6 +554,7 @@ class BrokerServer:
             maintenance.durability,
             maintenance.write_back,
             maintenance.cleaner,
+            self._eraser,
             self._liveness.full_disks,
             maintenance.scrubber,
             self._feed,
@@ -757,6 +760,9 @@ class BrokerServer:
             self._replication.isr_updates.wake()
         if self.replicas.outbox.unsynced:
             self._maintenance.durability.wake()
+
+    def _overdue_erasures(self) -> list[str]:
+        return self._eraser.problem_lines()
 
     def _fetcher_changed(self, fetcher: ReplicaFetcher) -> None:
         self._replication.followers.changed(fetcher)

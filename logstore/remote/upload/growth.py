@@ -187,6 +187,8 @@ class Growth:
                 raise _damaged(offset)
             if self._epochs.epoch_at(next_offset - 1) not in (header.partition_leader_epoch, NO_EPOCH):
                 raise OvertakenError if offset < self._view.start_offset else _damaged(offset)
+            if offset < self._view.start_offset and header.record_count <= header.last_offset_delta:
+                raise OvertakenError  # records of the snapshot point may have been deleted and erased since
             if header.producer_id >= 0:
                 marker = control_of(data, position, header)
                 transaction = note_batch(self._producers, header, marker, base_offset, segment.written_ms)

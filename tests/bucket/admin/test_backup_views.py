@@ -7,7 +7,13 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from kafkawire.private.backups import BackupProblem, BackupStatus, RestorePoint, TopicInBucket
+from kafkawire.private.backups import (
+    OVERDUE_ERASURE,
+    BackupProblem,
+    BackupStatus,
+    RestorePoint,
+    TopicInBucket,
+)
 from kraft.admin.console.state import ConsoleOptions
 from kraft.admin.operations.doctor.examination import apply_rules
 from kraft.server.metrics.catalogue import BucketMetrics, metrics_of
@@ -37,6 +43,7 @@ AWAY = (BackupProblem(1, "the store is away"), BackupProblem(2, "the store is aw
         ({"url": None, "problems": AWAY}, "bucket-problem"),
         ({"topics": (TopicInBucket("a", 1, is_restoring=True),)}, "topic-restoring"),
         ({"problems": (BackupProblem(1, "a-0 is behind", is_backlog=True),)}, ""),
+        ({"url": None, "problems": (BackupProblem(1, OVERDUE_ERASURE),)}, "erasure-overdue"),
         ({"lacks_secrets": True}, "backup-lacks-secrets"),
         ({"url": None, "topics": (TopicInBucket("a", 1, needs_origin="file:///old"),)}, "topic-needs-origin"),
     ],

@@ -100,7 +100,13 @@ def alter(cluster, topic, configs):
 def delete_first_record(cluster):
     topic = DeleteRecordsRequest.DeleteRecordsTopic
     request = DeleteRecordsRequest([topic("people", [topic.DeleteRecordsPartition(0, 1)])], 1000)
-    cluster.do(lambda client: client.call_any(ApiKey.DELETE_RECORDS, request))
+    leader = cluster.image.topics.partition("people", 0).leader
+
+    async def delete(client):
+        await client.metadata([])
+        await client.call(leader, ApiKey.DELETE_RECORDS, request)
+
+    cluster.do(delete)
 
 
 def write_tombstone(cluster):

@@ -340,3 +340,15 @@ def test_a_leader_that_has_purged_a_tombstone_does_not_continue_an_older_copy(br
     broker.hosted.partitions[purged.key] = purged
     assert broker.round()
     assert list(table(outcomes(broker.store.batches(purged.log.remote), 0)[0])) == [b"k"]
+
+
+def test_a_point_is_not_whole_if_its_records_were_erased_before_their_upload(broker):
+    write(replica := broker.host(), count=3)
+    log, snapshots = replica.log, broker.snapshot()
+    log.request_start(1)
+    run(log.erasure.prepare(1))
+    log.sync()
+    run(log.erasure.erase(1, 3))
+    assert not broker.round(snapshots)
+    assert broker.round()
+    assert broker.has_copy(replica)

@@ -1,11 +1,11 @@
-"""Rules on the backup. A cluster without a bucket gets a finding only if it had a backup before."""
+"""Rules on the backup. A cluster that never had a bucket gets a finding only for overdue erasures."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Final
 
-from kafkawire.private.backups import BackupStatus
+from kafkawire.private.backups import OVERDUE_ERASURE, BackupStatus
 from kraft.admin.operations.backups.status import ENDED_LINES, TURN_ON, problem_lines, summary_of
 from kraft.admin.operations.doctor.findings import Evidence, Finding
 from kraft.admin.operations.safe_text import counted
@@ -17,7 +17,12 @@ _STATUS: Final = "kraft backups status"
 def backup(evidence: Evidence) -> Iterator[Finding]:
     """Finds the problems of the store, and their consequences."""
     status = evidence.backup
-    if lines := tuple(problem_lines(status.problems)):
+    problems = problem_lines(status.problems)
+    if erasures := tuple(line for line in problems if OVERDUE_ERASURE in line):
+        summary = "Deleted records are still on the brokers' disks after their deadline."
+        advice = "Remove the cause: the brokers retry by themselves. Their logs name the partitions."
+        yield Finding("erasure-overdue", "warning", summary, erasures, advice, _STATUS)
+    if lines := tuple(line for line in problems if line not in erasures):
         summary = f"The brokers report {counted(len(lines), 'problem')} with the bucket."
         advice = (
             "Remove the cause: the brokers retry by themselves. For a bad object, run `kraft backups repair`."

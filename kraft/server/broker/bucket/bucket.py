@@ -6,8 +6,10 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final
 from uuid import UUID
 
+from msgspec.structs import replace
+
 from kafkawire.aliases import TopicIdPartition
-from kafkawire.private.backups import BackupStatus
+from kafkawire.private.backups import BackupProblem, BackupStatus
 from kraft.process.events import Events
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.problems import PROBLEMS, backup_end, gather_problems
@@ -47,7 +49,12 @@ class Bucket(LazyPart["BucketService"]):
     """Answers the rest of the broker about the bucket, and loads the service only if an answer needs it."""
 
     def __init__(
-        self, host: PartHost, base: BrokerBase, syncs: LogSyncs, open_store: OpenStore | None
+        self,
+        host: PartHost,
+        base: BrokerBase,
+        syncs: LogSyncs,
+        open_store: OpenStore | None,
+        overdue_erasures: Callable[[], list[str]],
     ) -> None:
         def build() -> BucketService:
             from kraft.server.broker.bucket.service import BucketService
@@ -56,6 +63,7 @@ class Bucket(LazyPart["BucketService"]):
 
         super().__init__(host, build, PEER_CALLS)
         self._base = base
+        self._overdue_erasures = overdue_erasures
 
     def is_needed(self, before: MetadataImage, image: MetadataImage) -> bool:
         """Whether the cluster has a bucket, or a topic that was restored from one."""
@@ -106,25 +114,32 @@ class Bucket(LazyPart["BucketService"]):
         super().register(handlers)
 
     def _problems(self, _link: Link, value: Any) -> CallResult:
-        return CallResult(self.loaded.access.problem_lines(only_delays=bool(value)) if self.loaded else [])
+        only_delays = bool(value)
+        lines = self.loaded.access.problem_lines(only_delays=only_delays) if self.loaded else []
+        return CallResult(lines if only_delays else lines + self._overdue_erasures())
+
+    def _with_erasures(self, status: BackupStatus) -> BackupStatus:
+        """Add this broker's overdue erasures, which need no bucket."""
+        overdue = (BackupProblem(self._base.identity.node_id, line) for line in self._overdue_erasures())
+        return replace(status, problems=(*status.problems, *overdue))
 
     async def glance(self, is_visible: Callable[[str], bool]) -> BackupStatus:
         """Answer GLANCE_AT_BACKUPS."""
         if self.loaded is not None:
-            return await self.loaded.backup.describe(is_visible, asks_others=False)
+            return self._with_erasures(await self.loaded.backup.describe(is_visible, asks_others=False))
         return BackupStatus(ended=backup_end(self._base.metadata.image))
 
     async def describe(self, is_visible: Callable[[str], bool]) -> BackupStatus:
         """Answer DESCRIBE_BACKUPS, for a caller that may describe the visible topics."""
         if self.loaded is not None:
-            return await self.loaded.backup.describe(is_visible)
-        problems = tuple(await gather_problems(self._base, ()))
+            return self._with_erasures(await self.loaded.backup.describe(is_visible))
+        problems = tuple(await gather_problems(self._base, self._overdue_erasures()))
         return BackupStatus(problems=problems, ended=backup_end(self._base.metadata.image))
 
     async def check(self, is_visible: Callable[[str], bool], timeout: float) -> BackupStatus:
         """Answer CHECK_BACKUPS."""
         if self.loaded is not None:
-            return await self.loaded.backup.check(is_visible, timeout)
+            return self._with_erasures(await self.loaded.backup.check(is_visible, timeout))
         return await self.describe(is_visible)
 
     async def retain(self, spared: SparedRecords) -> None:

@@ -99,6 +99,7 @@ class Durability(Part):
         # Both are keyed by whether acknowledgements wait for the sync.
         self._wakes = {True: asyncio.Event(), False: asyncio.Event()}
         self._space_changed = asyncio.Event()
+        self._checkpointing = asyncio.Lock()
         self._unsynced: dict[bool, dict[LocalReplica, None]] = {True: {}, False: {}}
         self._events = Events("log")
         self._find_spared = find_spared
@@ -187,7 +188,12 @@ class Durability(Part):
         stale = [partition for partition in self._replicas if partition.log.has_unsynced_closed_segments]
         if stale:
             await self.syncs.sync(stale)
-        await spread(self._directories.checkpoints.recovery_point_steps(self._replicas), self._clock)
+        await self.write_checkpoints()
+
+    async def write_checkpoints(self) -> None:
+        """Checkpoint the recovery points and the log start offsets. Raises StorageError."""
+        async with self._checkpointing:
+            await spread(self._directories.checkpoints.recovery_point_steps(self._replicas), self._clock)
 
     async def _expire_producers(self) -> None:
         now_ms = self._directories.expiry.now_ms()

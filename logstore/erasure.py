@@ -1,0 +1,155 @@
+"""Erases the records below the log start offset from a log's first segment.
+
+Retention deletes only whole segments, and DeleteRecords may put the log start anywhere. Nobody can read the
+records before that offset, but their bytes would stay for as long as the rest of the segment does.
+
+The segment is therefore copied, and swapped in like a compacted segment. Each deleted batch keeps its header,
+and transaction markers stay whole. So the copy has no gap in its offsets, and a recovery derives the same
+leader epochs, producers and transactions from it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple, TypeVar
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import BatchHeader
+from logstore.compaction.batch_cleaning import without_records_below
+from logstore.compaction.cleaned_segment import BatchReader
+from logstore.compaction.compaction import DEFAULT_CHUNK, CleaningAborted
+from logstore.content import LogContent
+from logstore.invariants import violated
+from logstore.rolling import roll
+from logstore.segments.segment import Segment
+from logstore.steps import LogSteps, guarded
+
+T = TypeVar("T")
+
+
+class Deadline(NamedTuple):
+    """The records below `offset` are to leave the disk at the wall-clock time `due_ms`."""
+
+    offset: int
+    due_ms: int
+
+
+class Erasure:
+    """Plans and performs the erasures of one log. Call `prepare`, sync the log, and call `erase`.
+
+    Both raise StorageError, KafkaError for a damaged batch, and CleaningAborted if they must be tried again.
+    """
+
+    def __init__(self, content: LogContent) -> None:
+        self._content = content
+        self._erased_to = 0
+        self._erased_in = self._layout
+
+    @property
+    def _layout(self) -> tuple[int, int]:
+        """A value that changes when batches are replaced. A repair may copy deleted records back."""
+        return self._content.truncations, self._content.replacements
+
+    @property
+    def erased_to(self) -> int:
+        """The offset below which the segments are known to have no record."""
+        checked = self._erased_to if self._erased_in == self._layout else 0
+        return max(checked, self._content.segments.first_offset)
+
+    def deadlines(self, earlier: Sequence[Deadline], now_ms: int) -> tuple[Deadline, ...]:
+        """The `earlier` deadlines that are still open, and one for newly deleted records; the next is first.
+
+        Records are due `segment.ms` after their deletion. By then retention has usually deleted their whole
+        segment, and a log is rewritten at most once in that time. No deadline is ever postponed, and further
+        deletions in the same segment share its deadline.
+        """
+        content, start, erased_to = self._content, self._content.log_start, self.erased_to
+        if start <= erased_to:
+            return ()
+        latest_ms = now_ms + content.config.segment_ms
+        by_segment: dict[int, Deadline] = {}
+        for deadline in (*earlier, Deadline(start, latest_ms)):
+            if (offset := min(deadline.offset, start)) > erased_to:
+                number = content.segments.holding(offset - 1)
+                by_segment[number] = Deadline(offset, min(by_segment.get(number, deadline).due_ms, latest_ms))
+        return tuple(by_segment.values())
+
+    def prepare(self, start: int) -> LogSteps[None]:
+        """Close the first segment if it has records below `start`. Otherwise raise `erased_to`."""
+        content = self._content
+        segment = content.segments.all[0]
+        is_divided = start < segment.next_offset
+        if is_divided and not (yield from self._unless_changed(segment, _has_records_below(segment, start))):
+            self._erased_to, self._erased_in = start, self._layout
+            return
+        while segment is content.segments.active and (busy := roll(content)) is not None:
+            yield busy
+
+    def needs_rewrite(self, start: int) -> bool:
+        """Whether `erase` has work. A segment that has only deleted records is left to retention."""
+        return self.erased_to < start < self._content.segments.all[0].next_offset
+
+    def erase(self, start: int, high_watermark: int) -> LogSteps[None]:
+        """Rewrite the first segment. `start` is a log start offset that the checkpoint has."""
+        content = self._content
+        segment = content.segments.all[0]
+        is_closed = segment is not content.segments.active
+        is_settled = segment.next_offset <= min(high_watermark, content.durability.recovery_point)
+        is_wanted = self.needs_rewrite(start) and start <= content.log_start
+        if content.rewriting or not (is_closed and is_settled and is_wanted):
+            raise CleaningAborted
+        yield from self._unless_changed(segment, self._rewrite(segment, start))
+        self._erased_to, self._erased_in = start, self._layout
+        yield from content.sync_names()
+
+    def _unless_changed(self, segment: Segment, steps: LogSteps[T]) -> LogSteps[T]:
+        content, layout = self._content, self._layout
+
+        def check() -> None:
+            if content.failure is not None or self._layout != layout or content.segments.has_deleted(segment):
+                raise CleaningAborted
+
+        return guarded(steps, check)
+
+    def _rewrite(self, segment: Segment, start: int) -> LogSteps[None]:
+        content = self._content
+        with content.cleaned_segment(segment.base_offset, DEFAULT_CHUNK) as cleaned:
+            reader, end = BatchReader(segment, 0, DEFAULT_CHUNK), segment.base_offset
+            while not reader.at_end:
+                header, data = yield from reader.next()
+                if header.base_offset < end:  # no checksum covers the offset, which decides what is erased
+                    raise _report_damage(segment, end)
+                end = header.next_offset
+                yield from cleaned.add((yield from _remainder(header, data, start)))
+                yield None
+            if end != segment.next_offset:
+                raise _report_damage(segment, end)
+            for transaction in segment.aborted:
+                cleaned.note_aborted(transaction)
+            yield from cleaned.finish()
+            yield from content.until_idle()
+            if start > content.log_start:
+                violated("only deleted records are erased", log=content.directory, offset=start)
+            content.swap([segment])
+
+
+def _has_records_below(segment: Segment, start: int) -> LogSteps[bool]:
+    reader, end = BatchReader(segment, 0, DEFAULT_CHUNK), segment.base_offset
+    while end < start and not reader.at_end:
+        header, data = yield from reader.next()
+        if (yield from _remainder(header, data, start)) != data:
+            return True
+        end = header.next_offset
+        yield None
+    return False
+
+
+def _remainder(header: BatchHeader, data: bytes, start: int) -> LogSteps[bytes]:
+    if header.base_offset >= start or header.is_control or not header.record_count:
+        return data
+    return (yield from without_records_below(header, data, start))
+
+
+def _report_damage(segment: Segment, offset: int) -> KafkaError:
+    segment.file.report_damage()
+    return KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batches near offset {offset} are damaged")
