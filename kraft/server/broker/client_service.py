@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Mapping
 from functools import partial
 
@@ -21,13 +22,20 @@ from kraft.server.broker.network.connection_limits import connection_limits
 from kraft.server.broker.network.connection_quota import ConfiguredQuotas
 from kraft.server.broker.network.dispatch import Dispatcher
 from kraft.server.broker.network.dynamic_listeners import serve_added_listeners
+from kraft.server.broker.network.flow_control import Pause
 from kraft.server.broker.network.listener import Listeners, ListenerSecurity
 from kraft.server.broker.network.logins import Logins
 from kraft.server.broker.part import Part, Stage
 from kraft.server.broker.transactions.producer_ids import ProducerIds
 from kraft.server.config.values import SecurityProtocol
 from kraft.server.security.sasl.authenticator import Authenticator
+from kraft.server.stepping.log_waits import until_ready
 from metadata.delta import MetadataDelta
+
+WRITES_TIMEOUT = 5.0
+"""Seconds for which a stop keeps the connections open for running writes."""
+_RESPONSE_PAUSE = 0.01
+"""Seconds in which the requests of finished writes respond, or begin their next writes."""
 
 
 class ClientSecurity(msgspec.Struct, frozen=True):
@@ -92,6 +100,22 @@ class ClientService(Part):
 
     async def close(self) -> None:
         """Close the listeners and every connection."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(WRITES_TIMEOUT):
+                await self._finish_writes()
         await self.listeners.close()
         self._context.quotas.connection_rates.close()
         self._context.rights.audit.flush()
+
+    async def _finish_writes(self) -> None:
+        """Start no more requests, and wait for the batches that threads are writing.
+
+        Those batches are stored in any case. Without a response, their producers would send them again.
+        """
+        replicas = self._context.replicas
+        while writes := [busy for each in replicas if (busy := each.log.busy_for_appends()) is not None]:
+            for connection in self.listeners.connections:
+                connection.pause(Pause.STOPPING)
+            for write in writes:
+                await until_ready(write)
+            await asyncio.sleep(_RESPONSE_PAUSE)

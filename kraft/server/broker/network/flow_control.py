@@ -67,6 +67,8 @@ class Pause(Enum):
     """The client has exceeded a quota. The socket is still read, until the buffer is full."""
     SLOW_DISK = auto()
     """The client produces faster than the disk writes."""
+    STOPPING = auto()
+    """The broker finishes its running writes, and will then close the connection."""
 
 
 WITHOUT_SOCKET: Final = (ConnectionState.LEFT, ConnectionState.CLOSED)
