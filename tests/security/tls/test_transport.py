@@ -198,7 +198,7 @@ async def test_a_damaged_record_ends_the_connection(tmp_path: Path, new_loop: An
     async with serving(tmp_path, echo) as (_, port):
         await asyncio.to_thread(send_damaged, port)
         (line,) = await log.until("audit.login_failed")
-    assert "bad record mac" in line["reason"]
+    assert line["reason"].endswith(("bad record mac", "record layer failure"))  # by the version of OpenSSL
 
 
 @on_both_loops
