@@ -35,6 +35,7 @@ MEASURED = (
     "tls",
     "failover",
     "paused_leader",
+    "overload",
     "autopilot",
     "tiered_replacement",
     "test_kit",
