@@ -143,7 +143,7 @@ class FrameReader:
         The buffer grows beyond its usual capacity only when the frame's bytes have almost filled it.
         """
         buffered = self._write - self._read
-        if self._capacity < self._usual:
+        if self._capacity < self._usual and (frame_size > self._capacity or self.may_grow(self._usual)):
             self._move_to(self._usual)
         elif frame_size > self._capacity and buffered + _LEAST_ROOM > self._capacity:
             self._grow(frame_size)

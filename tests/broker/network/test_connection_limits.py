@@ -296,6 +296,31 @@ async def test_busy_connections_share_the_budget_of_a_pass(responses: Responses,
     await listeners.close()
 
 
+@pytest.mark.parametrize("size", [3_000, 40_000])
+async def test_a_crowd_gets_its_buffers_in_turns(responses: Responses, size: int) -> None:
+    """Clearing a new buffer for each of thousands of connections would hold the event loop for seconds."""
+
+    def grown() -> int:
+        return sum(each._frames.capacity > 20_000 for each in listeners.connections)
+
+    listeners = Listeners(responses, ConnectionLimits(), now=lambda: (len(responses.begun) + grown()) / 1000)
+    port = await listeners.bind("PLAINTEXT", "127.0.0.1", 0)
+    listeners.listen()
+    accepting = asyncio.create_task(listeners.accept())
+    writers = [(await asyncio.open_connection("127.0.0.1", port))[1] for _ in range(60)]
+    await until(lambda: len(listeners.connections) == 60)
+    for writer in writers:
+        writer.write(framed(b"a" * size) * (42_000 // size))
+    while len(responses.begun) < 60:
+        before = grown()
+        await asyncio.sleep(0)
+        assert grown() - before <= 15
+    for writer in writers:
+        writer.close()
+    accepting.cancel()
+    await listeners.close()
+
+
 async def test_a_frame_beyond_the_limit_closes(connect: Callable, responses: Responses) -> None:
     reader, writer = await connect()
     writer.write(framed(b"a0") + struct.pack(">i", LIMITS.max_frame + 1))

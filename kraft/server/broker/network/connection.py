@@ -342,6 +342,10 @@ class ClientConnection(asyncio.BufferedProtocol):
         if self._next_turn is None:
             self._next_turn = self._loop.call_soon(self._process_scheduled)
 
+    def has_time(self) -> bool:
+        """See `BufferOwner`."""
+        return self.lane.has_time()
+
     def _process_scheduled(self) -> None:
         self._next_turn = None
         if self._flow.life in WITHOUT_SOCKET:
@@ -359,8 +363,8 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._go_on_without_turn()
 
     def _go_on_without_turn(self) -> None:
-        """Only the start of a request needs a turn. Finished responses leave, and a partial frame arrives."""
-        if self._flow.turn is _IDLE and self._frames.has_frame and not self._next_must_wait():
+        """Only a new request needs a turn. Finished responses leave, and an admitted request arrives."""
+        if self._flow.turn is _IDLE and self._frames.needs_turn and not self._next_must_wait():
             self._flow.turn = Turn.YIELDED
             self.lane.run_later(self._take_turn)
         if self._ready:

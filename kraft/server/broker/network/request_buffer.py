@@ -16,6 +16,9 @@ class BufferOwner(Protocol):
     def process_soon(self) -> None:
         """Process the buffer again soon."""
 
+    def has_time(self) -> bool:
+        """Whether the connection could start a request now, without waiting for a turn."""
+
     def abort(self) -> None: ...
 
 
@@ -45,6 +48,11 @@ class RequestBuffer(FrameReader):
             or (self.taken != self._first_capacity and (self._memory.is_short or self.taken > self._usual))
         )
 
+    @property
+    def needs_turn(self) -> bool:
+        """Whether a whole request waits, or a request for which no memory is reserved yet."""
+        return self.has_frame or self.arriving > max(self._capacity, self.taken - self._kept)
+
     def take_memory(self, *, is_held: bool) -> None:
         """Reserve memory for the arriving request, or wait for memory.
 
@@ -64,8 +72,11 @@ class RequestBuffer(FrameReader):
             self.lacks_memory = False
         elif is_held:
             self.lacks_memory = True
-        elif arriving + self._kept <= self.taken or self.may_grow(arriving):
+        elif arriving + self._kept <= self.taken:
             self.lacks_memory = False
+        elif self._reserve(arriving):
+            self.lacks_memory = False
+            self.get_buffer()  # allocates now, so that the time counts as a part of the connection's turn
         else:
             self._memory.wait(self)
             self.lacks_memory = True
@@ -78,6 +89,11 @@ class RequestBuffer(FrameReader):
             self._memory.set(self, size - self._first_capacity)
 
     def may_grow(self, capacity: int) -> bool:
+        """A larger buffer only saves reads. Requests that must wait anyway can stay in the socket."""
+        is_useful = self._owner is not None and self._owner.has_time()
+        return is_useful and self._memory.is_plentiful and self._reserve(capacity)
+
+    def _reserve(self, capacity: int) -> bool:
         size = capacity + self._kept
         if not self._memory.take(self, size - self._first_capacity):
             return False
