@@ -112,7 +112,7 @@ class Life:
     def check_end(self):
         scene, objects = self.scene, self.cluster.store.objects
         scene.until_all_logs_have(start=2, local_start=self.end, end=self.end)
-        assert scene.read(2) == [*range(2, self.end)]
+        assert self.retry(lambda: scene.read(2)) == [*range(2, self.end)]
         self.retry(lambda: not call(scene, CHECK_BACKUPS, Nothing()).problems)
         self.retry(lambda: kept(scene).keys() == {"audit"})
         scene.until_in_sync()

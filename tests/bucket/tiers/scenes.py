@@ -5,6 +5,7 @@ from __future__ import annotations
 from chaos.bucket.cluster import scripted_cluster
 from chaos.bucket.stores import StoreFault, Trouble
 from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.fetch import FetchPartition, FetchRequest
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
@@ -105,11 +106,14 @@ class Scene:
         return [result.base_offset for result in results]
 
     def read(self, start):
-        """The offsets that a consumer gets."""
+        """The offsets that a consumer gets. Raises KafkaError if the consumer would retry."""
         offsets = []
         while start < self.replicas[0].high_watermark:
             wanted = [FetchPartition(TOPIC, 0, -1, start, -1, -1, 1 << 20)]
             (response,) = self.ask(ApiKey.FETCH, FetchRequest(-1, 9000, 1, 1 << 20, 1, 0, -1, wanted, [], ""))
+            if (code := response.results[0].error_code) == ErrorCode.KAFKA_STORAGE_ERROR:
+                raise KafkaError(ErrorCode(code))
+            assert not code, code
             batches = [header for _, header in headers(response.results[0].records.view)]
             offsets += [batch.base_offset for batch in batches if batch.record_count]
             start = batches[-1].next_offset
