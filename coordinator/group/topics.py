@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from hashlib import blake2b
+from itertools import chain
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -17,6 +18,9 @@ from metadata.image import TopicsImage
 SPARE_NAMES: Final = 20_000
 """Names by which one subscription may exceed the number of topics in the cluster."""
 _KEPT_EXPRESSIONS: Final = 256
+_KEPT_HASHES: Final = 16
+_MOST_KEPT_NAMES: Final = 50_000
+"""Limit of the names in the subscriptions of one cached hash."""
 _FEW: Final = 16
 """Number of deleted topic names that is too small to be worth a cleanup."""
 
@@ -63,6 +67,8 @@ class KnownTopics:
         self._arrivals: list[str] = []
         """Topic names in order of creation. A recreated topic's name is appended again."""
         self._resolved: dict[str, _Resolved] = {}
+        self._hashes: dict[tuple[int, frozenset[tuple[str, ...]]], int] = {}
+        """By `version` and subscriptions."""
 
     def changed(self, delta: MetadataDelta) -> None:
         """Apply the created, deleted and grown topics of a delta."""
@@ -87,6 +93,7 @@ class KnownTopics:
 
     def put(self, topic: KnownTopic) -> None:
         """Add or update a topic."""
+        self._hashes.clear()
         if topic.name not in self._by_name:
             self._arrivals.append(topic.name)
         self._by_name[topic.name] = topic
@@ -149,6 +156,18 @@ class KnownTopics:
                 del cache[next(iter(cache))]
             known = cache[regex] = _Resolved(version, arrivals, names)
         return known.names
+
+    def hash_of_subscriptions(self, subscriptions: Iterable[tuple[str, ...]]) -> int:
+        """The `hash_of` all subscribed names. It is cached, since most joins and leaves do not change it."""
+        distinct = frozenset(subscriptions)
+        found = self._hashes.get((self.version, distinct))
+        if found is None:
+            found = self.hash_of(dict.fromkeys(chain(*distinct)))
+            if sum(map(len, distinct)) <= _MOST_KEPT_NAMES:
+                if len(self._hashes) >= _KEPT_HASHES:
+                    del self._hashes[next(iter(self._hashes))]
+                self._hashes[self.version, distinct] = found
+        return found
 
     def hash_of(self, names: Iterable[str]) -> int:
         """A signed 64-bit hash of these topics' current state; 0 if none exists.

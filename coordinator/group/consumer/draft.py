@@ -181,7 +181,7 @@ class Draft:
             if regex in self.group.regex_users and (known is None or known.topics != names):
                 self.write(RegexChange(self.group_id, regex, Resolved(names, self._topics.version, now_ms)))
                 reason = reason or "a subscribed expression matches other topics"
-        metadata_hash = self._topics.hash_of(self.group.subscribed())
+        metadata_hash = self._topics.hash_of_subscriptions(self.group.subscribed_lists())
         if reason or metadata_hash != self.group.metadata_hash:
             self.begin_epoch(metadata_hash, reason or "a subscribed topic was created, deleted or enlarged")
 

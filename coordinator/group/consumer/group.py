@@ -185,8 +185,12 @@ class ConsumerGroup:
 
     def subscribed(self) -> KeysView[str]:
         """The names that any member subscribes to."""
+        return _union(*self.subscribed_lists())
+
+    def subscribed_lists(self) -> tuple[tuple[str, ...], ...]:
+        """The members' distinct lists of names, and the matches of their expressions."""
         matched = (resolved.topics for regex, resolved in self.regexes.items() if regex in self.regex_users)
-        return _union(*self.subscriptions, *matched)
+        return (*self.subscriptions, *matched)
 
     def stale_regexes(self, version: int) -> list[str]:
         """Expressions in use that have not been matched against this version of the topics."""

@@ -155,9 +155,7 @@ class ShareGroups:
         group_id, epoch, out = group.group_id, group.epoch + 1, Effects()
         others = {each.topics for each in group.members.values() if each.member_id != member_id}
         out.records += formats.member_tombstones(group_id, member_id)
-        out.records.append(
-            formats.epoch_record(group_id, epoch, self._topics.hash_of(set[str]().union(*others)))
-        )
+        out.records.append(formats.epoch_record(group_id, epoch, self._topics.hash_of_subscriptions(others)))
         event = MemberEvent.of(group_id, group.members[member_id], reason)
         out.note(event)
         if others:

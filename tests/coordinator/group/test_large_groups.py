@@ -243,3 +243,15 @@ def test_a_commit_of_an_earlier_epoch_does_not_copy_the_assignment(groups: Any) 
     offsets = tuple(NewOffset(topic, 0, 1) for topic in topics)
     commit = CommitOffsets("g", offsets, member_id="a", generation=epoch, tells_missing_group=True)
     assert allocated_by(lambda: groups.shard.consumer.check_commit(commit)) < len(topics)
+
+
+def test_a_leave_does_not_hash_the_subscribed_topics_again(make_groups: Any) -> None:
+    def cost_of_a_leave(topics: int) -> int:
+        host, names = make_groups(), tuple(f"t{number}" for number in range(topics))
+        host.set_topics(**dict.fromkeys(names, 1))
+        for member in "abc":
+            host.come(member, names)
+        leave = ConsumerHeartbeat("g", "c", -1)
+        return allocated_by(lambda: host.shard.consumer_heartbeat(leave, host.clock.now, 0))
+
+    assert cost_of_a_leave(2000) < 2 * cost_of_a_leave(20)
