@@ -122,4 +122,13 @@ class GroupConverted(msgspec.Struct, frozen=True):
     protocol: str
 
 
-GroupEvent = MemberEvent | RebalanceBegan | GroupAssigned | GroupConverted
+class GroupTooLarge(msgspec.Struct, frozen=True):
+    """A member or an assignment was refused: the classic group's record would have at least `size` bytes."""
+
+    group_id: str
+    members: int
+    size: int
+    limit: int
+
+
+GroupEvent = MemberEvent | RebalanceBegan | GroupAssigned | GroupConverted | GroupTooLarge

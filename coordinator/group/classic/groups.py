@@ -35,7 +35,7 @@ from coordinator.group.commands import (
     SyncReply,
 )
 from coordinator.group.config import GroupConfig
-from coordinator.group.events import Departure, Expiry, JoinReason, MemberEvent
+from coordinator.group.events import Departure, Expiry, GroupTooLarge, JoinReason, MemberEvent
 from coordinator.group.formats import encode_group, encode_group_key
 from coordinator.group.outcome import Effects
 from kafkawire.errors import ErrorCode, KafkaError
@@ -142,12 +142,12 @@ class ClassicGroups:
             group = ClassicGroup(command.group_id, since_ms=now_ms)
         if isinstance(group.state, Removed):
             raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
-        too_large = group.least_size_with(command) > self.room()
+        out = Effects()
+        too_large = self._report_if_too_large(group, group.least_size_with(command), out)
         if too_large or group.is_full(command, self.config.max_size):
-            return self._reject_as_full(group, command.member_id, now, now_ms)
+            return self._reject_as_full(group, command.member_id, out, now, now_ms)
         if not group.supports(command.protocol_type, command.protocols):
             raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
-        out = Effects()
         if command.member_id == UNKNOWN_MEMBER:
             reply = self._join_new(group, command, out, now, now_ms)
         else:
@@ -166,19 +166,24 @@ class ClassicGroups:
             raise KafkaError(ErrorCode.INVALID_REQUEST)
 
     def _reject_as_full(
-        self, group: ClassicGroup, member_id: str, now: float, now_ms: int
+        self, group: ClassicGroup, member_id: str, out: Effects, now: float, now_ms: int
     ) -> ShardDecision[JoinReply]:
         """Reject a member of a full group, so that the rebalance does not wait for it."""
-        if member_id not in group.members and member_id not in group.pending:
-            raise KafkaError(ErrorCode.GROUP_MAX_SIZE_REACHED)
-        out = Effects()
-        self.rebalancing.evict(group, group.departure(member_id, Departure.FULL), out, now, now_ms)
+        if member_id in group.members or member_id in group.pending:
+            self.rebalancing.evict(group, group.departure(member_id, Departure.FULL), out, now, now_ms)
         return out.decision(JoinReply(ErrorCode.GROUP_MAX_SIZE_REACHED, UNKNOWN_MEMBER))
 
-    def _fits(self, group: ClassicGroup) -> bool:
-        """Whether the group's record fits into a batch."""
+    def _report_if_too_large(self, group: ClassicGroup, size: int, out: Effects) -> bool:
+        """Whether a record of `size` bytes exceeds a batch."""
+        limit = self.room()
+        if size > limit:
+            out.note(GroupTooLarge(group.group_id, len(group.members), size, limit))
+        return size > limit
+
+    @staticmethod
+    def _record_size(group: ClassicGroup) -> int:
         record = LogRecord(encode_group_key(group.group_id), encode_group(group.value()))
-        return size_of((record,)) <= self.room()
+        return size_of((record,))
 
     def _join_new(
         self, group: ClassicGroup, command: JoinGroup, out: Effects, now: float, now_ms: int
@@ -283,7 +288,7 @@ class ClassicGroups:
         arrival = MemberEvent.of(group.group_id, member, JoinReason.STATIC, command.reason)
         out.note(arrival)
         same = isinstance(group.state, Stable) and group.elected_protocol() == group.protocol
-        if same and self._fits(group):
+        if same and self._record_size(group) <= self.room():
             self.rebalancing.write(group, out)
             leads = group.leader == member_id
             if command.skips_assignment:
@@ -338,8 +343,8 @@ class ClassicGroups:
     def _assign(self, group: ClassicGroup, command: SyncGroup, out: Effects, now: float, now_ms: int) -> None:
         for each in group.members.values():
             group.assign(each, bytes(command.assignments.get(each.member_id, b"")))
-        if not self._fits(group):
-            self.rebalancing.withhold_assignments(group, ErrorCode.UNKNOWN_SERVER_ERROR, out, now)
+        if self._report_if_too_large(group, self._record_size(group), out):
+            self.rebalancing.withhold_assignments(group, ErrorCode.GROUP_MAX_SIZE_REACHED, out, now)
             self.rebalancing.prepare(group, "the assignment is too large to be stored", out, now, now_ms)
             return
         self.rebalancing.distribute_assignments(group, out, now, now_ms)

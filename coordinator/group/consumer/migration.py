@@ -110,6 +110,8 @@ class Migration:
         if not self.consumer.is_empty(command.group_id):
             return self._join_members(command, now, now_ms)
         decision = self._classic.join(command, now, now_ms)
+        if isinstance(decision.reply, JoinReply) and decision.reply.error is ErrorCode.GROUP_MAX_SIZE_REACHED:
+            return decision
         out = Effects()
         self.consumer.delete(command.group_id, out)
         return replace(decision, records=(*out.records, *decision.records))

@@ -111,7 +111,7 @@ async def test_an_assignment_is_refused_that_the_topic_has_no_room_for(scene: Sc
     """The group must not continue in a generation that its log does not have."""
     joined = await scene.join()
     synced = await scene.sync(joined.member_id, joined.generation, b"x" * 1000)
-    assert synced.error is ErrorCode.UNKNOWN_SERVER_ERROR
+    assert synced.error is ErrorCode.GROUP_MAX_SIZE_REACHED
     assert await scene.state() == "PreparingRebalance"
     again = await scene.join(joined.member_id)
     assert again.generation == joined.generation + 1
@@ -130,13 +130,11 @@ async def test_an_assignment_that_just_fits_is_written(scene: Scene) -> None:
         assert (synced.error is ErrorCode.NONE) is (scene.replica.partition.log.end_offset > before)
         await scene.leave(joined.member_id)
     assert errors == sorted(errors, key=lambda error: error is not ErrorCode.NONE)
-    assert set(errors) == {ErrorCode.NONE, ErrorCode.UNKNOWN_SERVER_ERROR}
+    assert set(errors) == {ErrorCode.NONE, ErrorCode.GROUP_MAX_SIZE_REACHED}
 
 
 async def test_the_size_limit_of_members_follows_the_topic_config(scene: Scene) -> None:
-    with pytest.raises(KafkaError) as refused:
-        await scene.join(metadata=b"x" * 2000)
-    assert refused.value.code is ErrorCode.GROUP_MAX_SIZE_REACHED
+    assert (await scene.join(metadata=b"x" * 2000)).error is ErrorCode.GROUP_MAX_SIZE_REACHED
     scene.replica.partition.log.config = LogConfig(max_message_bytes=10_000)
     assert (await scene.join(metadata=b"x" * 2000)).error is ErrorCode.NONE
 

@@ -10,6 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from coordinator.group.commands import JoinGroup, Protocol
+from coordinator.group.events import GroupTooLarge
 from kafkawire.errors import ErrorCode
 from tests.counted_calls import calls_of
 
@@ -110,7 +111,7 @@ def test_a_full_group_takes_nobody_else(make_groups: Any) -> None:
     first, _ = groups.settle()
     groups.enter()
     groups.join(first)
-    assert groups.join().reply is ErrorCode.GROUP_MAX_SIZE_REACHED
+    assert groups.join().reply.error is ErrorCode.GROUP_MAX_SIZE_REACHED
     assert len(groups.describe().members) == 2
 
 
@@ -169,7 +170,8 @@ def test_a_rebalance_does_not_wait_for_a_member_with_oversized_metadata(make_gro
 def test_members_with_oversized_metadata_are_refused(make_groups: Any) -> None:
     groups = make_groups(room=1000)
     member_id, generation = groups.settle(protocols={"range": b"x" * 600})
-    assert groups.join(protocols={"range": b"x" * 600}).reply is ErrorCode.GROUP_MAX_SIZE_REACHED
+    assert groups.join(protocols={"range": b"x" * 600}).reply.error is ErrorCode.GROUP_MAX_SIZE_REACHED
+    assert isinstance(groups.events[-1], GroupTooLarge)
     assert groups.heartbeat(member_id, generation) is ErrorCode.NONE
 
 
@@ -369,7 +371,9 @@ def test_an_assignment_that_fits_into_no_record_is_refused(make_groups: Any) -> 
     groups = make_groups(room=1000)
     member_id, joining = groups.enter()
     waiting = groups.sync(member_id, joining.reply.generation, assignments={member_id: b"x" * 1000})
-    assert waiting.reply.error is ErrorCode.UNKNOWN_SERVER_ERROR
+    assert waiting.reply.error is ErrorCode.GROUP_MAX_SIZE_REACHED
+    (warning,) = (each for each in groups.events if isinstance(each, GroupTooLarge))
+    assert warning.size > warning.limit == 1000
     assert groups.describe().state == "PreparingRebalance"
     assert groups.join(member_id).reply.generation == 2
 

@@ -153,7 +153,7 @@ def test_a_static_member_returns_to_a_full_classic_group(make_groups: Any) -> No
     host = make_groups(max_size=1)
     first = host.join(instance_id="one").reply
     host.sync(first.member_id, first.generation)
-    assert host.join(instance_id="two").reply is ErrorCode.GROUP_MAX_SIZE_REACHED
+    assert host.join(instance_id="two").reply.error is ErrorCode.GROUP_MAX_SIZE_REACHED
     assert host.join(instance_id="one").reply.generation == first.generation
 
 

@@ -13,6 +13,7 @@ from coordinator.group.events import (
     GroupAssigned,
     GroupConverted,
     GroupEvent,
+    GroupTooLarge,
     JoinReason,
     MemberEvent,
     RebalanceBegan,
@@ -28,6 +29,9 @@ LINES_OF_ALL_GROUPS: Final = 500
 LONGEST_TEXT: Final = 300
 """Characters that are kept of a text. Clients choose ids and reasons."""
 
+_TOO_LARGE_REMEDY: Final = (
+    "raise max.message.bytes of the topic __consumer_offsets, use group.protocol=consumer, or split the group"
+)
 _ANY_GROUP: Final = "*"
 
 
@@ -83,6 +87,10 @@ class GroupLog:
                 log.info("group.assigned", protocol=protocol, epoch=epoch, members=members, assignor=name)
             case GroupConverted(_, protocol):
                 log.info("group.converted", protocol=protocol)
+            case GroupTooLarge(_, members, size, limit):
+                log.warning(
+                    "group.too_large", members=members, bytes=size, limit=limit, remedy=_TOO_LARGE_REMEDY
+                )
             case _:
                 assert_never(event)
 
