@@ -50,6 +50,7 @@ SHAPE = ClusterShape(
 SETTINGS = {
     BACKUP_INTERVAL: "1000",
     "log.retention.check.interval.ms": "1000",
+    "coordinator.checkpoint.interval.records": "10",
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
     "share.coordinator.state.topic.num.partitions": "1",

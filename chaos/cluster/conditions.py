@@ -163,6 +163,7 @@ class ClusterShape:
     def settings(self) -> dict[str, str]:
         """The nodes' configuration."""
         settings = {
+            "coordinator.checkpoint.interval.records": "10",
             "offsets.topic.num.partitions": "2",
             "transaction.state.log.num.partitions": "2",
             "group.initial.rebalance.delay.ms": "0",

@@ -186,7 +186,7 @@ def _add_any_caught_up_replica(
 def _begin_with_nothing(self: CoordinatorRuntime[Any], index: int, partition: LocalReplica) -> None:
     loading = _Loading(partition, partition.leader_epoch)
     self._states[index] = loading
-    self._activate(loading, self._make_shard(index, loading.epoch))
+    self._activate(loading, self._new_replay(loading))
 
 
 def _use_local_min_isr(self: BrokerConfiguration, image: MetadataImage, topic: str) -> ReplicationSettings:

@@ -47,6 +47,7 @@ FAULTS: Mapping[str, tuple[float, float, float]] = {
 }
 """Like `chaos.cluster.conditions.FAULTS`. The last six kinds are clients' requests."""
 SETTINGS = {
+    "coordinator.checkpoint.interval.records": "10",
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
     "log.cleaner.enable": "true",

@@ -45,7 +45,7 @@ class ShareStateConfig(msgspec.Struct, frozen=True):
     updates_per_snapshot: int = 500
     prune_interval_ms: int = 300_000
     cold_snapshot_interval_ms: int = 300_000
-    prune_records: int = 20_000
+    prune_records: int = 5_000
     """Records after which pruning begins early, so that a new coordinator loads fast (not in Kafka)."""
 
 

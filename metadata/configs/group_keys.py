@@ -89,6 +89,13 @@ GROUPS: Final = (
         _POSITIVE,
     ),
     broker_setting(
+        "coordinator.checkpoint.interval.records",
+        _INT,
+        1000,
+        "Minimum records between the checkpoints that speed up a coordinator's failover. 0 writes none.",
+        _NATURAL,
+    ),
+    broker_setting(
         "offsets.retention.minutes",
         _INT,
         10_080,

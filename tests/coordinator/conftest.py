@@ -8,7 +8,9 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
+from coordinator.checkpoints import LiveRecords
 from coordinator.decision import LogRecord, PendingReply, ShardDecision, TransactionMarker
 from coordinator.group.commands import (
     CommitOffsets,
@@ -181,10 +183,20 @@ class GroupHost:
     def timing(self, group_id: str) -> Timing:
         return self.timings.get(group_id) or self.config.consumer.timing(group_id)
 
-    def replayed(self) -> GroupShard:
+    def live_entries(self) -> list[LogRecord | TransactionMarker]:
+        """The part of the log that a checkpoint lists."""
+        live = LiveRecords()
+        for offset, entry in enumerate(self.log):
+            if isinstance(entry, LogRecord):
+                live.add(replace(entry, offset=offset))
+            else:
+                live.add_marker(entry, offset)
+        return [self.log[offset] for offset in live.offsets()]
+
+    def replayed(self, *, from_checkpoint: bool = False) -> GroupShard:
         """A shard built only from the log."""
         shard = self.empty_shard()
-        for entry in self.log:
+        for entry in self.live_entries() if from_checkpoint else self.log:
             if isinstance(entry, LogRecord):
                 shard.replay(entry)
             else:

@@ -22,6 +22,7 @@ from coordinator.transaction.commands import (
 )
 from coordinator.transaction.shard import TransactionShard
 from kafkawire.records import ControlType
+from kraft.server.broker.coordination.checkpointing import CheckpointPolicy
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeContext
 from logstore.config import LogConfig
 
@@ -48,13 +49,21 @@ class Loaded:
 class Coordinator:
     """A runtime on one compacted, single-replica partition."""
 
-    def __init__(self, replica: Any, clock: Any, make_shard: Callable[[int, int], Any]) -> None:
+    def __init__(
+        self,
+        replica: Any,
+        clock: Any,
+        make_shard: Callable[[int, int], Any],
+        checkpoints: CheckpointPolicy | None = None,
+    ) -> None:
         self.replica = replica
         self.clock = clock
         self.leads = True
         self.loaded = Loaded()
         self.failures: list[BaseException] = []
-        context = RuntimeContext(clock, self._led, self.failures.append, commit_timeout=TIMEOUT)
+        context = RuntimeContext(
+            clock, self._led, self.failures.append, commit_timeout=TIMEOUT, checkpoints=checkpoints
+        )
         self.runtime: CoordinatorRuntime[Any] = CoordinatorRuntime("test", make_shard, context, self.loaded)
 
     def _led(self) -> list[Any]:

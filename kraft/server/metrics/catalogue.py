@@ -534,6 +534,44 @@ class IcebergMetrics:
     )
 
 
+class CoordinatorMetrics:
+    """Coordinators.
+
+    Scope `node`, on brokers. Load times are in milliseconds. They cover each partition's latest load on this
+    broker, and unlike Kafka's they do not expire. Clients of a partition wait while it is loading.
+    """
+
+    GROUP_LOAD_MAX = mbean(
+        "server.group-coordinator-metrics.partition-load-time-max", "Longest load of `__consumer_offsets`."
+    )
+    GROUP_LOAD_AVG = mbean(
+        "server.group-coordinator-metrics.partition-load-time-avg", "Average load of `__consumer_offsets`."
+    )
+    TRANSACTION_LOAD_MAX = mbean(
+        "server.transaction-coordinator-metrics.partition-load-time-max",
+        "Longest load of `__transaction_state`.",
+    )
+    TRANSACTION_LOAD_AVG = mbean(
+        "server.transaction-coordinator-metrics.partition-load-time-avg",
+        "Average load of `__transaction_state`.",
+    )
+    SHARE_LOAD_MAX = mbean(
+        "server.share-coordinator-metrics.partition-load-time-max", "Longest load of `__share_group_state`."
+    )
+    SHARE_LOAD_AVG = mbean(
+        "server.share-coordinator-metrics.partition-load-time-avg", "Average load of `__share_group_state`."
+    )
+    REGISTRY_LOAD = plain(
+        "kraft_registry_partition_load_time_max", "Latest load of `__kraft_schemas`, on its leader."
+    )
+    PARTITIONS = plain(
+        "kraft_coordinator_partitions",
+        "Led partitions that are `loading`, `active` or `failed`.",
+        "internal_topic",
+        "state",
+    )
+
+
 class RegistryMetrics:
     """Schema registry.
 
@@ -559,6 +597,7 @@ SECTIONS: Final = (
     ReplicaMetrics,
     LeaderMetrics,
     ClusterMetrics,
+    CoordinatorMetrics,
     GroupMetrics,
     QueueMetrics,
     MirrorMetrics,

@@ -22,6 +22,7 @@ from kraft.server.metrics.collectors.bucket import collect_bucket, collect_remot
 from kraft.server.metrics.collectors.certificates import collect_certificates
 from kraft.server.metrics.collectors.clients import collect_clients
 from kraft.server.metrics.collectors.controller import ControllerCollector, collect_cluster
+from kraft.server.metrics.collectors.coordinators import collect_coordinators
 from kraft.server.metrics.collectors.groups import collect_groups
 from kraft.server.metrics.collectors.iceberg import collect_iceberg
 from kraft.server.metrics.collectors.logins import collect_logins
@@ -79,6 +80,7 @@ class Exporter:
             node.collectors += [
                 BrokerCollector(broker),
                 partial(collect_bucket, broker),
+                partial(collect_coordinators, broker),
                 partial(collect_quotas, broker),
                 partial(collect_replica_totals, broker.replicas),
                 RequestCollector(broker.dispatcher, broker.context.clock.monotonic),

@@ -297,7 +297,11 @@ class ConsumerGroupModel(RuleBasedStateMachine):
 
     @invariant()
     def another_coordinator_would_know_the_same(self) -> None:
-        group, copy = self.group(), self.host.replayed().consumer.groups.get("g")
+        for from_checkpoint in (False, True):
+            self.check_copy(self.host.replayed(from_checkpoint=from_checkpoint).consumer.groups.get("g"))
+
+    def check_copy(self, copy: Any) -> None:
+        group = self.group()
         if group is None:
             assert copy is None
             return

@@ -224,7 +224,10 @@ class GroupModel(RuleBasedStateMachine):
 
     @invariant()
     def another_coordinator_would_know_the_same(self) -> None:
-        other = self.host.replayed()
+        for from_checkpoint in (False, True):
+            self.check_copy(self.host.replayed(from_checkpoint=from_checkpoint))
+
+    def check_copy(self, other: Any) -> None:
         assert dict(other.offsets.of("g")) == dict(self.host.shard.offsets.of("g"))
         group, copy = self.group(), other.classic.groups.get("g")
         if group is not None and isinstance(group.state, Stable):

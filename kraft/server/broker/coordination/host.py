@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
+from coordinator.checkpoints import LiveRecords
 from coordinator.decision import (
     NO_PRODUCER_ID,
     DeferredReply,
@@ -23,7 +24,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, NewRecord, build_batch, build_control_batch
 from kraft.process.clock import Clock
 from kraft.process.events import Events
-from logstore.disk.storage import StorageError
+from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import LogAppendInfo, Origin
 from replication.partition import LocalReplica
 
@@ -120,6 +121,7 @@ class ShardHost(Generic[S]):
     def __init__(
         self,
         shard: S,
+        live: LiveRecords,
         partition: LocalReplica,
         clock: Clock,
         commit_timeout: float,
@@ -127,6 +129,7 @@ class ShardHost(Generic[S]):
         on_events: Callable[[tuple[Any, ...]], None],
     ) -> None:
         self.shard = shard
+        self.live = live
         self.partition = partition
         self.epoch = partition.leader_epoch
         self.paused_until = 0.0
@@ -145,6 +148,15 @@ class ShardHost(Generic[S]):
         self._replies.open = False
         self._pending_replies: dict[PendingReply, asyncio.Future[Any]] = {}
         self._unloaded: KafkaError | None = None
+
+    @property
+    def end_offset(self) -> int:
+        """The offset after the last record that the shard has replayed, which may not be appended yet."""
+        return self._end
+
+    @property
+    def is_loaded(self) -> bool:
+        return self._unloaded is None
 
     # -- commands ---------------------------------------------------------------------------------
 
@@ -235,11 +247,33 @@ class ShardHost(Generic[S]):
             self.fail(failure)
             resolve(future, KafkaError(ErrorCode.NOT_COORDINATOR))
             return future
+        self.live.add_marker(marker, self._end)
         self._end += 1
         self.shard.replay_marker(marker)
         # The marker must wait for its own commit, not for the commit of the previous batch.
         self._await_alone(future, None)
         return future
+
+    def append_checkpoint(self, record: LogRecord) -> bool:
+        """Append a checkpoint in a batch of its own, after all that the shard has decided.
+
+        Returns False if the log cannot take it now. The shard never sees the record, so it stays intact.
+        """
+        self.flush()
+        if self.partition.log.end_offset != self._end or self.partition.leader_epoch != self.epoch:
+            return False
+        now_ms = self._clock.wall_ms()
+        try:
+            self._check()
+            if not self._append(build_batch([(now_ms, record.key, record.value)]), now_ms):
+                return False
+        except (KafkaError, StorageFullError):
+            return False
+        except StorageError as failure:
+            self.fail(failure)
+            return False
+        self._end += 1
+        return True
 
     def tick(self, committed: Callable[[Any], None], until: float, is_date_held: Callable[[], bool]) -> None:
         """Run the shard's timers until about `until` (monotonic seconds); the rest stays due.
@@ -316,6 +350,7 @@ class ShardHost(Generic[S]):
                 # Once in the log, the record would keep every broker from loading this partition.
                 self.fail(unreadable)
                 raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, unreadable.message) from unreadable
+            self.live.add(record)
 
     _producer: TransactionOwner | None = None
 

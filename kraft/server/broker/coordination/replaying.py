@@ -3,20 +3,29 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from collections.abc import Callable, Collection, Iterator
+from typing import Any, Final, Generic, TypeVar
 
-from coordinator.decision import NO_PRODUCER_ID, LogRecord, Shard, TransactionMarker
-from kafkawire.records import parse_control_record, records
+from coordinator.checkpoints import CHECKPOINT_KEY, Checkpoint, LiveRecords, decode_checkpoint
+from coordinator.decision import LogRecord, Shard, TransactionMarker
+from kafkawire.batches.reader import parse_records, records_section
+from kafkawire.codec.varints import read_varint
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import BatchHeader, DecodedRecord, parse_control_record, records
 from kafkawire.steps import Done, advance
 from kraft.server.stepping.budgets import REPLAYED_BYTES_PER_STEP
 from kraft.server.stepping.runner import StepPolicy
 from logstore.steps import LogStep, LogSteps
-from replication.committed_reader import Batch, CommittedReader
+from replication.committed_reader import Batch, Batches, CommittedReader
 from replication.partition import LocalReplica
+
+S = TypeVar("S", bound=Shard)
 
 REPLAYED_AT_ONCE: Final = 500
 """Records of one batch that are replayed in one step."""
+_FIRST_SEARCH_WIDTH: Final = 16
+_LISTED_READ_BYTES: Final = 8192
+"""Small, because the records that a checkpoint lists may be far apart."""
 
 
 class OneStepInEachPass(StepPolicy):
@@ -37,52 +46,150 @@ class OneStepInEachPass(StepPolicy):
         """Do nothing: `next_step` has paused already."""
 
 
-def replay_log(partition: LocalReplica, shard: Shard) -> LogSteps[None]:
-    """Replay the whole log, and yield between chunks. Raises KafkaError, StorageError.
+class Replay(Generic[S]):
+    """A shard that is being loaded, and the live records among those that it has replayed."""
 
-    A deposed leader's records were truncated before this election. Records above the high watermark count
-    too: either they commit, or the shard is dropped.
-    """
-    log = partition.log
-    reader = CommittedReader(partition)
-    offset = log.start_offset
-    while offset < log.end_offset:
-        found = yield from reader.read(offset, REPLAYED_BYTES_PER_STEP, up_to=log.end_offset)
-        if not found.batches:
-            return
-        yield from _replay_batches(found.batches, offset, shard)
-        offset = found.next_offset
-        yield None
+    def __init__(self, partition: LocalReplica, make_shard: Callable[[], S]) -> None:
+        self.shard = make_shard()
+        self.live = LiveRecords()
+        self._make_shard = make_shard
+        self._log = partition.log
+        self._reader = CommittedReader(partition)
 
+    def steps(self) -> LogSteps[None]:
+        """Replay what the latest checkpoint lists, and all later records. Raises KafkaError, StorageError.
 
-def _replay_batches(batches: Sequence[Batch], start: int, shard: Shard) -> Iterator[None]:
-    for header, data, _ in batches:
-        if header.is_control:
-            if not header.record_count:
-                continue
-            control = parse_control_record(next(records(data, 0)))
-            shard.replay_marker(
-                TransactionMarker(
-                    control.kind, header.producer_id, header.producer_epoch, control.coordinator_epoch
-                )
-            )
-            continue
-        transactional = header.is_transactional
-        producer_id = header.producer_id if transactional else NO_PRODUCER_ID
-        producer_epoch = header.producer_epoch if transactional else -1
-        for number, record in enumerate(records(data, 0), 1):
+        If a listed record is missing, the whole log is replayed into a new shard. Either compaction has
+        passed the checkpoint and the log is short, or the record was lost and an older value takes its place.
+
+        A deposed leader's records were truncated before this election. Records above the high watermark count
+        too: either they commit, or the shard is dropped.
+        """
+        start = 0
+        if (checkpoint := (yield from self._find_checkpoint())) is not None:
+            if (yield from self._replay_listed(iter(checkpoint.offsets))):
+                start, self.live.checkpointed = checkpoint.end, self.live.written
+            else:
+                self.shard, self.live = self._make_shard(), LiveRecords()
+        yield from self._replay_from(max(start, self._log.start_offset))
+
+    def _read(self, offset: int, max_bytes: int) -> LogSteps[Batches]:
+        return self._reader.read(offset, max_bytes, up_to=self._log.end_offset)
+
+    def _find_checkpoint(self) -> LogSteps[Checkpoint | None]:
+        """Search backwards, in ranges of offsets that grow until a range fills one read."""
+        end, width = self._log.end_offset, _FIRST_SEARCH_WIDTH
+        while end > self._log.start_offset:
+            start = offset = max(end - width, self._log.start_offset)
+            latest, size = None, 0
+            while offset < end:
+                batches, offset = yield from self._reader.read(offset, REPLAYED_BYTES_PER_STEP, up_to=end)
+                if not batches:
+                    break
+                start = min(start, batches[0].header.base_offset)
+                for batch in batches:
+                    size += len(batch.data)
+                    latest = _checkpoint_in(batch) or latest
+                yield None
+            if latest is not None:
+                return latest
+            end = start
+            if size < REPLAYED_BYTES_PER_STEP:
+                width *= 2
+        return None
+
+    def _replay_listed(self, offsets: Iterator[int]) -> LogSteps[bool]:
+        """Returns whether the log has a record at each of the ascending offsets."""
+        wanted = next(offsets, None)
+        while wanted is not None:
+            if not self._log.start_offset <= wanted < self._log.end_offset:
+                return False
+            found = yield from self._read(wanted, _LISTED_READ_BYTES)
+            if not found.batches:
+                return False
+            for batch in found.batches:
+                listed: set[int] = set()
+                while wanted is not None and wanted < batch.header.next_offset:
+                    listed.add(wanted)
+                    wanted = next(offsets, None)
+                if listed and (yield from self._replay_batch(batch, listed)) != len(listed):
+                    return False
+            yield None
+        return True
+
+    def _replay_from(self, offset: int) -> LogSteps[None]:
+        while offset < self._log.end_offset:
+            found = yield from self._read(offset, REPLAYED_BYTES_PER_STEP)
+            if not found.batches:
+                return
+            for batch in found.batches:
+                yield from self._replay_batch(batch, range(offset, batch.header.next_offset))
+            offset = found.next_offset
+            yield None
+
+    def _replay_batch(self, batch: Batch, offsets: Collection[int]) -> LogSteps[int]:
+        """Replay the batch's records at `offsets`, and return their number.
+
+        A record brings along its direct predecessor in the batch if both have the same key. An offset commit
+        with its own expiry is such a pair, and only the first record has the topic's id.
+        """
+        count = 0
+        skipped: DecodedRecord | None = None
+        for number, record in enumerate(_records_including(batch, offsets), 1):
             if number % REPLAYED_AT_ONCE == 0:
-                yield
-            if record.offset < start or record.key is None:
-                continue
-            shard.replay(
-                LogRecord(
-                    record.key,
-                    record.value,
-                    record.timestamp,
-                    record.offset,
-                    producer_id,
-                    producer_epoch,
-                    transactional,
-                )
+                yield None
+            if record.offset not in offsets:
+                skipped = record
+            elif record.key is not None and record.key != CHECKPOINT_KEY:
+                if skipped is not None and (skipped.offset + 1, skipped.key) == (record.offset, record.key):
+                    self._replay_record(batch.header, skipped)
+                self._replay_record(batch.header, record)
+                count += 1
+        return count
+
+    def _replay_record(self, header: BatchHeader, stored: DecodedRecord) -> None:
+        offset, timestamp, key, value, _ = stored
+        assert key is not None
+        if header.is_control:
+            control = parse_control_record(stored)
+            marker = TransactionMarker(
+                control.kind, header.producer_id, header.producer_epoch, control.coordinator_epoch
             )
+            self.shard.replay_marker(marker)
+            self.live.add_marker(marker, offset)
+            return
+        if header.is_transactional:
+            record = LogRecord(
+                key, value, timestamp, offset, header.producer_id, header.producer_epoch, transactional=True
+            )
+        else:
+            record = LogRecord(key, value, timestamp, offset)
+        self.shard.replay(record)
+        self.live.add(record)
+
+
+def _checkpoint_in(batch: Batch) -> Checkpoint | None:
+    """A checkpoint is alone in its batch, and covers only earlier offsets."""
+    if batch.header.record_count != 1 or CHECKPOINT_KEY not in bytes(batch.data):
+        return None
+    record = next(records(batch.data, header=batch.header))
+    checkpoint = decode_checkpoint(record.value or b"") if record.key == CHECKPOINT_KEY else None
+    return checkpoint if checkpoint is not None and checkpoint.end <= record.offset else None
+
+
+def _records_including(batch: Batch, offsets: Collection[int]) -> Iterator[DecodedRecord]:
+    """At least the records at `offsets` and their predecessors. Others are skipped by their lengths."""
+    header = batch.header
+    has_gaps = header.record_count != header.next_offset - header.base_offset
+    if has_gaps or len(offsets) >= header.record_count:
+        return records(batch.data, header=header)
+    payload, start, selected = records_section(header, batch.data), 0, []
+    try:
+        for offset in range(header.base_offset, max(offsets) + 1):
+            length, body = read_varint(payload, start)
+            if offset in offsets or offset + 1 in offsets:
+                selected.append(payload[start : body + length])
+            start = body + length
+    except IndexError:
+        raise KafkaError(ErrorCode.INVALID_RECORD, "a record is incomplete") from None
+    return parse_records(b"".join(selected), header._replace(record_count=len(selected)))

@@ -3,7 +3,7 @@
 A shard is a pure state machine (see `coordinator.decision`), and this module is its shell:
 
 1. On becoming leader, the broker replays the log into a new shard and calls `loaded`. Meanwhile clients get
-   COORDINATOR_LOAD_IN_PROGRESS.
+   COORDINATOR_LOAD_IN_PROGRESS. Checkpoints in the log let the replay skip outdated records.
 2. `submit(index, decide)` runs `decide(shard, now, now_ms)` and replays its records at once. All decisions of
    one pass of the event loop are appended as one batch.
 3. A reply is sent when the high watermark passes its batch, or later (see `PendingReply`). Read-only replies
@@ -40,8 +40,9 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.steps import take_while
 from kraft.process.clock import Clock
 from kraft.process.events import Events
+from kraft.server.broker.coordination.checkpointing import CheckpointPolicy, write_checkpoint
 from kraft.server.broker.coordination.host import ShardHost, as_coordinator, resolve, room_in
-from kraft.server.broker.coordination.replaying import OneStepInEachPass, replay_log
+from kraft.server.broker.coordination.replaying import OneStepInEachPass, Replay
 from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import Pace
@@ -104,6 +105,8 @@ class RuntimeContext(msgspec.Struct, frozen=True):
     """Whether the wall clock may be far ahead, so that nothing may expire."""
     awaits_logs: Callable[[], bool] = lambda: False
     """Whether this broker leads a partition of the topic whose log is being restored."""
+    checkpoints: CheckpointPolicy | None = None
+    """Only for a topic in which each record replaces the earlier records of its key."""
 
 
 class ShardObserver(Protocol[S_contra]):
@@ -159,12 +162,17 @@ class CoordinatorRuntime(Generic[S]):
         on_events: Callable[[tuple[Any, ...]], None] = lambda _events: None,
     ) -> None:
         self.topic = topic
+        self.load_seconds: dict[int, float] = {}
+        """The duration of each partition's latest load on this broker."""
         self._make_shard = make_shard
         self._context = context
         self._on_events = on_events
         self._observer: ShardObserver[S] = observer or NoObserver()
         self._states: dict[int, _Loading | ShardHost[S]] = {}
         self._to_load: list[_Loading] = []
+        self._checkpointing: set[ShardHost[S]] = set()
+        self._to_checkpoint: list[ShardHost[S]] = []
+        """The hosts in `_checkpointing` whose task has yet to start."""
         self._wake = asyncio.Event()
         self._step = asyncio.Lock()
         self._wakes_at = FOREVER
@@ -269,6 +277,12 @@ class CoordinatorRuntime(Generic[S]):
         """The partitions that this broker coordinates or is loading."""
         return sorted(self._states)
 
+    def partition_counts(self) -> dict[str, int]:
+        """The number of partitions in each of Kafka's states of a coordinator."""
+        loads = [state for state in self._states.values() if isinstance(state, _Loading)]
+        failed = sum(each.failed for each in loads)
+        return {"loading": len(loads) - failed, "active": len(self._states) - len(loads), "failed": failed}
+
     def shard(self, index: int) -> S | None:
         """A loaded shard, for reading only. Its latest changes may not be committed yet."""
         host = self._host(index)
@@ -312,7 +326,7 @@ class CoordinatorRuntime(Generic[S]):
         loading = _Loading(partition, partition.leader_epoch, delay=delay)
         self._states[index] = loading
         if partition.log.start_offset == partition.log.end_offset:
-            self._activate(loading, self._make_shard(index, loading.epoch))
+            self._activate(loading, self._new_replay(loading))
         else:
             self._to_load.append(loading)
             self._wake.set()
@@ -323,10 +337,13 @@ class CoordinatorRuntime(Generic[S]):
             state.unload()
             self._observer.unloaded(index)
 
-    def _activate(self, loading: _Loading, shard: S) -> None:
-        index = loading.partition.index
+    def _new_replay(self, loading: _Loading) -> Replay[S]:
+        return Replay(loading.partition, partial(self._make_shard, loading.partition.index, loading.epoch))
+
+    def _activate(self, loading: _Loading, replay: Replay[S]) -> None:
+        index, shard = loading.partition.index, replay.shard
         clock, timeout = self._context.clock, self._context.commit_timeout
-        host = ShardHost(shard, loading.partition, clock, timeout, self._failed, self._on_events)
+        host = ShardHost(shard, replay.live, loading.partition, clock, timeout, self._failed, self._on_events)
         self._states[index] = host
         shard.loaded(self._context.clock.monotonic(), self._context.clock.wall_ms())
         self._observer.loaded(index, shard)
@@ -346,13 +363,15 @@ class CoordinatorRuntime(Generic[S]):
     # -- the tasks --------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Load and tick shards until cancelled. Unexpected exceptions of a shard propagate."""
+        """Load, tick and checkpoint shards until cancelled. Unexpected exceptions of a shard propagate."""
         async with asyncio.TaskGroup() as group:
             while True:
                 self._wake.clear()
                 waiting, self._to_load = self._to_load, []
                 for loading in waiting:
                     group.create_task(self._load(loading))
+                while self._to_checkpoint:
+                    group.create_task(self._checkpoint(self._to_checkpoint.pop()))
                 self._wakes_at = FOREVER  # any deadline set meanwhile must wake `_pause`
                 self._wakes_at = await self._tick()
                 await self._pause()
@@ -371,6 +390,21 @@ class CoordinatorRuntime(Generic[S]):
         if host.shard.next_deadline() < self._wakes_at:
             self._wakes_at = -FOREVER  # one wake-up is enough until `run` continues
             self._wake.set()
+        self._schedule_checkpoint(host)
+
+    def _schedule_checkpoint(self, host: ShardHost[S]) -> None:
+        policy = self._context.checkpoints
+        if policy is None or not host.live.needs_checkpoint(policy.interval):
+            return
+        if host not in self._checkpointing and policy.is_enabled():
+            self._checkpointing.add(host)
+            self._to_checkpoint.append(host)
+            self._wake.set()
+
+    async def _checkpoint(self, host: ShardHost[S]) -> None:
+        await write_checkpoint(host, self._context.clock)
+        self._checkpointing.remove(host)
+        self._schedule_checkpoint(host)
 
     async def _tick(self) -> float:
         """Tick the shards that are due; return the next deadline."""
@@ -388,6 +422,7 @@ class CoordinatorRuntime(Generic[S]):
                 except KafkaError:
                     # Timers pause while the partition is unwritable: their effects could not be stored.
                     host.paused_until = now + BACKOFF
+                self._schedule_checkpoint(host)
                 await pace.pause()
             earliest = min(earliest, max(host.shard.next_deadline(), host.paused_until))
         return earliest
@@ -405,8 +440,8 @@ class CoordinatorRuntime(Generic[S]):
         partition, index = loading.partition, loading.partition.index
         started = self._context.clock.monotonic()
         try:
-            shard = self._make_shard(index, loading.epoch)
-            if not await self._take_steps(loading, replay_log(partition, shard)):
+            replay = self._new_replay(loading)
+            if not await self._take_steps(loading, replay.steps()):
                 return False
         except (KafkaError, StorageError) as failure:
             self._events.error("load.failed", partition=index, failure=str(failure))
@@ -419,7 +454,8 @@ class CoordinatorRuntime(Generic[S]):
             return again
         seconds = round(self._context.clock.monotonic() - started, 3)
         self._events.info("loaded", partition=index, epoch=loading.epoch, seconds=seconds)
-        self._activate(loading, shard)
+        self.load_seconds[index] = seconds
+        self._activate(loading, replay)
         return False
 
     async def _take_steps(self, loading: _Loading, steps: LogSteps[None]) -> bool:

@@ -12,6 +12,7 @@ from coordinator.group.consumer.config import ConsumerGroupConfig, MigrationPoli
 from kraft.process.clock import Clock
 from kraft.server.broker.cluster.isolation import isolation_timeout
 from kraft.server.broker.configuration import BrokerConfiguration
+from kraft.server.broker.coordination.checkpointing import checkpoint_policy
 from kraft.server.broker.coordination.runtime import RuntimeContext
 from kraft.server.broker.groups.coordinator import GroupCoordinator, GroupLookups
 from kraft.server.broker.metadata.cache import MetadataCache
@@ -62,6 +63,7 @@ def group_coordinator(
         is_isolated=is_isolated,
         is_date_held=is_date_held,
         awaits_logs=lambda: replicas.awaits_led_log(CONSUMER_OFFSETS),
+        checkpoints=checkpoint_policy(configuration, metadata),
     )
     lookups = GroupLookups(
         timing=lambda group_id: timings.of(metadata.image, group_id),

@@ -6,6 +6,7 @@ from collections import Counter
 from functools import partial
 from typing import TYPE_CHECKING
 
+from kraft.server.broker.coordination.checkpointing import checkpoint_policy
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeContext
 from kraft.server.broker.groups.wiring import led_partitions
 from kraft.server.broker.part import Part
@@ -32,7 +33,13 @@ class Registry(Part):
         self.runtime = CoordinatorRuntime(
             SCHEMAS,
             partial(_make_shard, base.replicas, base.configuration.number("schema.registry.first.id")),
-            RuntimeContext(base.clock, led, base.on_failure, is_isolated=context.is_isolated),
+            RuntimeContext(
+                base.clock,
+                led,
+                base.on_failure,
+                is_isolated=context.is_isolated,
+                checkpoints=checkpoint_policy(base.configuration, base.metadata),
+            ),
         )
         self._service: RegistryService | None = None
         self.responses: Counter[int] = Counter()

@@ -25,6 +25,7 @@ class Shares(Part):
         self._context = context
         self._tasks = tasks = OwnedTasks(context.on_failure)
         self._coordinator = ShareCoordinator(context, tasks)
+        self.runtime = self._coordinator.runtime
         persister = StatePersister(context, self._coordinator, tasks)
         self.groups: ShareGroupService = ShareGroupService(context, persister, tasks, self._revalidate)
         self.manager = SharePartitionManager(

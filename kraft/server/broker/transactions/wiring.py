@@ -14,6 +14,7 @@ from kraft.process.clock import Clock
 from kraft.server.broker.cluster.broker_links import BrokerLinks
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
+from kraft.server.broker.coordination.checkpointing import checkpoint_policy
 from kraft.server.broker.coordination.internal_topics import InternalTopics
 from kraft.server.broker.coordination.runtime import RuntimeContext
 from kraft.server.broker.groups.wiring import led_partitions
@@ -66,6 +67,7 @@ class Transactions(Part):
                 is_isolated=context.is_isolated,
                 is_date_held=context.is_date_held,
                 awaits_logs=lambda: context.replicas.awaits_led_log(TRANSACTION_STATE),
+                checkpoints=checkpoint_policy(context.configuration, context.metadata),
             ),
             self._partition_count,
             context.producer_ids.next,
