@@ -43,7 +43,7 @@ from logstore.producers.replay import restore_producers
 from logstore.producers.snapshots import decode_snapshot
 from logstore.recovery import repair
 from logstore.recovery.integrity import MAX_VERIFIED_BYTES, Integrity
-from logstore.recovery.recovery import LoadedLog, LogLoader
+from logstore.recovery.recovery import LoadedLog, LogLoader, RecoveredEnd
 from logstore.recovery.summary import LogSummary, has_valid_end, prepare, restore, summarize
 from logstore.remote import offloading
 from logstore.remote.remote_log import RemoteLog
@@ -100,6 +100,7 @@ class Log:
         """Runs any read of this log without waiting for the disk."""
         self.changes = content.changes
         """The queued changes of the log's files, for their runner and for changes that a shell adds."""
+        self._recovered_end = loaded.recovered_end
         self._is_moving = False
         self._large_append_bytes = NEVER_LARGE
         self.remote_damage: tuple[range, ...] = ()
@@ -223,6 +224,14 @@ class Log:
         return self._content.epochs.latest
 
     @property
+    def recovered_end(self) -> RecoveredEnd | None:
+        """The log's last batch, for as long as that is the last batch that a recovery has kept."""
+        last = self._recovered_end
+        if last is None or self._content.truncations or last.header.next_offset != self.end_offset:
+            return None
+        return last
+
+    @property
     def producers(self) -> ProducerStates:
         """The state of each producer."""
         return self._content.producers
@@ -337,6 +346,13 @@ class Log:
         if content.purged_to > content.end_offset:  # an unfinished copy was elected
             content.store_purge(content.end_offset)
             content.durability.names_changed = True
+        last = self.recovered_end
+        if last is not None and last.header.partition_leader_epoch > epoch:
+            # The last batch has a corrupt epoch, and followers would refuse it. The verification gives the
+            # batch the epoch of its predecessor, or this epoch if it has no predecessor.
+            self.integrity.mark_all_unverified()
+            if last.previous_end <= content.log_start:
+                content.assign_epoch(epoch, last.previous_end)
         content.assign_epoch(epoch, content.end_offset)
 
     # Reading.

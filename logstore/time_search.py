@@ -9,6 +9,7 @@ Source: `UnifiedLog.fetchOffsetByTimestamp`, `LogSegment.findOffsetByTimestamp`.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
@@ -92,6 +93,7 @@ def _first_at_or_after(segments: Segments, timestamp: int, *, start: int, up_to:
 
 
 def _first_in(segment: Segment, timestamp: int, start: int) -> TimeSearch:
+    yield from _confirm_time_index(segment, timestamp)
     position = yield from segment.at_hand(partial(_position_before, segment, timestamp, start))
     end = segment.size
     while position < end and (batches := (yield from segment.next_headers(position))):
@@ -103,6 +105,26 @@ def _first_in(segment: Segment, timestamp: int, start: int) -> TimeSearch:
             position = at + header.size
             yield None
     return None
+
+
+def _confirm_time_index(segment: Segment, timestamp: int) -> LogSteps[None]:
+    """Rebuild the indexes if the batches contradict an entry that a search for `timestamp` relies on."""
+    with contextlib.suppress(KafkaError):  # the search itself fails if its answer depends on the damage
+        for entry in (yield from segment.at_hand(lambda: segment.indexes.times.around(timestamp))):
+            if not (yield from segment.at_hand(partial(_is_true_entry, segment, *entry))):
+                segment.rebuild_indexes()
+                return
+
+
+def _is_true_entry(segment: Segment, timestamp: int, offset: int) -> bool:
+    """Whether the batch that ends at `offset` is the first with this timestamp. Raises KafkaError."""
+    for position, header in segment.scan(segment.position_before(offset)):
+        if header.last_offset >= offset or header.largest_timestamp >= timestamp:
+            if (header.largest_timestamp, header.last_offset) == (timestamp, offset):
+                return True
+            segment.read_batch(position, header)  # only an intact batch refutes the index
+            return False
+    return True  # the batch is missing, which is no fault of the index
 
 
 def first_in_batch(header: BatchHeader, batch: bytes, timestamp: int, start: int) -> TimeSearch:

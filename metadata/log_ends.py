@@ -13,6 +13,18 @@ class EpochStart(NamedTuple):
     offset: int
 
 
+class LastBatch(NamedTuple):
+    """The last batch of a log that was recovered after an unclean stop.
+
+    `checksum` does not cover the batch's `base_offset` and leader epoch. The batch before ends at
+    `previous_end`.
+    """
+
+    checksum: int
+    base_offset: int
+    previous_end: int
+
+
 class LogEnd(NamedTuple):
     """The end of a replica's log, which stays as it is during the leaderless `leader_epoch`.
 

@@ -13,7 +13,7 @@ from kafkawire.aliases import TopicIdPartition
 from logstore.log import Log
 from metadata.controller.decision import ITEMS_PER_STEP
 from metadata.image import PartitionImage
-from metadata.log_ends import EpochStart, LogEnd
+from metadata.log_ends import EpochStart, LastBatch, LogEnd
 from replication.partition import LocalReplica
 
 REPORTED_EPOCHS: Final = 8
@@ -67,6 +67,14 @@ class LeaderlessReplicas:
         for key in keys:
             del self._due[key]
         return tuple(_report(key, self._waiting[key], now) for key in keys)
+
+    def last_batch(self, report: LogEnd) -> LastBatch | None:
+        """The last batch of a log that was just reported, if the log was recovered."""
+        replica = self._waiting[report.topic_id.bytes, report.partition].replica
+        last = None if replica is None else replica.log.recovered_end
+        return (
+            None if last is None else LastBatch(last.header.crc, last.header.base_offset, last.previous_end)
+        )
 
 
 def _report(key: TopicIdPartition, waiting: _Waiting, now: float) -> LogEnd:

@@ -8,6 +8,8 @@ example, broker 1 has written "a" at offset 7 in epoch 5, and broker 2 later wri
 2. If the epochs disagree, the follower truncates as after a fetch, and asks again.
 3. If the checksums differ, the follower removes that batch's whole epoch, and asks again.
 
+The same steps remove a last batch whose offset or epoch is corrupt, which recovery cannot tell by itself.
+
 A fetch acknowledges the follower's log, so the partition is fetched only after the comparison has ended.
 """
 
@@ -21,14 +23,13 @@ from kafkawire.records import check_crc, read_header
 from logstore.log import EpochEnd, Log
 from logstore.segments.loads import Load
 from logstore.validation import comparable_checksum
-from replication.fetches.fetch_messages import ReplicaHealth
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
 NO_CHECKSUM: Final = -1
 """The batch is deleted, compacted or corrupt, and proves nothing."""
 ASK_AGAIN: Final = -2
-"""The broker does not lead in the follower's leader epoch, or has not reached the batch's epoch."""
+"""The broker does not lead in the follower's leader epoch."""
 
 
 class ComparedBatch(NamedTuple):
@@ -58,7 +59,7 @@ def leader_checksum(leader: LocalReplica | None, batch: ComparedBatch) -> int | 
     if batch.epoch < 0 or batch.offset < log.start_offset:
         return NO_CHECKSUM
     if batch.epoch > log.latest_epoch:
-        return ASK_AGAIN if batch.offset < log.end_offset else EpochEnd(batch.epoch, log.end_offset)
+        return EpochEnd(log.latest_epoch, log.end_offset)  # no leader of these metadata has written the batch
     end = log.end_offset_for_epoch(batch.epoch)
     if end.epoch != batch.epoch or end.end_offset <= batch.offset:
         return end
@@ -73,17 +74,24 @@ def truncate_if_different(follower: LocalReplica, batch: ComparedBatch, checksum
         follower.truncate_to_agreement(checksum)
         return False
     if checksum == ASK_AGAIN:
-        # In a damaged batch the epoch itself may be wrong, say 9 under a leader of epoch 5. The follower
-        # would ask for ever, and only a fetch can get it a new copy. So it skips the comparison. That is
-        # safe, because a fetch with an epoch beyond the leader's acknowledges nothing.
-        if follower.health == ReplicaHealth.BEYOND_REPAIR and batch.epoch > batch.leader_epoch:
-            follower.needs_comparison = False
         return False
-    if checksum == NO_CHECKSUM or _checksum(follower.log, batch.offset) in (checksum, NO_CHECKSUM):
+    own = NO_CHECKSUM if checksum == NO_CHECKSUM else _checksum(follower.log, batch.offset)
+    is_confirmed = own == checksum != NO_CHECKSUM
+    if not is_confirmed and _may_end_at_wrong_offset(follower):
+        follower.truncate_to_agreement(EpochEnd(batch.epoch, batch.offset))
+        return False
+    if own in (checksum, NO_CHECKSUM):
         follower.needs_comparison = False
         return False
     follower.truncate_to_agreement(EpochEnd(batch.epoch - 1, batch.offset))
     return follower.log.end_offset <= batch.offset
+
+
+def _may_end_at_wrong_offset(follower: LocalReplica) -> bool:
+    """Whether the last batch follows a gap that nothing confirms. The follower would never fetch the gap."""
+    last = follower.log.recovered_end
+    is_counted_on = follower.is_electable or follower.high_watermark == follower.log.end_offset
+    return last is not None and last.follows_gap and not is_counted_on
 
 
 def load_for_comparison(follower: LocalReplica, batch: ComparedBatch) -> Load | None:

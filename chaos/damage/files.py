@@ -17,7 +17,7 @@ REMOVE, SHORTEN, FLIP = HARMS = ("remove", "cut", "flip")
 SEGMENT_SHARE = 0.5
 """The share of the damage that hits segments. All other kinds of files share the rest evenly."""
 _UNCHECKED = frozenset((*range(8), *range(12, 16)))
-"""The bytes of a batch's base offset and leader epoch, which Kafka's checksum does not cover."""
+"""The bytes of a batch's base offset and leader epoch, which have no checksum. `sweep` flips these."""
 
 
 def choose_file(

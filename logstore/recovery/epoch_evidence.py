@@ -23,6 +23,7 @@ from logstore.steps import LogSteps, in_thread
 
 _BATCHES_PER_STEP = 1000
 _NO_LIMIT = 2**31
+_NO_OFFSET_LIMIT = 2**63
 _PREFIX = 16
 """Bytes of a batch up to the end of its leader epoch."""
 
@@ -37,16 +38,20 @@ class EpochEvidence:
 
     Each batch counts with the median of its own and its two neighbours' epochs, which hides a single corrupt
     epoch. `refutes_known` is whether neighbouring batches contradict the `known` epochs.
+
+    The checkpoint is written before each sync, so it need not know the epochs that begin at or after the
+    offset `known_to`. The batches of such epochs do not refute it.
     """
 
-    def __init__(self, known: EpochCache) -> None:
+    def __init__(self, known: EpochCache, known_to: int = _NO_OFFSET_LIMIT) -> None:
         self.refutes_known = False
         self._known = known
-        self._contradicted = False
-        """Whether the last batch has contradicted the known epochs."""
+        self._known_to = known_to
+        self._contradicting: int | None = None
+        """The epoch of the last batch, if that batch is below `known_to` and contradicts the known epochs."""
         self._epochs = EpochCache()
         self._epoch_before = NO_EPOCH
-        """The epoch of the batch before the last batch."""
+        """The epoch of the batch before the last batch. An epoch that was too high is lowered."""
         self._last: tuple[int, int] | None = None
         """The start offset and the epoch of the last batch, which counts once its successor is known."""
         self._end = 0
@@ -54,9 +59,11 @@ class EpochEvidence:
     def observe(self, header: BatchHeader, base_offset: int = 0) -> None:
         """Record the next batch, which is in the segment at `base_offset`."""
         contradicts_known = contradicts(self._known, header)
-        self.refutes_known = self.refutes_known or (contradicts_known and self._contradicted)
-        self._contradicted = contradicts_known
-        epoch = header.partition_leader_epoch
+        epoch, must_be_known = header.partition_leader_epoch, header.base_offset < self._known_to
+        if contradicts_known and self._contradicting is not None:
+            begins_later_epoch = not must_be_known and self._known.latest < epoch != self._contradicting
+            self.refutes_known = self.refutes_known or not begins_later_epoch
+        self._contradicting = epoch if contradicts_known and must_be_known else None
         self._count_last(epoch)
         self._last = max(self._end, base_offset), epoch
         self._end = header.next_offset
@@ -67,7 +74,7 @@ class EpochEvidence:
             _, epoch, _ = sorted((self._epoch_before, own, following))  # the median
             if epoch > self._epochs.latest:
                 self._epochs.assign(epoch, start)
-            self._epoch_before = own
+            self._epoch_before = min(own, epoch)
 
     def best_epochs(self) -> EpochCache:
         """The known epochs, or the batches' epochs if the batches contradict the known epochs."""
@@ -92,9 +99,11 @@ def headers_of(segments: Iterable[Segment]) -> Iterator[tuple[int, BatchHeader]]
             yield segment.base_offset, header
 
 
-def observe_all(segments: Sequence[Segment], known: EpochCache) -> EpochEvidence:
+def observe_all(
+    segments: Sequence[Segment], known: EpochCache, known_to: int = _NO_OFFSET_LIMIT
+) -> EpochEvidence:
     """Collect the evidence of every batch of a log. Raises StorageError."""
-    evidence = EpochEvidence(known)
+    evidence = EpochEvidence(known, known_to)
     for base_offset, header in headers_of(segments):
         evidence.observe(header, base_offset)
     return evidence
@@ -148,3 +157,11 @@ def neighbours(
     if successor is None and number + 1 < len(segments):
         successor = next(scan_valid(segments[number + 1].file, 0, segments[number + 1].size), None)
     return before, None if successor is None else successor[1]
+
+
+def successor_of(segments: Sequence[Segment], number: int, end: int) -> BatchHeader | None:
+    """The valid batch behind position `end` of a segment that is being recovered. Raises StorageError."""
+    file = segments[number].file
+    if end == file.size() and number + 1 < len(segments):
+        file, end = segments[number + 1].file, 0
+    return next((header for _, header in scan_valid(file, end, file.size())), None)

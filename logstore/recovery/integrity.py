@@ -59,6 +59,7 @@ class UnverifiedRange(msgspec.Struct):
     truncations: int
     start: int = 0
     is_retry: bool = False
+    is_time_index_wrong: bool = False
 
     def restart_if_truncated(self, truncations: int) -> None:
         """Restart after a truncation, since `start` may now lie inside another batch."""
@@ -239,7 +240,7 @@ class Integrity:
         """Whether only a leader epoch is wrong, in the batch or in the checkpoint; see `epoch_evidence`.
 
         A corrupt base offset shows as a wrong epoch too, if it moves the batch into another epoch's range. So
-        the batch's epoch is corrected only if a neighbouring batch confirms the batch's offsets.
+        the batch's epoch is corrected only if a neighbour or the segment's name confirms its offsets.
         """
         content = self._content
         number = content.segments.holding(segment.base_offset)
@@ -253,7 +254,8 @@ class Integrity:
         in_order = end <= header.base_offset and header.next_offset <= start
         adjoins_predecessor = before is not None and end == header.base_offset
         adjoins_successor = successor is not None and start == header.next_offset
-        has_right_offsets = in_order and (adjoins_predecessor or adjoins_successor)
+        begins_segment = not position and header.base_offset == segment.base_offset
+        has_right_offsets = in_order and (adjoins_predecessor or adjoins_successor or begins_segment)
         if has_right_offsets:
             correct_epoch(segment, position, header, content.epochs.epoch_at(header.base_offset))
         return has_right_offsets
@@ -521,6 +523,8 @@ class Integrity:
                 self._end_scrub(span, span.previous)  # this batch or its predecessor has a wrong offset
                 span.restart()  # so that readers verify the predecessor
                 return
+            if header.largest_timestamp > segment.largest_timestamp[0]:
+                span.is_time_index_wrong = True  # a search by time would pass over this batch
             span.previous = span.next_offset
             span.next_offset = header.next_offset
             span.start = reader.position
@@ -532,6 +536,10 @@ class Integrity:
         elif self.unverified.get(segment.file) is span:  # unless it was marked unverified again
             del self.unverified[segment.file]
             self._end_scrub(span, None)
+            if span.is_time_index_wrong:
+                with contextlib.suppress(KafkaError):  # new damage, which the segment reports itself
+                    segment.rebuild_indexes()
+                self._content.segments.keep_warm(segment)
 
     def _end_scrub(self, span: UnverifiedRange, damaged_at: int | None) -> None:
         """Record the result of a verification. The result of a retry replaces the earlier finding."""

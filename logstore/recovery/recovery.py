@@ -4,6 +4,9 @@ Recovery verifies all segments from the recovery point's segment on. The log is 
 that is torn, fails its checksum, or goes back in offset or leader epoch. Indexes, epochs, producer state and
 aborted transactions are rebuilt.
 
+No checksum covers a batch's base offset and leader epoch, so a jump in either is checked against the next
+batch. The last batch has no such witness. It stays, and other replicas judge it (see `RecoveredEnd`).
+
 A bad batch below the recovery point is bit rot, and causes no truncation. `logstore.recovery.integrity` hides
 the batch from readers until it is repaired from another replica. The same holds for batches that are missing
 below the recovery point (see `logstore.recovery.absence`). For example, a log ends at 900, and its recovery
@@ -42,7 +45,7 @@ from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_stored_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
 from logstore.recovery.absence import Expected
-from logstore.recovery.epoch_evidence import contradicts, correct_epoch, observe_all
+from logstore.recovery.epoch_evidence import contradicts, correct_epoch, observe_all, successor_of
 from logstore.recovery.salvage import find_successor
 from logstore.segments.index import CorruptIndexError
 from logstore.segments.scan import MAX_SPAN, scan_valid
@@ -69,6 +72,18 @@ class Recovered(NamedTuple):
     """
 
 
+class RecoveredEnd(NamedTuple):
+    """The last batch that recovery has kept. Its predecessor ends at `previous_end`."""
+
+    header: BatchHeader
+    previous_end: int
+
+    @property
+    def follows_gap(self) -> bool:
+        """Whether compaction has removed the batches before this one, or its base offset is corrupt."""
+        return self.header.base_offset > self.previous_end
+
+
 class LoadedLog(msgspec.Struct):
     """The parts of a log. There is at least one segment; the last segment is ready for writing."""
 
@@ -86,6 +101,7 @@ class LoadedLog(msgspec.Struct):
     """The disk had no room for the epochs' checkpoint."""
     listing: Listing | None = None
     """The content of the manifest, if it was read."""
+    recovered_end: RecoveredEnd | None = None
 
 
 class LogLoader:
@@ -100,6 +116,7 @@ class LogLoader:
         self._files = SegmentFiles(storage, directory)
         self._segments: list[Segment] = []
         self._recovered: Recovered | None = None
+        self._end: RecoveredEnd | None = None
         self._unsynced: list[str] = []
         self._recovery_point = 0
         self._known_epochs = EpochCache()
@@ -140,7 +157,7 @@ class LogLoader:
         else:
             end = self._segments[-1].next_offset
             if self._ends_in_another_epoch(end):
-                self._settle_epochs()
+                self._settle_epochs(end)
             epochs = self._known_epochs
             producers = restore_producers(self._snapshots, self._segments, end, self._expiry)
         if known is None:
@@ -167,6 +184,7 @@ class LogLoader:
             self._purged_to,
             epochs_unsaved,
             self._listing,
+            self._end,
         )
 
     def _removed_to(self, epochs: list[EpochStart] | None) -> int | None:
@@ -284,12 +302,13 @@ class LogLoader:
             self._corrupt.clear()
             for segment in self._segments[first:]:
                 segment.size = segment.file.size()
-            self._settle_epochs()
+            self._settle_epochs(recovery_point)
         epochs = EpochCache(self._known_epochs.entries)
         return epochs, self._recover(first, epochs, recovery_point)
 
-    def _settle_epochs(self) -> None:
-        self._known_epochs = observe_all(self._segments, self._known_epochs).best_epochs()
+    def _settle_epochs(self, known_to: int) -> None:
+        evidence = observe_all(self._segments, self._known_epochs, known_to)
+        self._known_epochs = evidence.best_epochs()
         self._epochs_settled = True
 
     def _ends_in_another_epoch(self, end: int) -> bool:
@@ -401,6 +420,8 @@ class LogLoader:
             has_old_epoch = epoch < epochs.latest
             if goes_back or leaves_segment or has_old_epoch or self._is_misplaced(segment, position, header):
                 break
+            if epoch > epochs.latest and self._is_new_epoch_refuted(segment, position, header, epochs.latest):
+                break
             try:
                 aborted = note_stored_batch(producers, segment, position, header, self._expiry)
             except KafkaError:
@@ -408,6 +429,7 @@ class LogLoader:
             if epoch > epochs.latest:
                 self._begin_epoch(epochs, header, segment.next_offset)
             self._may_have_gaps = self._may_have_gaps or header.base_offset > segment.next_offset
+            self._end = RecoveredEnd(header, segment.next_offset)
             segment.note(header.size, header.next_offset, header.largest_timestamp)
             if aborted is not None:
                 segment.aborted.append(aborted)
@@ -416,6 +438,20 @@ class LogLoader:
                 self._batches_since_snapshot = 0
                 with contextlib.suppress(StorageError):  # then a truncation takes longer
                     self._snapshots.save(header.next_offset, producers)
+
+    def _is_new_epoch_refuted(
+        self, segment: Segment, position: int, header: BatchHeader, epoch_before: int
+    ) -> bool:
+        """Whether the next batch contradicts a new leader epoch that the checkpoint does not confirm.
+
+        Of the epochs 3, 19, 3, the log must not keep 19, which would win an election. Of 3, 4, 1, only the
+        last epoch can be corrupt.
+        """
+        epoch = header.partition_leader_epoch
+        if self._known_epochs.epoch_at(header.base_offset) == epoch:
+            return False
+        successor = successor_of(self._segments, self._segments.index(segment), position + header.size)
+        return successor is not None and epoch_before <= successor.partition_leader_epoch < epoch
 
     def _begin_epoch(self, epochs: EpochCache, header: BatchHeader, end: int) -> None:
         """Start a batch's epoch at `end`, the end of the batch before, or where the checkpoint says.
@@ -463,8 +499,11 @@ class LogLoader:
             return True  # without compaction, some batch ends exactly at the recovery point
         following = next(scan_valid(segment.file, position + header.size, segment.file.size()), None)
         if following is None:  # a wrong offset would lengthen the log, which would then win an election
-            is_unsynced_end = segment is self._segments[-1] and segment.next_offset >= self._recovery_point
-            return is_unsynced_end and not self._may_have_gaps
+            is_last = segment is self._segments[-1]
+            if segment.next_offset >= self._recovery_point:
+                return is_last and not self._may_have_gaps
+            end_without_gap = segment.next_offset + header.last_offset_delta + 1
+            return is_last and end_without_gap == self._recovery_point
         _, successor = following
         return segment.next_offset <= successor.base_offset < header.next_offset
 

@@ -151,6 +151,12 @@ class TimeIndex:
         number = bisect_left(self._timestamps, timestamp)
         return self._base + self._offsets[number] if number < len(self._offsets) else None
 
+    def around(self, timestamp: int) -> list[tuple[int, int]]:
+        """Timestamp and offset of the entries that decide `reached`: its result, and the entry before."""
+        number = bisect_left(self._timestamps, timestamp)
+        numbers = range(max(0, number - 1), min(number + 1, len(self._offsets)))
+        return [(self._timestamps[each], self._base + self._offsets[each]) for each in numbers]
+
     def largest_before(self, offset: int) -> int:
         """The largest timestamp among the entries before `offset`; -1 if there is none."""
         number = bisect_left(self._offsets, offset - self._base)

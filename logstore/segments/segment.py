@@ -347,9 +347,12 @@ class Segment:
         """The indexes, loaded or rebuilt on demand; raises StorageError, KafkaError."""
         if self._indexes is None:
             try:
-                self._indexes = self._indexes_from_thread() or self._load_indexes(self.next_offset)
+                loaded = self._indexes_from_thread() or self._load_indexes(self.next_offset)
             except CorruptIndexError:
                 return self.rebuild_indexes()
+            if loaded.max_timestamp != self._largest[0]:  # the time index has changed on the disk
+                return self.rebuild_indexes()
+            self._indexes = loaded
         return self._indexes
 
     def _indexes_from_thread(self) -> Indexes | None:

@@ -7,13 +7,12 @@ import pytest
 from kafkawire.records import build_batch, placeholder_at
 from logstore.config import LogConfig
 from metadata.image import PartitionImage
-from replication.fetches.fetch_messages import ReplicaHealth
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
-from replication.reused_epochs import ASK_AGAIN, batch_to_compare, leader_checksum, truncate_if_different
+from replication.reused_epochs import NO_CHECKSUM, batch_to_compare, leader_checksum, truncate_if_different
 from replication.settings import ReplicationSettings
 from tests.replication.conftest import Bench
-from tests.rotten_logs import NOW_MS, Replica
+from tests.rotten_logs import COMPACTED, NOW_MS, Replica
 
 LED_BY_1 = PartitionImage(replicas=(1, 2), isr=(1,), leader=1, leader_epoch=5, partition_epoch=0)
 
@@ -44,7 +43,9 @@ def replica_of(batches: str, broker: int) -> LocalReplica:
         ("0a 2b", "0a 1x", 1, False),
         ("0a 1b 2c", "0a 1b 1x", 2, False),
         ("0a", "0a 9x", 1, False),
-        ("0a 1b", "0a 9x", 2, True),
+        ("0a 1b", "0a 9x", 1, False),
+        ("0a 1b", "0a 9!", 1, False),
+        ("0a 1b", "9a", 0, False),
         ("0a 1b", "0a 1x 1y", 1, False),
         ("0a 1-", "0a 1b", 2, False),
         ("0a 1b", "0a 1-", 2, False),
@@ -64,20 +65,21 @@ def test_a_comparison_truncates_the_batches_of_a_reused_epoch(
     assert (follower.log.end_offset, follower.needs_comparison) == (kept, asks_again)
 
 
-@pytest.mark.parametrize(
-    ("follower_log", "health", "asks_again"),
-    [
-        ("0a 9!", ReplicaHealth.BEYOND_REPAIR, False),
-        ("0a 9!", ReplicaHealth.DAMAGED, True),
-        ("0! 1x", ReplicaHealth.BEYOND_REPAIR, True),
-    ],
-)
-def test_a_new_copy_waits_for_no_unknown_epoch(follower_log: str, health: int, asks_again: bool) -> None:
-    follower = replica_of(follower_log, 2)
+@pytest.mark.parametrize(("high_watermark", "kept"), [(1, 1), (18, 18)])
+def test_a_gap_before_the_last_batch_needs_a_witness(high_watermark: int, kept: int) -> None:
+    """The leader has compacted the batch at 17 away, so its answer proves nothing."""
+    stored = Replica(COMPACTED)
+    for offset in (0, 17):
+        stored.log.append_as_follower(build_batch([(NOW_MS, b"k", b"v")], base_offset=offset, leader_epoch=0))
+    stored.log.close(clean=False)
+    settings, outbox = ReplicationSettings(), PendingWork(lambda: None)
+    follower = LocalReplica(
+        "t", (bytes(16), 0), stored.open(), 2, settings, outbox, high_watermark=high_watermark
+    )
     follower.update(LED_BY_1, lambda _: 0, 0.0)
-    follower.health = health
-    truncate_if_different(follower, batch_to_compare(follower), ASK_AGAIN)
-    assert follower.needs_comparison == asks_again
+    for _ in range(2):
+        truncate_if_different(follower, batch_to_compare(follower), NO_CHECKSUM)
+    assert (follower.log.end_offset, follower.needs_comparison) == (kept, False)
 
 
 def test_comparisons_do_not_hold_up_the_other_partitions() -> None:

@@ -4,12 +4,15 @@ The brokers report the log ends of their leaderless partitions with their heartb
 state: the brokers repeat them, and say how long they have waited. A new controller therefore goes on with the
 wait of its predecessor.
 
-The rank of `former_isr` decides which replica a partition cannot do without, and breaks ties.
+The rank of `former_isr` decides which replica a partition cannot do without, and breaks ties. A log that
+recovery has shortened ranks behind the intact logs (`reported_logs`). A log whose last batch may be corrupt
+does not compete with them (`doubtful_ends`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from itertools import zip_longest
 from typing import Final
 from uuid import UUID
 
@@ -17,6 +20,7 @@ import msgspec
 
 from metadata.controller.commands.all_commands import BrokerHeartbeat
 from metadata.controller.decision import ITEMS_PER_STEP, TopicRules, View
+from metadata.controller.partitions.doubtful_ends import ReportedLog, without_doubtful
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import (
     Brokers,
@@ -53,12 +57,15 @@ def best_log(partition: PartitionImage, logs: Mapping[int, LogEnd]) -> int:
     return leader
 
 
+def _winner(partition: PartitionImage, logs: Mapping[int, ReportedLog]) -> int:
+    return best_log(partition, without_doubtful(logs, partition.unclean_elr))
+
+
 class _Reports(msgspec.Struct, frozen=True):
     """The reports of one incarnation of a broker, by topic id and partition."""
 
     broker_epoch: int
-    is_older_copy: bool
-    logs: dict[tuple[UUID, int], LogEnd]
+    logs: dict[tuple[UUID, int], ReportedLog]
 
 
 class BestCopies:
@@ -73,8 +80,9 @@ class BestCopies:
         if not command.log_ends:
             return
         if known is None or known.broker_epoch != command.broker_epoch:
-            known = _Reports(command.broker_epoch, command.is_older_copy, {})
-        known.logs.update(((each.topic_id, each.partition), each) for each in command.log_ends)
+            known = _Reports(command.broker_epoch, {})
+        for end, last in zip_longest(command.log_ends, command.last_batches[: len(command.log_ends)]):
+            known.logs[end.topic_id, end.partition] = ReportedLog(end, last, command.is_older_copy)
         self._reports[command.broker_id] = known
 
     def elect(
@@ -93,7 +101,7 @@ class BestCopies:
             logs = self._logs(view, (topic_id, number), partition)
             if logs and not self._waits(view, partition, rules, logs, is_alive):
                 election = Election.UNCLEAN if rules.unclean else Election.ONLINE
-                change = Change(partition.isr, election, best_log=best_log(partition, logs))
+                change = Change(partition.isr, election, best_log=_winner(partition, logs))
                 if record := change_partition(topic_id, number, partition, change, rules, brokers_of(view)):
                     records.append(record)
         return list(gathered(records))
@@ -102,9 +110,9 @@ class BestCopies:
         """The live replica with the best log; NO_LEADER unless all live replicas have reported."""
         logs = self._logs(view, key, partition)
         live = set(filter(_brokers(view, partition).may_lead, partition.replicas))
-        return best_log(partition, logs) if logs and live == logs.keys() else NO_LEADER
+        return _winner(partition, logs) if logs and live == logs.keys() else NO_LEADER
 
-    def _logs(self, view: View, key: tuple[UUID, int], partition: PartitionImage) -> dict[int, LogEnd]:
+    def _logs(self, view: View, key: tuple[UUID, int], partition: PartitionImage) -> dict[int, ReportedLog]:
         """The current reports of the replicas that may lead, by rank."""
         brokers = _brokers(view, partition)
         ranked = with_copies(former_members(partition), partition.replicas, brokers)
@@ -113,7 +121,7 @@ class BestCopies:
             reports = self._reports.get(replica)
             if reports is not None and reports.broker_epoch == brokers.registered[replica].epoch:
                 log = reports.logs.get(key)
-                if log is not None and log.leader_epoch == partition.leader_epoch:
+                if log is not None and log.end.leader_epoch == partition.leader_epoch:
                     logs[replica] = log
         return logs
 
@@ -122,7 +130,7 @@ class BestCopies:
         view: View,
         partition: PartitionImage,
         rules: TopicRules,
-        logs: Mapping[int, LogEnd],
+        logs: Mapping[int, ReportedLog],
         is_alive: Callable[[int], bool],
     ) -> bool:
         """Whether a replica without a report is still awaited."""
@@ -133,15 +141,19 @@ class BestCopies:
             for each in partition.replicas
             if each not in logs and each in brokers.registered and each not in partition.offline
         ]
-        waited, timeout = max(each.waited for each in logs.values()), view.config.unclean_recovery_timeout
+        waited = max(each.end.waited for each in logs.values())
+        timeout = view.config.unclean_recovery_timeout
         if rules.unclean:
             is_lost = logs.keys().isdisjoint(copies) and bool(copies)
             return is_lost or (any(map(view.is_active, silent)) and waited < min(timeout, BRIEF_WAIT))
         if last_copy(partition, partition.former_isr, partition.replicas, brokers) not in logs:
             return True
-        is_best_outdated = self._reports[best_log(partition, logs)].is_older_copy
+        # The last ISR member keeps its copy and leaves `unclean_elr` if recovery has shortened its log.
+        has_last_copy = any(each.broker_id in copies for each in partition.former_isr[:1])
+        are_all_shortened = has_last_copy and not partition.unclean_elr
+        may_lack_records = are_all_shortened or logs[_winner(partition, logs)].is_older_copy
         if any(
-            is_alive(each) or each in partition.unclean_elr or (is_best_outdated and each in copies)
+            is_alive(each) or each in partition.unclean_elr or (may_lack_records and each in copies)
             for each in silent
         ):
             return waited < timeout

@@ -7,6 +7,7 @@ import pytest
 from kafkawire.records import headers
 from logstore.config import LogConfig
 from logstore.log import Log
+from logstore.steps import run
 from tests.example_counts import stride
 from tests.rotten_logs import (
     COMPACTED,
@@ -15,9 +16,11 @@ from tests.rotten_logs import (
     SMALL,
     DoAll,
     Replica,
+    append,
     batches_of,
     filled,
     repair,
+    rot,
     verify_all,
 )
 
@@ -169,3 +172,76 @@ def test_one_changed_epoch_in_a_batch_does_not_mislead_a_log_without_checkpoint(
         for (_, found), (_, right) in zip(epochs_of(log), EPOCHS, strict=True):
             assert right - 1 <= found <= right, "the changed batch may count with its neighbour"
         assert [batch[16:] for batch in batches_of(log)] == [batch[16:] for batch in wanted]
+
+
+@pytest.mark.parametrize("config", [SMALL, LogConfig()])
+@pytest.mark.parametrize("synced", [0, 5])
+def test_recovery_keeps_no_epoch_that_the_next_batch_refutes(config: LogConfig, synced: int) -> None:
+    for offset in range(11):
+        replica = Replica(config)
+        for number in range(12):
+            append(replica.log, 0, number // 3)
+            if number + 1 == synced:
+                replica.log.sync()
+        wanted, found = batches_of(replica.log), replica.log.read(offset, 1, up_to=12)
+        replica.log.close(clean=False)
+        replica.storage.flip_bit(found.file.path, 8 * (found.position + 15))
+        kept = batches_of(replica.open(recovery_point=synced))
+        assert kept == (wanted if offset < synced else wanted[:offset]), offset
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_a_new_leader_corrects_a_last_epoch_beyond_its_own(count: int) -> None:
+    """Followers refuse a batch from an epoch that the metadata have not reached."""
+    replica = Replica()
+    for number in range(1, count + 1):
+        append(replica.log, 0, 1 << 20 if number == count else 0)
+    replica.log.close(clean=False)
+    leader, follower = replica.open(), Replica().log
+    leader.assign_epoch(5)
+    follower.append_as_follower(b"".join(batches_of(leader)), newest_epoch=5)
+    assert follower.end_offset == count
+
+
+def test_a_flipped_offset_of_the_last_synced_batch_does_not_pass_for_compaction() -> None:
+    (replica,) = filled(COMPACTED)
+    path, end = replica.segments()[-1], replica.log.end_offset
+    rot(replica, path, batch_position(replica, path, "last") + 7)
+    assert replica.log.end_offset == end
+
+
+@pytest.mark.parametrize("batches_per_ms", [1, 3])
+def test_no_flipped_bit_of_a_time_index_misleads_a_search(do_all: DoAll, batches_per_ms: int) -> None:
+    lowest_bytes = [entry + byte for entry in (0, 12, 24) for byte in (7, 11)]
+    for bit in (8 * byte + each for byte in lowest_bytes for each in range(3, 8)):
+        replica = Replica(LogConfig(segment_bytes=1000, index_interval_bytes=1))
+        for number in range(12):
+            append(replica.log, number // batches_per_ms * 6, 0)
+        replica.close_cleanly()
+        replica.storage.flip_bit(replica.segments()[0].replace(".log", ".timeindex"), bit)
+        replica.reopen()
+        verify_all(replica.log, do_all)
+        for first in reversed(range(0, 12, batches_per_ms)):
+            found = run(replica.log.offset_for_time(NOW_MS + first // batches_per_ms * 6, up_to=12))
+            assert found is not None
+            assert found.offset == first, bit
+
+
+def test_a_time_index_that_loses_its_end_while_it_is_not_in_memory_is_rebuilt() -> None:
+    (replica,) = filled(SMALL)
+    times = range(NOW_MS, NOW_MS + 8)
+    wanted = [run(replica.log.offset_for_time(time, up_to=8)) for time in times]
+    replica.close_cleanly()
+    replica.reopen()
+    replica.storage.open(replica.segments()[0].replace(".log", ".timeindex")).truncate(12)
+    assert [run(replica.log.offset_for_time(time, up_to=8)) for time in times] == wanted
+
+
+def test_unsynced_batches_refute_a_checkpoint_whose_last_epoch_is_too_high() -> None:
+    replica = Replica()
+    for epoch in (0, 0, 1, 2, 2):
+        append(replica.log, 0, epoch)
+    wanted = batches_of(replica.log)
+    replica.log.close(clean=False)
+    replica.storage.write_text_atomically(f"{DIRECTORY}/leader-epoch-checkpoint", "0\n2\n0 0\n9 2\n")
+    assert batches_of(replica.open(recovery_point=3)) == wanted

@@ -11,12 +11,14 @@ from metadata.controller.commands.all_commands import (
     ElectionType,
     ElectLeaders,
     RequestedPartition,
+    ShortenedLog,
     UnregisterBroker,
 )
 from metadata.controller.partitions.best_copy import BRIEF_WAIT, best_log
+from metadata.controller.partitions.doubtful_ends import ReportedLog, without_doubtful
 from metadata.image import PartitionImage
 from metadata.levels import CLUSTER_VERSION, Level
-from metadata.log_ends import EpochStart, LogEnd
+from metadata.log_ends import EpochStart, LastBatch, LogEnd
 from metadata.partition_records import NO_TOPIC
 from metadata.records import NO_LEADER, FeatureLevelRecord
 
@@ -85,6 +87,53 @@ def test_the_longest_of_several_prefixes_wins_whatever_the_ranks(records, length
     eligible = tuple(data.draw(st.sets(st.sampled_from((0, 1, 2)))))
     leader = best_log(PartitionImage((0, 1, 2), (), NO_LEADER, 5, 5, unclean_elr=eligible), logs)
     assert logs[leader].end_offset == max(each.end_offset for each in logs.values())
+
+
+def recovered(epochs: str, committed: int = 0, *, gap: int = 0, is_older_copy: bool = False) -> ReportedLog:
+    """As `log_of`, with one batch for each record. The last batch lies `gap` offsets later."""
+    last = len(epochs) - 1
+    end = log_of(epochs, committed)._replace(end_offset=len(epochs) + gap)
+    return ReportedLog(
+        end, LastBatch(checksum=last, base_offset=last + gap, previous_end=last), is_older_copy
+    )
+
+
+DOUBTS = {
+    "false epoch of an outdated replica": ({3: recovered("0000"), 2: recovered("09", 2)}, (3,), 3),
+    "false epoch against a torn log": ({3: recovered("0000"), 2: recovered("09", 2)}, (), 3),
+    "false epoch after a power loss": ({3: recovered("09"), 2: recovered("0000")}, (2, 3), 2),
+    "false epoch against a true one": ({3: recovered("0001"), 2: recovered("09", 2)}, (3,), 3),
+    "epoch of the only in-sync replica": (
+        {3: recovered("01"), 2: recovered("000"), 1: recovered("000")},
+        (3,),
+        3,
+    ),
+    "epoch of the only copy": ({3: recovered("00"), 2: recovered("001")}, (2, 3), 2),
+    "epoch of two batches": ({3: recovered("0000"), 2: recovered("011")}, (2, 3), 2),
+    "epoch of two replicas": ({3: recovered("000"), 2: recovered("01"), 1: recovered("01")}, (2, 3), 2),
+    "epoch against an older copy": ({3: recovered("000", is_older_copy=True), 2: recovered("01")}, (2, 3), 2),
+    "false gap of an outdated replica": ({3: recovered("0000"), 2: recovered("00", gap=16)}, (3,), 3),
+    "false gap before the same batch": ({3: recovered("00", gap=16), 2: recovered("00")}, (3,), 2),
+    "gap of the only in-sync replica": ({3: recovered("00", gap=16), 2: recovered("0000")}, (3,), 3),
+    "gap below the high watermark": ({3: recovered("0000"), 2: recovered("00", 18, gap=16)}, (2, 3), 2),
+}
+
+
+@pytest.mark.parametrize(("logs", "complete", "leader"), DOUBTS.values(), ids=DOUBTS)
+def test_a_doubtful_last_batch_yields_only_to_a_log_that_lacks_nothing(logs, complete, leader):
+    partition = PartitionImage((1, 2, 3), (), NO_LEADER, 50, 50, unclean_elr=complete)
+    assert best_log(partition, without_doubtful(logs, complete)) == leader
+
+
+@pytest.mark.parametrize(("intact", "leader"), [("0000", 2), ("0", 3)])
+def test_a_shortened_log_waits_for_an_intact_log_and_beats_only_a_shorter_one(cluster, intact, leader):
+    all_die(cluster, 1)
+    start(cluster, 3)
+    shortened = (ShortenedLog(cluster.image.topics.by_name["t"].topic_id, 0, False),)
+    cluster.ask(BrokerHeartbeat(3, cluster.epochs[3], cluster.image.offset, shortened_logs=shortened))
+    assert report(cluster, 3, "00", waited=TIMEOUT - 1) == NO_LEADER
+    cluster.register(2)
+    assert report(cluster, 2, intact, waited=TIMEOUT) == leader
 
 
 def test_a_stale_replica_that_is_down_is_awaited_briefly_also_across_a_failover(cluster):

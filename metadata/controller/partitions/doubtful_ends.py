@@ -1,0 +1,76 @@
+"""Keeps a log from winning an election by a leader epoch or an offset that may be corrupt.
+
+No checksum covers these two fields. Recovery checks each batch against its successor, which leaves the last
+batch. If that batch begins an epoch or follows a gap, and no other replica agrees, its fields are only a
+claim. The log then yields to a replica that has the same records before that batch, has a batch in its place,
+and lacks nothing if the claim is true after all:
+
+- A new epoch yields to a replica that had all committed records, or has a higher rank. Had the batch been
+  committed in that epoch, such a replica would have truncated its own batch first.
+- A gap yields to a replica that had all committed records, because compaction leaves gaps only among those.
+  It also yields to a replica that ends with the same checksum at a lower offset.
+
+A log never yields to a replica that ends before the doubtful batch, so the only copy of a record still leads.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import NamedTuple
+
+from metadata.log_ends import LastBatch, LogEnd
+
+
+class ReportedLog(NamedTuple):
+    """A replica's report. `last` is None for a log that needed no recovery, or from an earlier release."""
+
+    end: LogEnd
+    last: LastBatch | None
+    is_older_copy: bool
+
+
+def without_doubtful(logs: Mapping[int, ReportedLog], complete: Collection[int]) -> dict[int, LogEnd]:
+    """The logs that yield to no other log; at least one. `logs` and the result are in the order of rank.
+
+    `complete` are the replicas that had all committed records until their unclean stop.
+    """
+    kept = dict(logs)
+    for replica in logs:
+        if _has_doubtful_epoch(replica, kept, complete) or _has_doubtful_offset(replica, kept, complete):
+            del kept[replica]
+    return {replica: log.end for replica, log in kept.items()}
+
+
+def _has_doubtful_epoch(replica: int, logs: Mapping[int, ReportedLog], complete: Collection[int]) -> bool:
+    end, last, _ = logs[replica]
+    if last is None or not end.epochs or end.epochs[0].offset < last.previous_end:
+        return False
+    if any(log.end.shares(end, end.end_offset) for other, log in logs.items() if other != replica):
+        return False
+    rank = list(logs).index
+    return any(other in complete or rank(other) < rank(replica) for other in _rivals(replica, last, logs))
+
+
+def _has_doubtful_offset(replica: int, logs: Mapping[int, ReportedLog], complete: Collection[int]) -> bool:
+    end, last, _ = logs[replica]
+    # The checkpoint of the high watermark has a checksum.
+    if last is None or last.base_offset == last.previous_end or end.high_watermark == end.end_offset:
+        return False
+    if any(log.last == last for other, log in logs.items() if other != replica):
+        return False
+    without_gap = last._replace(base_offset=last.previous_end)
+    return any(other in complete or logs[other].last == without_gap for other in _rivals(replica, last, logs))
+
+
+def _rivals(replica: int, last: LastBatch, logs: Mapping[int, ReportedLog]) -> list[int]:
+    """The replicas that differ from this one only from its `last` batch on, and might lose against it."""
+    end = logs[replica].end
+    return [
+        other
+        for other, log in logs.items()
+        if other != replica
+        and not log.is_older_copy
+        and log.end.end_offset > last.previous_end
+        and log.end.shares(end, last.previous_end)
+        and not log.end.is_ahead_of(end)
+    ]

@@ -1,0 +1,89 @@
+"""No flipped bit on one of three replicas costs an acknowledged record, or keeps a replica out of sync."""
+
+from __future__ import annotations
+
+import gc
+import os
+from collections import Counter
+from collections.abc import Callable
+
+import pytest
+
+from chaos.cluster.machines.shortcuts import longer_pauses, shared_images
+from chaos.cluster.plan import TOPIC
+from chaos.damage.sweep import Flip, Role, Situation, StoppedReplica, Verdict
+from logstore.checkpoints import LEADER_EPOCHS
+from logstore.disk.files import LOG
+from tests.chaos.children import in_a_child
+
+pytestmark = pytest.mark.cluster
+
+WITH_EACH_BYTE = {
+    "stopped leader": Situation(Role.LAST_LEADER, is_clean=True, min_isr=1),
+    "killed leader": Situation(Role.LAST_LEADER, is_clean=False),
+}
+WITH_OFFSETS_AND_EPOCHS = {
+    "killed only in-sync replica": Situation(Role.LAST_LEADER, is_clean=False, min_isr=1),
+    "killed outdated replica": Situation(Role.OUTDATED, is_clean=False),
+    "killed follower": Situation(Role.FOLLOWER, is_clean=False),
+    "stopped follower": Situation(Role.FOLLOWER, is_clean=True),
+    "killed compacted leader": Situation(Role.LAST_LEADER, False, min_isr=1, cleanup_policy="compact"),
+    "killed compacted replica": Situation(Role.OUTDATED, is_clean=False, cleanup_policy="compact"),
+}
+SITUATIONS = WITH_EACH_BYTE | WITH_OFFSETS_AND_EPOCHS
+
+
+def outcome_in_a_fork(cluster: StoppedReplica, flip: Flip) -> str:
+    reader, writer = os.pipe()
+    if not (child := os.fork()):
+        try:
+            os.write(writer, cluster.try_flip(flip).name.encode())
+        except Exception as error:  # noqa: BLE001 - any error is the trial's result
+            os.write(writer, repr(error).encode())
+        finally:
+            os._exit(0)
+    os.close(writer)
+    with open(reader) as pipe:
+        outcome = pipe.read()
+    os.waitpid(child, 0)
+    return outcome
+
+
+def sweep(name: str, choose: Callable[[list[Flip]], list[Flip]]) -> dict[Flip, str]:
+    gc.disable()  # a collection would copy all pages of each fork
+    with longer_pauses(), shared_images():
+        cluster = StoppedReplica(SITUATIONS[name])
+        flips = [flip for flip in cluster.flips() if flip.is_plausible or name in WITH_EACH_BYTE]
+        return {flip: outcome_in_a_fork(cluster, flip) for flip in choose(flips)}
+
+
+def is_acceptable(flip: Flip, outcome: str) -> bool:
+    if outcome == Verdict.REFUSED.name:
+        return TOPIC not in flip.path
+    if outcome == Verdict.OTHER_EPOCH.name:
+        return flip.is_plausible and flip.path.endswith((LOG, LEADER_EPOCHS))
+    return outcome == Verdict.EQUAL.name
+
+
+def check(outcomes: dict[Flip, str]) -> None:
+    print(len(outcomes), "trials:", dict(Counter(outcomes.values())))
+    failed = [f"{flip}: {outcome}" for flip, outcome in outcomes.items() if not is_acceptable(flip, outcome)]
+    assert outcomes
+    assert not failed, "\n".join(failed)
+
+
+def a_slice(flips: list[Flip]) -> list[Flip]:
+    """Some offsets and epochs of the last two batches, which decide elections, and a few other bytes."""
+    in_batches = [flip for flip in flips if flip.is_plausible and flip.path.endswith(LOG)]
+    return [flip for flip in in_batches[-15:] if flip.bit in (3, 7)] + flips[50::101]
+
+
+@pytest.mark.parametrize("name", SITUATIONS)
+def test_a_slice_of_the_sweep(name: str) -> None:
+    check(in_a_child(sweep, name, a_slice))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", SITUATIONS)
+def test_the_whole_sweep(name: str) -> None:
+    check(in_a_child(sweep, name, list))
