@@ -28,7 +28,7 @@ from logstore.disk.files import (
     path_of,
 )
 from logstore.disk.storage import Storage
-from logstore.segments.scan import scan_headers
+from logstore.segments.scan import in_order, scan_headers
 
 _INDEXES: Final = (OFFSET_INDEX, TIME_INDEX, ABORTED_INDEX)
 _ALL: Final = (*_INDEXES, LOG)
@@ -79,15 +79,22 @@ def finish_swap(storage: Storage, directory: str) -> None:
 
 
 def _end_of(storage: Storage, directory: str, base_offset: int) -> int:
-    """The end offset of a swap segment. Compaction always keeps a segment's last batch."""
-    end = base_offset
+    """The offset up to which a swap segment replaces the old segments.
+
+    No checksum covers a batch's offset, and an offset that is too high would remove later segments. So the
+    end of a batch counts only if the next batch or a segment confirms it. Compaction always keeps a segment's
+    last batch, so an intact swap segment ends where the next segment begins.
+    """
+    confirmed = end = base_offset
     with (
         contextlib.closing(storage.open(path_of(directory, base_offset, LOG) + SWAP)) as file,
         contextlib.suppress(KafkaError),  # corrupt: keep the original segments instead
     ):
-        for _, header in scan_headers(file, 0, file.size()):
-            end = header.next_offset
-    return end
+        for _, header in in_order(scan_headers(file, 0, file.size()), base_offset):
+            confirmed, end = end, header.next_offset
+        if storage.exists(path_of(directory, end, LOG)):
+            return end
+    return confirmed
 
 
 def _remove(storage: Storage, directory: str, names: list[str]) -> None:

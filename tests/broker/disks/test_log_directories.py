@@ -14,7 +14,7 @@ from kraft.server.broker.disks.log_directories import LogDirectories
 from logstore.checkpoints import RECOVERY_POINTS, read_offsets
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
-from logstore.disk.storage import LocalStorage
+from logstore.disk.storage import LocalStorage, StorageError
 from logstore.log import Log
 from logstore.steps import run
 from replication.outbox import PendingWork
@@ -452,3 +452,28 @@ def test_recovery_after_a_kill_is_logged(caplog: pytest.LogCaptureFixture) -> No
             place.open("orders", TOPIC_ID, index, LogConfig())
             clock.ahead += 5
     assert caplog.messages == ["logs.recovering", "logs.recovery_progress", "logs.recovered"]
+
+
+def test_a_failed_creation_removes_no_directory_that_was_there_before():
+    storage = MemoryStorage(random.Random(0))
+    storage.make_directory("data/orders-0")
+    segment = storage.open(f"data/orders-0/{0:020d}.log", create=True)
+    segment.write_at(0, b"records without a topic id")
+    place = LogDirectories(storage, ["data"], SystemClock())
+    storage.capacity = storage.used
+    with pytest.raises(StorageError):
+        place.open("orders", UUID(int=7), 0, LogConfig())
+    assert storage.exists(segment.path)
+
+
+def test_a_restored_log_is_not_discarded_once_its_replica_has_opened_it():
+    storage = MemoryStorage(random.Random(0))
+    place = LogDirectories(storage, ["data"], SystemClock())
+    directory = place.built.choose(("orders", 0), "token")
+    storage.make_directory(directory)
+    storage.write_text_atomically(f"{directory}/records", "restored")
+    place.built.add(UUID(int=7), 0, directory, {})
+    place.built.put_in_place(UUID(int=7), ("orders", 0))
+    place.built.forget(UUID(int=7), 0)
+    place.deleted.remove()
+    assert storage.read_text("data/orders-0/records") == "restored"

@@ -347,3 +347,18 @@ async def test_a_stray_log_ends_by_its_own_age_across_restarts_unless_it_is_need
     assert [process.logs[name].end_offset for name in ("orders", "needed")] == [0, 5]
     await StrayExpiry(process.place, lambda _: False).check(300, retention=600)
     assert not storage.exists(f"{root}/{AGES_FILE}")
+
+
+@pytest.mark.parametrize("has_checksum", [True, False])
+async def test_a_corrupt_age_removes_no_stray_log(storage, root, has_checksum):
+    """A file without a checksum is from an earlier release, and its ages count."""
+    process = Process(storage, root, orders=ORDERS)
+    process.write("orders", 5)
+    process.end()
+    place, path = Process(storage, root).place, f"{root}/{AGES_FILE}"
+    expiry = StrayExpiry(place, lambda _: False)
+    await expiry.check(1, retention=5)
+    entry, checksum = storage.read_text(path).splitlines(keepends=True)
+    storage.write_text_atomically(path, "8" + entry.removeprefix("0") + checksum * has_checksum)
+    await expiry.check(1, retention=5)
+    assert bool((await place.stray_logs())[root]) == has_checksum

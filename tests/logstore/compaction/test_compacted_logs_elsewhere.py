@@ -185,6 +185,20 @@ def test_a_committed_swap_without_its_indexes_is_finished(open_log: OpenLog, mem
     assert after.read(0, 1, up_to=12).next_offset == 6
 
 
+def test_a_swap_with_a_corrupt_offset_removes_no_later_segment(
+    open_log: OpenLog, memory: MemoryStorage
+) -> None:
+    log = open_log(config=CONFIG)
+    for number in range(12):
+        put(log, b"%d" % number)
+    log.close()
+    cleaned = build_batch([(NOW_MS, b"5", b"v")], base_offset=5 + 64, leader_epoch=1)
+    memory.open(f"/data/t-0/{0:020d}.log.swap", create=True).write_at(0, cleaned)
+    after = open_log(config=CONFIG, recovery_point=12)
+    assert [after.read(offset, 1, up_to=12).next_offset for offset in range(6, 12)] == list(range(7, 13))
+    assert after.integrity.is_suspect
+
+
 @pytest.mark.parametrize("keys", [1, 2, 3, 5])
 def test_every_replica_finds_the_epoch_starts_in_the_compacted_batches(
     open_log: OpenLog, open_follower: Callable[..., Log], memory: MemoryStorage, do_all: DoAll, keys: int

@@ -2,8 +2,9 @@
 
 A stray log may be the only copy of a topic that the controllers have forgotten, so its end must not depend on
 a clock that may be wrong. Its age is therefore the time for which a running broker has seen it. Each log
-directory keeps these ages in the file `stray-ages`, with a line `SECONDS NAME` for each stray log. If the
-file is lost or unreadable, the ages begin at 0 again.
+directory keeps these ages in the file `stray-ages`, with a line `SECONDS NAME` for each stray log. The last
+line has a checksum, which earlier releases neither write nor read. If the file is lost, unreadable or
+corrupt, the ages begin at 0 again.
 """
 
 from __future__ import annotations
@@ -12,6 +13,8 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 from typing import Final
+
+from crc32c import crc32c
 
 from kraft.process.events import Events
 from kraft.server.broker.base import BrokerBase
@@ -22,6 +25,7 @@ from logstore.disk.storage import Storage, StorageError
 from metadata.levels import Level, allows
 
 AGES_FILE: Final = "stray-ages"
+_CHECKSUM: Final = "#crc32c "
 CHECK_INTERVAL: Final = 300
 """Seconds between two checks."""
 
@@ -79,10 +83,12 @@ def _advance_ages(storage: Storage, path: str, names: list[str], elapsed: int) -
         if storage.exists(file):
             storage.remove(file)
         return {}
-    lines = (line.partition(" ") for line in (storage.read_text(file) or "").splitlines())
+    text, has_checksum, checksum = (storage.read_text(file) or "").partition(_CHECKSUM)
+    if has_checksum and checksum.strip() != str(crc32c(text.encode())):
+        text = ""
+    lines = (line.partition(" ") for line in text.splitlines())
     known = {name: int(age) + elapsed for age, _, name in lines if age.isdecimal()}
     ages = {name: known.get(name, 0) for name in names}
-    storage.write_text_atomically(
-        file, "".join(f"{age} {name}\n" for name, age in ages.items()), durable=False
-    )
+    text = "".join(f"{age} {name}\n" for name, age in ages.items())
+    storage.write_text_atomically(file, f"{text}{_CHECKSUM}{crc32c(text.encode())}\n", durable=False)
     return ages
