@@ -458,7 +458,9 @@ class Node:
         api, drain = add_http_api(server, broker, callers)
         api = add_catalog(server, broker, callers, api)
         self._spawn(stack, supervise_writer(broker, callers, config))
-        registry = add_registry_routes(server.routes, broker.context.registry, callers)
+        registry = add_registry_routes(
+            server.routes, broker.context.registry, callers, broker.listeners.budget.http
+        )
         return _Starts(
             start, partial(server.start_beside, registry), partial(server.start_beside, api), drain
         )

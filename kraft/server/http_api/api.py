@@ -38,7 +38,7 @@ class HttpApi:
     def __init__(self, broker: BrokerServer, callers: HttpCallers) -> None:
         self._broker = broker
         self._callers = callers
-        self._budget = RequestBudget()
+        self._budget = RequestBudget(broker.listeners.budget.http)
         relay, writers = Relay(broker, callers), SchemaWriters()
         self._clients = CallerClients(broker.context, relay)
         consumers = HttpConsumers(broker.context, relay, writers.parser)

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
+from kraft.server.broker.network.memory_budget import MemoryAccount
 from kraft.server.http_api.errors import busy
 from kraft.server.system import open_files
 
@@ -45,9 +46,29 @@ class SharedLimit:
                 del self._held[principal]
 
 
+class SharedMemory(SharedLimit):
+    """The bytes of open requests, which are also part of the broker's memory budget."""
+
+    def __init__(self, account: MemoryAccount) -> None:
+        super().__init__(MAX_BYTES, "bytes in open requests")
+        self._account = account
+
+    def check(self, principal: str) -> None:
+        """See `SharedLimit`. A principal also leaves as much of the budget free as it holds."""
+        super().check(principal)
+        if not self._account.has_room(self._held[principal] + 1):
+            raise busy("The broker's memory for requests (queued.max.request.bytes) is in use")
+
+    @contextmanager
+    def holding(self, principal: str, amount: int) -> Iterator[None]:
+        """See `SharedLimit`."""
+        with super().holding(principal, amount), self._account.holding(amount):
+            yield
+
+
 class RequestBudget:
     """The limits of one broker."""
 
-    def __init__(self) -> None:
+    def __init__(self, account: MemoryAccount) -> None:
         self.requests = SharedLimit(min(MAX_REQUESTS, open_files.limit() // _FILES_SHARE), "open requests")
-        self.memory = SharedLimit(MAX_BYTES, "bytes in open requests")
+        self.memory = SharedMemory(account)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
+from kraft.server.broker.network.memory_budget import MemoryAccount
 from kraft.server.broker.registry.registry import Registry
 from kraft.server.stepping.late import Late
 from kraft.server.transport.server.routes import OWN_LOGIN, Routes
@@ -21,13 +22,15 @@ _ROOTS: Final = (
 _PATH: Final = r"/{path:/?(?:" + _ROOTS + r")(?:/[\s\S]*)?}"
 
 
-def add_registry_routes(routes: Routes, registry: Registry, callers: Callable[[], HttpCallers]) -> Handler:
+def add_registry_routes(
+    routes: Routes, registry: Registry, callers: Callable[[], HttpCallers], memory: MemoryAccount
+) -> Handler:
     """Add the routes, and return their handler."""
 
     def build() -> Handler:
         from kraft.server.registry_port.responder import Responder
 
-        return Responder(registry.service, callers()).respond
+        return Responder(registry.service, callers(), memory).respond
 
     responder = Late("kraft.server.registry_port.responder", build)
 

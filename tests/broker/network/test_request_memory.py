@@ -15,6 +15,7 @@ from kafkawire.errors import KafkaError
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.listener import Listeners
+from kraft.server.broker.network.memory_budget import MemoryBudget
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.request_memory import (
     MIN_PROGRESS,
@@ -223,7 +224,7 @@ async def test_only_the_first_waiting_connection_searches_for_unused_buffers() -
 
 
 def test_requests_that_wait_for_rebalances_are_bounded_and_leave_room_for_smaller_ones() -> None:
-    memory = RebalanceMemory(100)
+    memory = RebalanceMemory(MemoryBudget(290).rebalances)  # 200 bytes are available
     with memory.reserved(40), memory.reserved(30):
         with pytest.raises(KafkaError, match="member metadata"), memory.reserved(30):
             pass

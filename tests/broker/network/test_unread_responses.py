@@ -17,6 +17,7 @@ import pytest
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.listener import Listeners
+from kraft.server.broker.network.memory_budget import MemoryBudget
 from kraft.server.broker.network.outgoing import PIECE, ResponsePart
 from kraft.server.broker.network.unread_responses import MIN_READ_BYTES, UnreadResponses
 from logstore.disk.storage import File, LocalStorage
@@ -121,6 +122,7 @@ class Slow:
 
     def __init__(self, unread: int) -> None:
         self.unread = unread
+        self.position = 0
         self.aborted = False
 
     def abort(self) -> None:
@@ -128,13 +130,13 @@ class Slow:
 
 
 async def test_all_unread_responses_together_are_bounded() -> None:
-    unread = UnreadResponses(limit=10_000_000)
+    unread = UnreadResponses(MemoryBudget(14_500_000).unread)  # 10 MB are available
     reads, stuck, smaller, last = Slow(6_000_000), Slow(5_000_000), Slow(4_000_000), Slow(1_000_000)
     for each in (reads, stuck, smaller, last):
-        unread.begin(each)
+        unread.count(each)
     unread.disconnect_stalled()
     assert not any(each.aborted for each in (reads, stuck, smaller, last)), "they have had no time to read"
-    reads.unread -= MIN_READ_BYTES
+    reads.position += MIN_READ_BYTES  # of records, which leaves the bytes in memory as they are
     unread.disconnect_stalled()
     assert [each.aborted for each in (reads, stuck, smaller, last)] == [False, True, True, False]
     for each in (reads, stuck, smaller, last):

@@ -120,8 +120,8 @@ class Screening:
         return await self.finish(_split(items, check))
 
     async def keep(self, items: Iterable[T], test: Callable[[T], bool]) -> list[T]:
-        """The items that pass the test."""
-        return await self.finish(_keep(items, test))
+        """The items that pass the test, for a read. The read ends if its client leaves."""
+        return await self.context.turns.finish(_keep(items, test), self.request.connection)
 
 
 def _split(

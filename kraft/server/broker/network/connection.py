@@ -20,12 +20,13 @@ from kraft.process.line_budget import LineBudget
 from kraft.process.lost_transport import LOST_TRANSPORT
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.flow_control import ENDED_BY_BROKER, WITHOUT_SOCKET, FlowControl, Pause, Turn
-from kraft.server.broker.network.outgoing import Outgoing, ResponsePart
+from kraft.server.broker.network.outgoing import Outgoing, ResponsePart, bytes_in_memory
 from kraft.server.broker.network.request_buffer import RequestBuffer
-from kraft.server.broker.network.request_memory import RequestMemory
+from kraft.server.broker.network.request_memory import RebalanceMemory, RequestMemory
 from kraft.server.broker.network.response_slot import Amend, ResponseSlot
 from kraft.server.broker.network.session import ClientSession
-from kraft.server.broker.network.unread_responses import UnreadResponses
+from kraft.server.broker.network.unread_responses import COUNTED_FROM, UnreadResponses
+from kraft.server.broker.network.working_memory import WorkingMemory
 from kraft.server.stepping.budgets import REQUEST_BYTES_PER_TURN
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.scheduler import Lane
@@ -65,7 +66,9 @@ class SharedByConnections:
     def __init__(self, now: Callable[[], float], memory: RequestMemory) -> None:
         self.now = now
         self.memory = memory
-        self.unread = UnreadResponses()
+        self.unread = UnreadResponses(memory.budget.unread)
+        self.working = WorkingMemory(memory.budget)
+        self.rebalances = RebalanceMemory(memory.budget.rebalances)
         self.open: dict[ClientConnection, None] = {}
         """Open connections, oldest first."""
         self.writes = Lane(WorkClass.RESPONSES, now)
@@ -123,6 +126,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._ready: list[ResponsePart] = []
         """The finished responses that the next `_flush` writes."""
         self._ready_size = 0
+        self._has_unread = False
+        """Whether the memory budget may still count responses of this connection."""
         self._bytes_in_turn = 0
         self._next_turn: asyncio.Handle | None = None
         self._idle_since: float | None = None
@@ -132,6 +137,11 @@ class ClientConnection(asyncio.BufferedProtocol):
         self.before_sending: tuple[Amend, ...] = ()
         """An amendment applies to each response that is deferred while the amendment is listed."""
         self._mute_ends: asyncio.TimerHandle | None = None
+
+    @property
+    def shared(self) -> SharedByConnections:
+        """What this connection has in common with the others."""
+        return self._shared
 
     @property
     def closed(self) -> bool:
@@ -212,17 +222,25 @@ class ClientConnection(asyncio.BufferedProtocol):
         return self._frames.full
 
     def pause_writing(self) -> None:
-        self._shared.unread.begin(self)
+        if not self._has_unread:
+            self._count_unread()
         self._outgoing.pause()
 
     def resume_writing(self) -> None:
-        self._shared.unread.end(self)
         self._outgoing.resume()
 
     @property
     def unread(self) -> int:
+        """See `SlowClient`. Finished responses also count while they wait for a write or for earlier ones."""
+        if self.closed:
+            return 0
+        held_back = sum([bytes_in_memory(slot.parts) for slot in self._waiting if slot.parts])
+        return self._outgoing.in_memory + bytes_in_memory(self._ready) + held_back
+
+    @property
+    def position(self) -> int:
         """See `SlowClient`."""
-        return self._outgoing.in_memory
+        return self._outgoing.position
 
     # -- requests ---------------------------------------------------------------------------------
 
@@ -472,6 +490,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         if slot.holds:
             self._flow.release()
             self._frames.end_keeping()
+        if slot.parts and len(slot.parts[0]) >= COUNTED_FROM:
+            self._count_unread()
         waiting = self._waiting
         while waiting and (parts := waiting[0].parts) is not None:
             waiting.popleft()
@@ -502,8 +522,15 @@ class ClientConnection(asyncio.BufferedProtocol):
         if self._ready and self._flow.life not in WITHOUT_SOCKET:
             ready, self._ready, self._ready_size = self._ready, [], 0
             self._outgoing.write(ready)
+            if self._has_unread or self._outgoing.busy:
+                self._count_unread()
+
+    def _count_unread(self) -> None:
+        self._has_unread = self._shared.unread.count(self)
 
     def _drained(self) -> None:
+        if self._has_unread:
+            self._count_unread()
         self._idle_since = None
         self._process()
 

@@ -10,8 +10,8 @@ from typing import Any, Protocol, TypeAlias, TypeVar
 import msgspec
 from msgspec.structs import astuple
 
-from kafkawire.apis import APIS, SERVED_APIS, Api, ApiKey
-from kafkawire.codec.declarations import Message
+from kafkawire.apis import APIS, SERVED_APIS, Api, ApiKey, Effect
+from kafkawire.codec.declarations import Encoded, Message
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.headers import RequestHeader, parse_request_header
 from kafkawire.messages import (
@@ -27,9 +27,9 @@ from kafkawire.streams_groups import STREAMS_GROUP_HEARTBEAT, refused_streams_he
 from kraft.process.events import Events
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.outgoing import ResponsePart
-from kraft.server.broker.network.request_memory import RebalanceMemory
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.broker.network.unsupported_clients import STREAMS_REMEDY, UnsupportedClients
+from kraft.server.broker.network.working_memory import RequestKind, Reservation
 from kraft.server.stepping.budgets import ITEMS_PER_STEP
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.stepping.turns import Turns
@@ -113,7 +113,6 @@ class Dispatcher:
         self._unsupported_clients = unsupported_clients
         self._on_storage_failure = on_storage_failure
         self._tasks = OwnedTasks()
-        self._rebalances = RebalanceMemory()
 
     def dispatch(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None:
         """Handle one frame (see `Dispatch`). A malformed frame closes its connection, as in Kafka.
@@ -166,26 +165,45 @@ class Dispatcher:
         return None
 
     def _handle_message(self, api: Api, request: Request) -> Sequence[ResponsePart] | None:
-        if len(request.body) >= LONG_REQUEST:
-            request.connection.keep_frame()
-            self._respond_later(api, request, None)
+        connection, size = request.connection, len(request.body)
+        memory = connection.shared.working
+        kind = memory.kind_of(api.key, size) if size >= LONG_REQUEST or api.effect is Effect.READS else None
+        if kind is not None and (size >= LONG_REQUEST or not memory.may_start(kind)):
+            self._start_later(api, request, kind)
             return None
         message = decode_request(api.key, request.header.api_version, request.body)
         result = self._message_handlers[api.key](request, message)
         if isinstance(result, Generator):
-            result = self._turns.begin(result, request.connection)
+            result = self._turns.begin(result, connection)
         if not isinstance(result, Message):
-            self._respond_later(api, request, result)
+            reservation = None if kind is None else memory.reserve_started(kind)
+            self._tasks.start(self._respond(api, request, result, connection.defer(hold=True), reservation))
             return None
-        return [encode_response(api.key, request.version, request.header.correlation_id, result)]
+        response = encode_response(api.key, request.version, request.header.correlation_id, result)
+        if kind is not None:
+            kind.note_response(len(response))
+        return [response]
 
-    async def _respond_to_long(self, api: Api, request: Request) -> list[Message]:
-        """Decode a long request in steps, and call its handler. Returns the request and the response."""
+    def _start_later(self, api: Api, request: Request, kind: RequestKind) -> None:
+        """Keep a request's bytes, to decode them once the request has working memory."""
+        connection = request.connection
+        if len(request.body) >= LONG_REQUEST:
+            connection.keep_frame()
+        else:
+            request = Request(connection, request.header, memoryview(bytes(request.body)))
+        slot = connection.defer(hold=True)
+        reservation = connection.shared.working.reserve(kind, slot)
+        self._tasks.start(self._respond(api, request, None, slot, reservation))
+
+    async def _decode_and_handle(self, api: Api, request: Request, reservation: Reservation) -> list[Message]:
+        """Decode a request in steps, and call its handler. Returns the request and the response."""
+        await reservation.granted
         steps = decode_request_in_steps(api.key, request.version, request.body)
         message = await self._turns.finish(steps, request.connection)
         if api.key not in _WAIT_FOR_REBALANCES:
             return [message, await self._call_handler(api, request, message)]
-        with self._rebalances.reserved(len(request.body)):
+        reservation.release(0)  # the other members' requests may be waiting for this memory
+        with request.connection.shared.rebalances.reserved(len(request.body)):
             request.body.release()
             request.connection.release_frame()
             return [message, await self._call_handler(api, request, message)]
@@ -196,27 +214,37 @@ class Dispatcher:
             return await self._turns.finish(result, request.connection)
         return result if isinstance(result, Message) else await result
 
-    def _respond_later(self, api: Api, request: Request, response: Awaitable[Message] | None) -> None:
-        """Send `response` when it is ready. None stands for a long request that is not decoded yet."""
-        slot = request.connection.defer(hold=True)
-        self._tasks.start(self._respond(api, request, response, slot))
-
     async def _respond(
-        self, api: Api, request: Request, response: Awaitable[Message] | None, slot: ResponseSlot
+        self,
+        api: Api,
+        request: Request,
+        response: Awaitable[Message] | None,
+        slot: ResponseSlot,
+        reservation: Reservation | None,
     ) -> None:
+        """Send `response` when it is ready. None stands for a request that is not decoded yet."""
         header, size = request.header, len(request.body)
+        response_size: int | None = None
         try:
-            messages = await self._respond_to_long(api, request) if response is None else [await response]
+            if response is None:
+                assert reservation is not None
+                messages = await self._decode_and_handle(api, request, reservation)
+            else:
+                messages = [await response]
             response = None  # a future keeps its result alive
             steps = encode_response_in_pieces(
                 api.key, header.api_version, header.correlation_id, messages[-1]
             )
             pieces = await self._turns.finish(steps, request.connection)
-            if size + len(pieces[0]) >= FREED_IN_STEPS_FROM:
+            response_size = sum(map(len, pieces))
+            if size + response_size >= FREED_IN_STEPS_FROM:
                 await self._turns.finish(_free_in_steps(messages))
             slot.send(pieces)
         except Exception as error:  # noqa: BLE001 - as in `dispatch`
             self._failed(request.connection, error)
+        finally:
+            if reservation is not None:
+                reservation.release(response_size)
 
     async def close(self) -> None:
         """Cancel all requests in progress."""
@@ -267,6 +295,8 @@ def _free_in_steps(structs: list[Message]) -> Steps[None]:
         chunk = structs[-ITEMS_PER_STEP:]
         del structs[-ITEMS_PER_STEP:]
         for struct in chunk:
+            if isinstance(struct, Encoded):
+                continue
             for field in astuple(struct):
                 if type(field) is list and field and isinstance(field[0], Message):
                     structs += field

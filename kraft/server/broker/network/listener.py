@@ -87,6 +87,7 @@ class Listeners:
         self._within_rate = within_rate
         self._files = FilesForClients(now)
         self._shared = SharedByConnections(now, RequestMemory(limits.max_request_memory))
+        self.budget = self._shared.memory.budget
         self._bound: list[_Bound] = []
         self._counts = ConnectionCounts()
         self._disconnected = asyncio.Event()

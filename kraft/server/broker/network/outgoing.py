@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from kraft.server.stepping.loading import start_load
@@ -62,6 +62,8 @@ class Outgoing:
         self._queue: deque[ResponsePart] = deque()
         self._sent = 0
         """Sent bytes of the first part in the queue."""
+        self._written = 0
+        """All bytes that have left the queue."""
         self._unsent_before = (0, 0, 0)
         """Unsent bytes at the last call of `has_progressed`."""
         self._paused = False
@@ -90,10 +92,15 @@ class Outgoing:
     @property
     def in_memory(self) -> int:
         """Unsent bytes, without the records that stay in their files."""
-        queued = sum([len(each) for each in self._queue if isinstance(each, bytes)])
+        queued = bytes_in_memory(self._queue)
         if self._queue and isinstance(self._queue[0], bytes):
             queued -= self._sent
         return queued + self.transport.get_write_buffer_size()
+
+    @property
+    def position(self) -> int:
+        """A number that grows with each byte that the socket takes while `busy`, records included."""
+        return self._written - self.transport.get_write_buffer_size()
 
     def has_progressed(self) -> bool:
         """Whether bytes were sent or queued since the last call."""
@@ -262,6 +269,7 @@ class Outgoing:
 
     def _advance(self, count: int) -> int:
         """Remove sent bytes from the queue; return the number of completed parts."""
+        self._written += count
         sent = self._sent + count
         ended = 0
         while self._queue and sent >= (size := _size(self._queue[0])):
@@ -350,6 +358,11 @@ class Outgoing:
         if self.socket is not None:
             self.socket.detach()
             self.socket = None
+
+
+def bytes_in_memory(parts: Iterable[ResponsePart]) -> int:
+    """The bytes of a response, without the records that stay in their files."""
+    return sum([len(each) for each in parts if isinstance(each, bytes)])
 
 
 def joined_if_small(parts: Sequence[ResponsePart]) -> Sequence[ResponsePart]:

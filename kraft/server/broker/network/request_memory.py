@@ -5,6 +5,8 @@ read, and waits while no memory is left. Any free memory admits a request, so ev
 under any limit. Requests above LARGE bytes leave a quarter of the limit to smaller requests, and
 requests above HUGE bytes leave half.
 
+The limit is lower while the other accounts of the `MemoryBudget` need the memory.
+
 While connections wait, a client that stalls within a request is disconnected. If waiting connections hold all
 the memory, one of them may exceed the limit to avoid a deadlock.
 """
@@ -17,6 +19,7 @@ from contextlib import contextmanager
 from typing import Final, NamedTuple, Protocol
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.broker.network.memory_budget import MIN_BUDGET, MemoryAccount, MemoryBudget
 
 LIMIT: Final = 512 * 1024 * 1024
 """The default limit in bytes."""
@@ -24,12 +27,12 @@ LARGE: Final = 256 * 1024
 HUGE: Final = 4 * 1024 * 1024
 INTERVAL: Final = 5.0
 """Seconds between progress checks while connections wait for memory."""
+RECLAIM_INTERVAL: Final = 0.1
+"""Seconds between two searches for spare buffers on behalf of other accounts."""
 MIN_PROGRESS: Final = 64 * 1024
 """Bytes of a request that must arrive per INTERVAL."""
 MAX_INTERVALS: Final = 60
 """A long request must also arrive fast enough to be complete within this many intervals."""
-REBALANCE_LIMIT: Final = 256 * 1024 * 1024
-"""Bytes of all long requests that wait for a rebalance."""
 
 
 class ArrivingRequest(NamedTuple):
@@ -61,25 +64,36 @@ class RequestMemory:
 
     def __init__(self, limit: int = LIMIT) -> None:
         self._limit = limit
+        self.budget = MemoryBudget(max(limit, MIN_BUDGET), self._reclaim)
+        self.budget.on_release.append(self._serve_waiting)
+        self._account = self.budget.incoming
+        self._next_reclaim = 0.0
         self._taken: dict[Receiver, int] = {}
         self._waiting: dict[Receiver, None] = {}
         self._progress: dict[Receiver, ArrivingRequest] = {}
         self._next_check: asyncio.TimerHandle | None = None
-        self.total = 0
         self.is_short = False
         """Whether connections wait for memory. Other connections then release their spare buffers."""
 
     @property
+    def total(self) -> int:
+        """The reserved bytes."""
+        return self._account.used
+
+    @property
+    def _allowance(self) -> int:
+        return min(self._limit, self._account.allowance)
+
+    @property
     def is_plentiful(self) -> bool:
         """Whether requests that wait for long would leave room for requests of every size."""
-        return self.total < self._limit // 4
+        return self.total < self._allowance // 4
 
     def take(self, receiver: Receiver, size: int) -> bool:
         """Raise a connection's reservation to `size` bytes; return False if memory is short."""
         if not self._has_room(size):
             if not self.is_short:  # during a shortage, connections give back unused buffers by themselves
-                for each in tuple(self._taken):
-                    each.give_back()
+                self._release_spare_buffers()
             if not self._has_room(size) and not self._all_others_wait(receiver):
                 return False
         self._waiting.pop(receiver, None)
@@ -87,20 +101,30 @@ class RequestMemory:
         self.set(receiver, size)
         return True
 
+    def _release_spare_buffers(self) -> None:
+        for each in tuple(self._taken):
+            each.give_back()
+
+    def _reclaim(self) -> None:
+        now = asyncio.get_running_loop().time()
+        if self.total > self.budget.guaranteed and now >= self._next_reclaim:
+            self._next_reclaim = now + RECLAIM_INTERVAL
+            self._release_spare_buffers()
+
     def _all_others_wait(self, receiver: Receiver) -> bool:
         return all(each is receiver or each in self._waiting for each in self._taken)
 
     def _has_room(self, size: int) -> bool:
-        if size <= LARGE:
-            return self.total < self._limit
-        return self.total < self._limit - self._limit // (4 if size <= HUGE else 2)
+        limit = self._allowance
+        left_to_smaller = 0 if size <= LARGE else limit // (4 if size <= HUGE else 2)
+        return self.total < limit - left_to_smaller
 
     def set(self, receiver: Receiver, size: int) -> None:
         """Set a connection's reservation to `size` bytes."""
         before = self._taken.pop(receiver, 0)
-        self.total += size - before
         if size:
             self._taken[receiver] = size
+        self._account.add(size - before)
         if size < before:
             self._progress.pop(receiver, None)  # the next request starts from zero
             self._serve_waiting()
@@ -148,26 +172,24 @@ class RequestMemory:
 class RebalanceMemory:
     """Bounds the long requests that wait for a rebalance.
 
-    A rebalance may take minutes, so these requests must not occupy the memory that producers wait for.
+    A rebalance may take minutes, so these requests get about half of the memory that is available.
     """
 
-    def __init__(self, limit: int = REBALANCE_LIMIT) -> None:
-        self._limit = self._free = limit
+    def __init__(self, account: MemoryAccount) -> None:
+        self._account = account
 
     @contextmanager
     def reserved(self, size: int) -> Iterator[None]:
         """Count a request of `size` bytes. Raises KafkaError if memory is short.
 
-        A lone request always fits. Other requests may take half of the free memory, so smaller requests fit.
+        A lone request always fits. Others may take half of the rest of that share, so smaller requests fit.
         """
-        if self._free < self._limit and size > self._free // 2:
+        used = self._account.used
+        if used and not self._account.has_room(used + 4 * size):  # size <= (allowance / 2 - used) / 2
             raise KafkaError(
                 ErrorCode.INVALID_REQUEST,
                 f"a request of {size} bytes does not fit beside the requests that wait for rebalances. "
                 "Send less member metadata.",
             )
-        self._free -= size
-        try:
+        with self._account.holding(size):
             yield
-        finally:
-            self._free += size

@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Protocol
 
 from kraft.server.broker.network.outgoing import ResponsePart
 
 Amend = Callable[[Sequence[ResponsePart]], Sequence[ResponsePart]]
 """Takes a finished response, and returns the response to send."""
+
+
+def _observe(observer: Callable[[], None], parts: Sequence[ResponsePart]) -> Sequence[ResponsePart]:
+    observer()
+    return parts
 
 
 class ResponseOrder(Protocol):
@@ -43,6 +49,11 @@ class ResponseSlot:
         if self.holds:
             self.holds = False
             self._connection.released()
+
+    def when_over(self, observer: Callable[[], None]) -> None:
+        """Call `observer` when the response is set, or when the connection closes before that."""
+        self.before_sending += (partial(_observe, observer),)
+        self.on_lost += (observer,)
 
     def send(self, parts: Sequence[ResponsePart]) -> None:
         """Set the response. It is written after all earlier responses."""

@@ -1,7 +1,8 @@
 """Bounds the memory of responses that clients do not read.
 
-Records stay in their files, but other responses, such as a large cluster's metadata, wait in memory. Above
-MAX_UNREAD_BYTES bytes in total, clients that hardly read are disconnected, the largest backlog first.
+Records stay in their files, but other responses, such as a large cluster's metadata, wait in memory. While
+the budget has no room for them, no further large responses are begun (see `WorkingMemory`), and clients that
+hardly read are disconnected, the largest backlog first.
 """
 
 from __future__ import annotations
@@ -9,8 +10,10 @@ from __future__ import annotations
 import asyncio
 from typing import Final, Protocol
 
-MAX_UNREAD_BYTES: Final = 256 * 1024 * 1024
-"""Bytes of all connections."""
+from kraft.server.broker.network.memory_budget import MemoryAccount
+
+COUNTED_FROM: Final = 64 * 1024
+"""Bytes from which a backlog counts. A smaller one belongs to the fixed cost of a connection."""
 INTERVAL: Final = 1.0
 """Seconds between checks."""
 MIN_READ_BYTES: Final = 64 * 1024
@@ -24,41 +27,52 @@ class SlowClient(Protocol):
     def unread(self) -> int:
         """Bytes that wait in memory."""
 
+    @property
+    def position(self) -> int:
+        """Grows by the bytes that the client reads."""
+
     def abort(self) -> None: ...
 
 
 class UnreadResponses:
-    """Tracks the clients with unread responses. `limit` is in bytes."""
+    """Tracks the clients with unread responses."""
 
-    def __init__(self, limit: int = MAX_UNREAD_BYTES) -> None:
-        self._limit = limit
+    def __init__(self, account: MemoryAccount) -> None:
+        self._account = account
         self._unread: dict[SlowClient, int] = {}
-        """Each client's unread bytes at the last check."""
+        self._at_last_check: dict[SlowClient, int] = {}
         self._next_check: asyncio.TimerHandle | None = None
 
-    def begin(self, reader: SlowClient) -> None:
-        """Track a client whose response could not be sent at once."""
-        self._unread[reader] = 2**63
+    def count(self, reader: SlowClient) -> bool:
+        """Count a client's present backlog. Returns False if it is too small to count."""
+        if (unread := reader.unread) < COUNTED_FROM:
+            self.end(reader)
+            return False
+        before, self._unread[reader] = self._unread.get(reader, 0), unread
+        self._account.add(unread - before)
         if self._next_check is None:
             self._schedule_check()
+        return True
 
     def end(self, reader: SlowClient) -> None:
         """Stop tracking a client that has read everything or disconnected."""
-        self._unread.pop(reader, None)
+        if reader in self._unread:
+            self._at_last_check.pop(reader, None)
+            self._account.add(-self._unread.pop(reader))
 
     def _schedule_check(self) -> None:
         self._next_check = asyncio.get_running_loop().call_later(INTERVAL, self.disconnect_stalled)
 
     def disconnect_stalled(self) -> None:
-        """Disconnect clients that do not read, if the unread bytes exceed the limit."""
+        """Disconnect clients that do not read, until the unread responses have room."""
+        for reader in tuple(self._unread):
+            self.count(reader)
+        before, self._at_last_check = self._at_last_check, {each: each.position for each in self._unread}
+        for reader in sorted(self._unread, key=self._unread.__getitem__, reverse=True):
+            is_stalled = reader in before and reader.position - before[reader] < MIN_READ_BYTES
+            if is_stalled and not self._account.has_room():
+                self.end(reader)
+                reader.abort()
         self._next_check = None
-        before = self._unread
-        self._unread = {reader: reader.unread for reader in before}
-        excess = sum(self._unread.values()) - self._limit
-        if excess > 0:
-            for reader, unread in sorted(self._unread.items(), key=lambda item: item[1], reverse=True):
-                if excess > 0 and before[reader] - unread < MIN_READ_BYTES:
-                    excess -= unread
-                    reader.abort()
         if self._unread:
             self._schedule_check()

@@ -55,6 +55,7 @@ from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.dispatch import Request, close_after, continue_in_turns
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.response_slot import ResponseSlot
+from kraft.server.broker.network.working_memory import Reservation
 from kraft.server.stepping.budgets import FETCHED_PARTITIONS_PER_STEP
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.scheduler import Lane
@@ -66,10 +67,9 @@ from replication.partition import LocalReplica
 MANY_PARTITIONS = 100
 """Number of partitions above which a request is processed in steps."""
 MAX_WAITING_PARTITIONS = 1_000_000
-"""Limit on the partitions of all waiting fetches above MANY_PARTITIONS. Further fetches do not wait.
-
-Each partition takes about 500 bytes.
-"""
+"""Limit on the partitions of all waiting fetches above MANY_PARTITIONS. Further fetches do not wait."""
+PARTITION_BYTES = 500
+"""The memory of each such partition. Nor does a fetch wait if the memory budget has no room for it."""
 MAX_RESULT_AGE = 10.0
 """Age in seconds after which results are read again before sending, since their files may be gone."""
 FIRST_FETCH_MAX_WAIT = 0.01
@@ -104,15 +104,11 @@ class FetchHandler:
         self.turns = context.turns
         self.now = context.clock.monotonic
         self.reads = Lane(WorkClass.RESPONSES, self.now)
-        self.waiting_partitions = 0
         self.coalescer = FetchCoalescer(context, self.reads, self._read_alone)
 
     def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
         if len(request.body) >= LONG_REQUEST:
-            request.connection.keep_frame()
-            slot = request.connection.defer(hold=True)
-            steps = self._open_in_steps(request, slot)
-            continue_in_turns(self.turns, request.connection, steps, lambda proceed: proceed())
+            self._admit_long(request)
             return None
         fetch = decode_fetch_request(request.version, request.body)
         try:
@@ -188,7 +184,24 @@ class FetchHandler:
             fetch = fetch._replace(session_epoch=CLOSING_EPOCH)
         return self._sessions.open(fetch, self.now(), wanted, request.connection.session.principal)
 
-    def _open_in_steps(self, request: Request, slot: ResponseSlot) -> Steps[Callable[[], None]]:
+    def _admit_long(self, request: Request) -> None:
+        """Start a long request once it has working memory."""
+        connection, memory = request.connection, request.connection.shared.working
+        connection.keep_frame()
+        slot = connection.defer(hold=True)
+        reservation = memory.reserve(memory.kind_of(request.header.api_key, len(request.body)), slot)
+        slot.when_over(partial(reservation.release, 0))  # records stay in their files
+
+        def start(_granted: object) -> None:
+            if not connection.closed:
+                steps = self._open_in_steps(request, slot, reservation)
+                continue_in_turns(self.turns, connection, steps, lambda proceed: proceed())
+
+        reservation.granted.add_done_callback(start)
+
+    def _open_in_steps(
+        self, request: Request, slot: ResponseSlot, reservation: Reservation
+    ) -> Steps[Callable[[], None]]:
         """Decode a long request, and open its session. Returns the call that reads or refuses."""
         fetch = yield from decode_fetch_request_in_steps(request.version, request.body)
         wanted: WantedPartitions = {}
@@ -211,7 +224,7 @@ class FetchHandler:
         due = self._wanted(request, fetch, session)
         fetched = self.fetched(request.connection, request.header, fetch, session, due)
         delayed = _DelayedFetch(self, request, fetch, session, fetched)
-        return partial(delayed.begin_in_steps, slot)
+        return partial(delayed.begin_in_steps, slot, reservation)
 
     def fetched(
         self,
@@ -325,8 +338,6 @@ class _DelayedFetch:
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._began = 0.0
-        self._counted = 0
-        """This request's share of the handler's `waiting_partitions`."""
         self._coalesced: CoalescedFetches | None = None
         """The equal fetches whose head this fetch is."""
         self._scheduled = False
@@ -411,10 +422,10 @@ class _DelayedFetch:
             partition.watchers[self] = None
             self._watched[partition] = index
 
-    def begin_in_steps(self, slot: ResponseSlot) -> None:
+    def begin_in_steps(self, slot: ResponseSlot, reservation: Reservation | None = None) -> None:
         """Process the request in turns with other long requests."""
         self._defer(slot)
-        self._read(self._watch_in_steps())
+        self._read(self._watch_in_steps(slot, reservation))
 
     def continue_in_steps(self) -> None:
         """Read the remaining partitions in turns with other fetches."""
@@ -425,17 +436,21 @@ class _DelayedFetch:
         self._is_reading = True
         self._handler.reads.run_later(self._read_and_respond)
 
-    def _watch_in_steps(self) -> Steps[None]:
+    def _watch_in_steps(self, slot: ResponseSlot, reservation: Reservation | None) -> Steps[None]:
         for index, part in enumerate(self.fetched.wanted):
             self._watch(index, part)
             if index % FETCHED_PARTITIONS_PER_STEP == 0:
                 yield
-        size = len(self.fetched.wanted)
-        if self._fetch.max_wait_ms <= 0 or self._handler.waiting_partitions + size > MAX_WAITING_PARTITIONS:
+        account = self._connection.shared.memory.budget.fetches
+        size = len(self.fetched.wanted) * PARTITION_BYTES
+        fits = account.used + size <= MAX_WAITING_PARTITIONS * PARTITION_BYTES and account.has_room(size)
+        if self._fetch.max_wait_ms <= 0 or not fits:
             self._is_expired = True
         else:
-            self._counted = size
-            self._handler.waiting_partitions += size
+            account.add(size)
+            slot.when_over(partial(account.add, -size))
+            if reservation is not None:
+                reservation.release(0)  # a fetch that waits for records must not keep others from starting
             self._timer = self._loop.call_later(self._longest_wait(), self._expire)
         yield from self._read_all()
 
@@ -600,8 +615,6 @@ class _DelayedFetch:
         if self._remote_loads is not None:
             self._remote_loads.close()
             self._remote_loads = None
-        self._handler.waiting_partitions -= self._counted
-        self._counted = 0
         watched, self._watched = self._watched, {}
         if len(watched) > MANY_PARTITIONS:
             self._handler.turns.begin(in_chunks(self._unwatch, watched))
