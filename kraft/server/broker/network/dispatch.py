@@ -253,6 +253,22 @@ class Dispatcher:
         await self._tasks.close()
 
 
+def admit_long(request: Request, start: Callable[[Request, ResponseSlot, Reservation], object]) -> None:
+    """Keep the long request of a frame handler, and `start` it once it has working memory.
+
+    The memory is released with the response. A request that waits for other clients must release it earlier.
+    """
+    connection, memory = request.connection, request.connection.shared.working
+    connection.keep_frame()
+    slot = connection.defer(hold=True)
+    reservation = memory.reserve(memory.kind_of(request.header.api_key, len(request.body)), slot)
+    slot.when_over(partial(reservation.release, 0))  # these responses grow only with their requests
+    if reservation.granted.done():
+        start(request, slot, reservation)
+    else:
+        _conclude(connection, lambda: reservation.granted, lambda _: start(request, slot, reservation))
+
+
 def continue_in_turns(
     turns: Turns, connection: ClientConnection, steps: Steps[T], then: Callable[[T], object]
 ) -> None:

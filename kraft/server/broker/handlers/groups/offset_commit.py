@@ -34,7 +34,7 @@ from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.committed_offsets import existing_offsets, partition_error, response_topics
 from kraft.server.broker.handlers.long_lists import OFFSETS_AT_ONCE
 from kraft.server.broker.handlers.topic_names import are_same, find_topic
-from kraft.server.broker.network.dispatch import Request, close_after
+from kraft.server.broker.network.dispatch import Request, admit_long, close_after
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from metadata.image import MetadataImage
@@ -52,7 +52,10 @@ class OffsetCommitHandler:
         self._tasks = OwnedTasks()
 
     def __call__(self, request: Request) -> None:
-        if len(request.body) < LONG_REQUEST and self._commit_at_once(request):
+        if len(request.body) >= LONG_REQUEST:
+            admit_long(request, lambda kept, slot, _: self._tasks.start(self._commit_or_close(kept, slot)))
+            return
+        if self._commit_at_once(request):
             return
         request.connection.keep_frame()
         # Later requests on this connection wait, so that commits stay in order.

@@ -52,7 +52,7 @@ from kraft.server.broker.handlers.records.leader_hints import endpoints_of_hints
 from kraft.server.broker.handlers.records.quiet_partitions import WantedPartitions
 from kraft.server.broker.handlers.request_timeouts import MAX_TIMEOUT
 from kraft.server.broker.network.connection import ClientConnection
-from kraft.server.broker.network.dispatch import Request, close_after, continue_in_turns
+from kraft.server.broker.network.dispatch import Request, admit_long, close_after, continue_in_turns
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.broker.network.working_memory import Reservation
@@ -108,7 +108,7 @@ class FetchHandler:
 
     def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
         if len(request.body) >= LONG_REQUEST:
-            self._admit_long(request)
+            admit_long(request, self._start_long)
             return None
         fetch = decode_fetch_request(request.version, request.body)
         try:
@@ -184,20 +184,9 @@ class FetchHandler:
             fetch = fetch._replace(session_epoch=CLOSING_EPOCH)
         return self._sessions.open(fetch, self.now(), wanted, request.connection.session.principal)
 
-    def _admit_long(self, request: Request) -> None:
-        """Start a long request once it has working memory."""
-        connection, memory = request.connection, request.connection.shared.working
-        connection.keep_frame()
-        slot = connection.defer(hold=True)
-        reservation = memory.reserve(memory.kind_of(request.header.api_key, len(request.body)), slot)
-        slot.when_over(partial(reservation.release, 0))  # records stay in their files
-
-        def start(_granted: object) -> None:
-            if not connection.closed:
-                steps = self._open_in_steps(request, slot, reservation)
-                continue_in_turns(self.turns, connection, steps, lambda proceed: proceed())
-
-        reservation.granted.add_done_callback(start)
+    def _start_long(self, request: Request, slot: ResponseSlot, reservation: Reservation) -> None:
+        steps = self._open_in_steps(request, slot, reservation)
+        continue_in_turns(self.turns, request.connection, steps, lambda proceed: proceed())
 
     def _open_in_steps(
         self, request: Request, slot: ResponseSlot, reservation: Reservation

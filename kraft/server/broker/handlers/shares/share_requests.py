@@ -29,8 +29,10 @@ from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.shares.share_acknowledge import DelayedAcknowledge
 from kraft.server.broker.handlers.shares.share_fetch import DelayedShareFetch, longest_wait
 from kraft.server.broker.network.connection import ClientConnection
-from kraft.server.broker.network.dispatch import Request, continue_in_turns
+from kraft.server.broker.network.dispatch import Request, admit_long, continue_in_turns
 from kraft.server.broker.network.response_slot import ResponseSlot
+from kraft.server.broker.network.unread_responses import COUNTED_FROM
+from kraft.server.broker.network.working_memory import Reservation
 from metadata.image import RELAY_LISTENER
 from metadata.levels import require_share_groups
 
@@ -60,11 +62,23 @@ class ShareRequestHandler:
         bodiless = Request(connection, header, _NO_BODY)
         if len(request.body) < LONG_REQUEST:
             self._start(bodiless, None, decode_request(header.api_key, header.api_version, request.body))
-            return
-        connection.keep_frame()
+        else:
+            admit_long(request, self._decode_long)
+
+    def _decode_long(self, request: Request, slot: ResponseSlot, reservation: Reservation) -> None:
+        connection, header = request.connection, request.header
+
+        def start(decoded: Message) -> None:
+            reservation.release(0)  # a fetch that waits for records must not keep others from starting
+            self._start(Request(connection, header, _NO_BODY), slot, decoded)
+
         steps = decode_request_in_steps(header.api_key, header.api_version, request.body)
-        start = partial(self._start, bodiless, connection.defer(hold=True))
         continue_in_turns(self._context.turns, connection, steps, start)
+
+    def _response_limit(self, request: Request) -> int:
+        """Responses are small while the memory budget has no room for unread ones."""
+        has_room = request.connection.shared.memory.budget.unread.has_room()
+        return self._max_bytes if has_room else min(self._max_bytes, COUNTED_FROM)
 
     def _start(self, request: Request, slot: ResponseSlot | None, decoded: Message) -> None:
         """Reserve the response's slot, and apply the acknowledgements. The delayed request responds."""
@@ -121,7 +135,7 @@ class ShareRequestHandler:
         self, request: Request, session: ShareSession, slot: ResponseSlot, message: ShareFetchRequest
     ) -> DelayedShareFetch:
         connection = request.connection
-        max_bytes = min(message.max_bytes, self._max_bytes, connection.session.fetch_limit)
+        max_bytes = min(message.max_bytes, self._response_limit(request), connection.session.fetch_limit)
         fetch = DelayedShareFetch(self._context, request, session, slot, message, max_bytes)
         self._watch(connection)
         self._latest[connection] = ref(fetch)
