@@ -9,7 +9,9 @@ from itertools import count
 
 import pytest
 
+from chaos.bucket.operators import configure
 from chaos.cluster.clients.clients import SimulatedClient
+from chaos.cluster.clients.operator_client import TOPIC_RESOURCE
 from chaos.cluster.machines.disconnects import Disconnect, disconnect_node
 from chaos.cluster.plan import Plan
 from chaos.cluster.scenarios import MOVING_LOGS
@@ -227,6 +229,8 @@ def roll_and_delete() -> None:
         site._machines[each].storage.named_on_loop = ()
     site.append(20)
     site.all_logs("no retention", lambda log: log.end_offset == 40 and log.first_segment_offset > 12)
+    # An erasure after `segment.ms` would swap a segment, and each swap renames its files on the loop.
+    site.operate(partial(configure, (TOPIC_RESOURCE, TOPIC), {"segment.ms": "3600000"}))
     site.operate(partial(delete_records, site.leader, 39))
     site.all_logs("no deletion", lambda log: log.first_segment_offset == 36)
     paths = [path for each in BROKERS for path in site._machines[each].storage.named_on_loop]
