@@ -59,7 +59,7 @@ class RestCatalog:
     def __init__(self, broker: BrokerServer, callers: HttpCallers) -> None:
         self._broker = broker
         self._callers = callers
-        self._budget = RequestBudget()
+        self._budget = RequestBudget(broker.listeners.budget.http)
         self._tokens = tokens.Tokens(broker.context.clock.monotonic)
 
     async def respond(self, request: web.Request) -> web.StreamResponse:
