@@ -17,7 +17,7 @@ from kraft.server.broker.access.gate import PermissionGate
 from kraft.server.broker.access.permissions import PERMISSIONS
 from kraft.server.broker.network import unread_responses
 from kraft.server.broker.network.connection_limits import ConnectionLimits
-from kraft.server.broker.network.dispatch import Dispatcher, Request
+from kraft.server.broker.network.dispatch import Dispatcher, Request, admit_long
 from kraft.server.broker.network.listener import Listeners
 from kraft.server.broker.network.memory_budget import MIN_BUDGET, MemoryAccount, MemoryBudget
 from kraft.server.broker.network.working_memory import RESPONSE_GROWTH
@@ -152,6 +152,23 @@ async def test_requests_that_others_wait_for_start_when_the_budget_is_spent(serv
         await until(lambda: server.started == len(members))
         server.go_on.set()
         await asyncio.gather(*map(read, members + await server.send(LARGE_READ, 10)))
+
+
+async def test_the_long_requests_of_frame_handlers_wait_in_order(server: Server) -> None:
+    slots: list[Any] = []
+
+    def handle(request: Request) -> None:
+        admit_long(request, lambda _request, slot, _reservation: slots.append(slot))
+
+    server.dispatcher.wrap_handlers(lambda *_: handle)
+    first, leaving, last = await server.send(SMALL_READ, 3, groups=["g" * 30_000] * 33)
+    leaving.close()
+    await until(lambda: len(server.listeners.connections) == 2)
+    for client in (first, last):
+        await until(lambda: slots)
+        assert len(slots) == 1
+        slots.pop().send([b"\0\0\0\1x"])
+        await read(client)
 
 
 async def test_http_shares_the_budget_and_takes_over_spare_buffers(server: Server) -> None:

@@ -263,10 +263,11 @@ def admit_long(request: Request, start: Callable[[Request, ResponseSlot, Reserva
     slot = connection.defer(hold=True)
     reservation = memory.reserve(memory.kind_of(request.header.api_key, len(request.body)), slot)
     slot.when_over(partial(reservation.release, 0))  # these responses grow only with their requests
-    if reservation.granted.done():
+
+    def begin(_: None) -> None:
         start(request, slot, reservation)
-    else:
-        _conclude(connection, lambda: reservation.granted, lambda _: start(request, slot, reservation))
+
+    _conclude(connection, lambda: None if reservation.granted.done() else reservation.granted, begin)
 
 
 def continue_in_turns(
