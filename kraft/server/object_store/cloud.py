@@ -52,7 +52,7 @@ class CloudStore:
                 f"cannot open {url}: this process was forked after its parent had used a bucket"
             )
         try:
-            options = cloud_options(url, settings, os.environ)
+            options = cloud_options(url.scheme, settings, os.environ)
         except ValueError as error:
             raise BucketError(f"cannot open {url}: {error}") from None
         self._endpoint = options.endpoint

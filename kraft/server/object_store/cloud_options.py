@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from ipaddress import ip_address
 from typing import Final, NamedTuple
-from urllib.parse import urlsplit
 
 from kraft.server.object_store.cloud_credentials import check_complete
 from metadata.configs.bucket_keys import (
@@ -17,7 +15,6 @@ from metadata.configs.bucket_keys import (
     check_endpoint,
     parse_options,
 )
-from metadata.configs.store_urls import StoreUrl
 
 _NAMES: Final = {
     "s3": {
@@ -51,9 +48,8 @@ class CloudOptions(NamedTuple):
     """Whether each put carries a digest, so that the store refuses bytes that have changed on their way."""
 
 
-def cloud_options(url: StoreUrl, settings: Mapping[str, str], environment: Mapping[str, str]) -> CloudOptions:
+def cloud_options(scheme: str, settings: Mapping[str, str], environment: Mapping[str, str]) -> CloudOptions:
     """Raises ValueError."""
-    scheme = url.scheme
     names = _NAMES[scheme]
     store, client = {}, {"connect_timeout": "5s", "timeout": "60s"}
     for name, value in parse_options(settings.get(STORE_OPTIONS, "")).items():
@@ -66,8 +62,6 @@ def cloud_options(url: StoreUrl, settings: Mapping[str, str], environment: Mappi
     endpoints = (store.get(names[STORE_ENDPOINT]), *map(environment.get, _ENDPOINT_VARIABLES[scheme]))
     if endpoint := next(filter(None, endpoints), "").rstrip("/"):
         check_endpoint(endpoint)
-        if scheme == "s3" and _is_virtual_hosted(store, environment):
-            endpoint = _with_bucket(endpoint, url.bucket)
         store[names[STORE_ENDPOINT]] = endpoint
         client.setdefault("allow_http", str(endpoint.startswith("http://")).lower())
     if scheme != "s3":
@@ -75,24 +69,6 @@ def cloud_options(url: StoreUrl, settings: Mapping[str, str], environment: Mappi
     if endpoint:
         store["aws_endpoint_url_s3"] = endpoint  # or the variable of this name would override the key
     return CloudOptions(store, client, endpoint, _choose_s3_digests(store))
-
-
-def _is_virtual_hosted(store: Mapping[str, str], environment: Mapping[str, str]) -> bool:
-    name = "virtual_hosted_style_request"
-    value = store.get(name) or store.get(f"aws_{name}") or environment.get(f"AWS_{name.upper()}", "")
-    return value.lower() in {"true", "1", "on", "yes", "y"}
-
-
-def _with_bucket(endpoint: str, bucket: str) -> str:
-    """Put the bucket before the host, unless the endpoint names it. obstore would leave the bucket out."""
-    parts = urlsplit(endpoint)
-    if parts.netloc.startswith((f"{bucket}.", f"{bucket}:")) or bucket in parts.path.split("/"):
-        return endpoint
-    try:
-        ip_address(parts.hostname or "")
-    except ValueError:
-        return parts._replace(netloc=f"{bucket}.{parts.netloc}").geturl()
-    raise ValueError(f"virtual_hosted_style_request needs a host name in {STORE_ENDPOINT}, not an IP address")
 
 
 def _choose_s3_digests(store: dict[str, str]) -> bool:

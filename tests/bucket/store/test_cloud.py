@@ -22,10 +22,8 @@ from kraft.server.object_store.cloud_threads import THREADS
 from kraft.server.object_store.opening import open_store
 from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
 from metadata.configs.bucket_keys import ACCESS_KEY, ACCESS_SECRET, STORE_ENDPOINT, STORE_OPTIONS
-from metadata.configs.store_urls import StoreUrl
 from tests.waiting import PATIENCE, until
 
-S3_URL = StoreUrl.parse("s3://logs/shop")
 SECRET = "hunter22"
 LOGINS = {
     "s3": {ACCESS_KEY: "alice", ACCESS_SECRET: SECRET},
@@ -111,12 +109,6 @@ async def test_a_refused_read_is_damage_unless_it_is_temporary_or_about_the_whol
         assert [isinstance(error, DamagedObjectError) for error in failures] == [is_damage, False], fault
 
 
-@pytest.mark.parametrize("endpoint", ["https://s3.example.com:9000", "https://logs.s3.example.com:9000"])
-def test_virtual_hosted_requests_name_the_bucket_once(endpoint):
-    settings = {STORE_ENDPOINT: endpoint, STORE_OPTIONS: "virtual_hosted_style_request=true"}
-    assert cloud_options(S3_URL, settings, {}).endpoint == "https://logs.s3.example.com:9000"
-
-
 async def test_a_closed_port_is_named():
     store = await store_at(endpoint := f"http://127.0.0.1:{reserve_port()}")
     assert f"{endpoint} is unreachable" in await failure_of(store.get("data/a"))
@@ -155,7 +147,6 @@ async def test_a_private_authority_must_be_named_and_the_payload_is_signed(tmp_p
         ("s3", {STORE_OPTIONS: f"timeout={SECRET}"}),
         ("s3", {STORE_OPTIONS: SECRET}),
         ("s3", {ACCESS_SECRET: ""}),
-        ("s3", {STORE_OPTIONS: "virtual_hosted_style_request=true"}),
         ("az", {ACCESS_SECRET: f"{SECRET}!"}),
         ("gs", {ACCESS_SECRET: f'"{SECRET}"'}),
     ],
@@ -168,9 +159,9 @@ async def test_bad_settings_are_refused_without_a_request(proxy, scheme, setting
 
 def test_a_key_overrides_a_variable_and_only_a_plain_endpoint_allows_http():
     variables = {"AWS_ENDPOINT_URL": "http://127.0.0.1:1/"}
-    assert "allow_http" not in cloud_options(S3_URL, {}, {}).client
-    assert cloud_options(S3_URL, {}, variables).client["allow_http"] == "true"
-    options = cloud_options(S3_URL, {STORE_ENDPOINT: "https://127.0.0.1:2"}, variables)
+    assert "allow_http" not in cloud_options("s3", {}, {}).client
+    assert cloud_options("s3", {}, variables).client["allow_http"] == "true"
+    options = cloud_options("s3", {STORE_ENDPOINT: "https://127.0.0.1:2"}, variables)
     assert (options.endpoint, options.client["allow_http"]) == ("https://127.0.0.1:2", "false")
 
 
