@@ -163,6 +163,26 @@ async def test_an_offset_with_its_own_expiry_keeps_its_topic_id(make_replica: An
     assert replay.shard.offsets.by_topic("a")["t"][0].topic_id == b"i" * 16
 
 
+async def test_a_checkpoint_waits_for_enough_replicas_and_reads_go_on(make_replica: Any, clock: Any) -> None:
+    replica, is_allowed = make_replica("internal", replicas=2, min_isr=2), False
+    groups = Coordinator(replica, clock, group_shard, CheckpointPolicy(1, lambda: is_allowed))
+    with running(groups):
+        await groups.lead()
+        committing = asyncio.create_task(commit(groups, "a", 7))
+        while not committing.done():
+            await asyncio.sleep(0)
+            replica.follow()
+        replica.shrink(0)
+        is_allowed = True
+        for _ in range(20):
+            assert await committed(groups, "a") == 7
+            await asyncio.sleep(0)
+        assert replica.partition.log.end_offset == 1
+        replica.shrink(0, 1)
+        await let_checkpoints_finish(groups)
+    assert load(groups).live.checkpointed
+
+
 async def test_an_old_log_gets_a_checkpoint_once_that_is_allowed(make_replica: Any, clock: Any) -> None:
     is_allowed = False
     groups = Coordinator(

@@ -9,7 +9,6 @@ from typing import Any
 from coordinator.decision import FOREVER, LogRecord, ShardDecision, TransactionMarker
 from kafkawire.records import build_batch
 from kraft.server.broker.coordination.host import REPLIES_AT_ONCE
-from kraft.server.broker.coordination.replaying import REPLAYED_AT_ONCE
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeContext
 from kraft.server.stepping.scheduler import PASS_BUDGET
 from logstore.log import Origin
@@ -91,13 +90,13 @@ async def test_a_shard_with_much_to_do_lets_others_have_their_turn(make_replica:
     assert max(shard.replayed.values()) <= PASS_BUDGET / 0.001
 
 
-async def test_partitions_are_loaded_one_step_in_a_pass(make_replica: Any, clock: Any) -> None:
+async def test_partitions_are_loaded_in_short_turns(make_replica: Any, clock: Any) -> None:
     replicas = [make_replica("busy", index=index) for index in range(3)]
     for replica in replicas:
         replica.lead()
         batch = build_batch([(clock.wall_ms(), b"k%d" % number, b"v") for number in range(5000)])
         replica.partition.append(batch, -1, clock.monotonic(), clock.wall_ms(), Origin.COORDINATOR)
-    runtime = make_runtime(clock, *(replica.partition for replica in replicas))
+    runtime = make_runtime(SlowClock(clock), *(replica.partition for replica in replicas))
     runtime.reconcile()
     async with asyncio.timeout(30), running(count_passes()), running(runtime.run()):
         while any(not hasattr(runtime._states[index], "shard") for index in range(3)):  # noqa: ASYNC110 - the same
@@ -108,7 +107,7 @@ async def test_partitions_are_loaded_one_step_in_a_pass(make_replica: Any, clock
         assert sum(shard.replayed.values()) == 5000
         for number, count in shard.replayed.items():
             together[number] = together.get(number, 0) + count
-    assert max(together.values()) <= 2 * REPLAYED_AT_ONCE
+    assert max(together.values()) <= 1000
 
 
 async def test_many_replies_leave_in_several_passes(make_replica: Any, clock: Any) -> None:

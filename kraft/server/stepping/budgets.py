@@ -31,5 +31,5 @@ LOGS_PER_INTERVAL: Final = 5000
 CLEANER_LOGS_PER_STEP: Final = 64
 METADATA_BYTES_PER_STEP: Final = 4096
 """Bytes of applied metadata records: some dozens of new topics."""
-REPLAYED_BYTES_PER_STEP: Final = 65_536
+REPLAYED_BYTES_PER_STEP: Final = 16_384
 """Bytes of a coordinator's log that are replayed."""

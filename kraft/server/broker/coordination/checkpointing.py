@@ -14,6 +14,7 @@ from kraft.process.clock import Clock
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.coordination.host import ShardHost, room_in
 from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import in_turns
 from metadata.levels import Level, allows
 
@@ -43,7 +44,8 @@ async def write_checkpoint(host: ShardHost[Any], clock: Clock) -> None:
     """
     checkpoint = Checkpoint(host.end_offset, host.live.offsets())
     host.live.checkpointed = host.live.written
-    value = b"".join([part async for part in in_turns(encode_checkpoint(checkpoint), clock)])
+    parts = in_turns(encode_checkpoint(checkpoint), clock, WorkClass.CONTROL)  # must keep up with the writes
+    value = b"".join([part async for part in parts])
     record = LogRecord(CHECKPOINT_KEY, value)
     while host.is_loaded and size_of((record,)) <= room_in(host.partition):
         if host.append_checkpoint(record):

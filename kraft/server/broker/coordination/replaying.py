@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Collection, Iterator
-from typing import Any, Final, Generic, TypeVar
+from typing import Final, Generic, TypeVar
 
 from coordinator.checkpoints import CHECKPOINT_KEY, Checkpoint, LiveRecords, decode_checkpoint
 from coordinator.decision import LogRecord, Shard, TransactionMarker
@@ -12,38 +11,33 @@ from kafkawire.batches.reader import parse_records, records_section
 from kafkawire.codec.varints import read_varint
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, DecodedRecord, parse_control_record, records
-from kafkawire.steps import Done, advance
+from kraft.process.clock import Clock
 from kraft.server.stepping.budgets import REPLAYED_BYTES_PER_STEP
+from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.pace import Pace
 from kraft.server.stepping.runner import StepPolicy
-from logstore.steps import LogStep, LogSteps
+from logstore.steps import LogSteps
 from replication.committed_reader import Batch, Batches, CommittedReader
 from replication.partition import LocalReplica
 
 S = TypeVar("S", bound=Shard)
 
-REPLAYED_AT_ONCE: Final = 500
+REPLAYED_AT_ONCE: Final = 150
 """Records of one batch that are replayed in one step."""
 _FIRST_SEARCH_WIDTH: Final = 16
 _LISTED_READ_BYTES: Final = 8192
 """Small, because the records that a checkpoint lists may be far apart."""
 
 
-class OneStepInEachPass(StepPolicy):
-    """All replays that share `lock` take one step in each pass of the event loop, however many they are."""
+class LoadPolicy(StepPolicy):
+    """Loads run in the scheduler's control class, since all clients of the partition wait for them."""
 
-    def __init__(self, lock: asyncio.Lock) -> None:
-        self._lock = lock
-
-    async def next_step(self, steps: Iterator[LogStep]) -> LogStep | Done[Any]:
-        """See `StepPolicy`."""
-        async with self._lock:
-            step = advance(steps)
-            if not isinstance(step, Done):
-                await asyncio.sleep(0)
-        return step
+    def __init__(self, clock: Clock) -> None:
+        self.pace = Pace(clock.monotonic, WorkClass.CONTROL)
 
     async def pause(self) -> None:
-        """Do nothing: `next_step` has paused already."""
+        """See `StepPolicy`."""
+        await self.pace.pause()
 
 
 class Replay(Generic[S]):

@@ -42,7 +42,7 @@ from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.coordination.checkpointing import CheckpointPolicy, write_checkpoint
 from kraft.server.broker.coordination.host import ShardHost, as_coordinator, resolve, room_in
-from kraft.server.broker.coordination.replaying import OneStepInEachPass, Replay
+from kraft.server.broker.coordination.replaying import LoadPolicy, Replay
 from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import Pace
@@ -174,7 +174,6 @@ class CoordinatorRuntime(Generic[S]):
         self._to_checkpoint: list[ShardHost[S]] = []
         """The hosts in `_checkpointing` whose task has yet to start."""
         self._wake = asyncio.Event()
-        self._step = asyncio.Lock()
         self._wakes_at = FOREVER
         self._events = Events("coordinator", topic=topic)
 
@@ -465,7 +464,9 @@ class CoordinatorRuntime(Generic[S]):
         def is_wanted() -> bool:
             return self._states.get(partition.index) is loading and _leads(partition, loading.epoch)
 
-        return await run_steps(take_while(steps, is_wanted), OneStepInEachPass(self._step)) is not None
+        policy = LoadPolicy(self._context.clock)
+        await policy.pace.next_turn()  # many loads begin in the same pass
+        return await run_steps(take_while(steps, is_wanted), policy) is not None
 
     def close(self) -> None:
         """Unload all shards at shutdown."""
