@@ -11,6 +11,7 @@ from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from kraft.process.clock import SystemClock
 from kraft.process.complaints import FAILURE, complain
 from kraft.process.events import Events, LogFormat, configure_logging
 from kraft.process.loop_errors import report_loop_error
@@ -23,6 +24,7 @@ from kraft.server.data_directories import (
     spare_directories,
 )
 from kraft.server.node import Node, NodeFailureError
+from kraft.server.stepping.pace import apply_in_turns
 from kraft.server.system.long_lived import LongLived
 from kraft.server.system.open_files import raise_limit
 from kraft.system import loops
@@ -57,8 +59,11 @@ async def run_node(
     # Objects from startup live as long as the node, so later collections can skip them.
     gc.collect()
     gc.freeze()
-    LongLived().enable()
-    await node.run(unlocked)
+    collecting = asyncio.create_task(LongLived().run(partial(apply_in_turns, clock=SystemClock())))
+    try:
+        await node.run(unlocked)
+    finally:
+        collecting.cancel()
     gc.freeze()  # the interpreter collects at its exit even when collections are disabled
 
 

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import weakref
 from collections.abc import Iterator
 
 import pytest
 
-from kraft.server.system.long_lived import LARGE_HEAP, LONG_COLLECTION, THAW_INTERVAL, LongLived
+from kraft.server.system import frozen_cycles, long_lived
+from kraft.server.system.frozen_cycles import OBJECTS_PER_STEP
+from kraft.server.system.long_lived import LARGE_HEAP, LONG_COLLECTION, LongLived
 
 
 @pytest.fixture(autouse=True)
 def _thawed() -> Iterator[None]:
     frozen = gc.get_freeze_count()
+    thresholds = gc.get_threshold()
     yield
+    gc.set_threshold(*thresholds)
     gc.unfreeze()
     if frozen:
         gc.freeze()
@@ -42,39 +47,56 @@ def test_short_and_partial_collections_exempt_nothing() -> None:
 
 
 class Cycle:
-    def __init__(self) -> None:
-        self.itself = self
+    def __init__(self, payload: object = None) -> None:
+        self.itself = [self]
+        self.payload = payload
 
 
-def frees_a_frozen_cycle(spared: LongLived) -> bool:
-    cycle = Cycle()
+def test_frozen_garbage_is_freed_in_small_steps_and_live_suspects_stay() -> None:
+    gc.freeze()
+    shared, alive = Cycle(), Cycle("kept")
+    cycles = [Cycle(Cycle((shared, alive))) for _ in range(4 * OBJECTS_PER_STEP)]
+    left = weakref.WeakSet([shared, *cycles, *(cycle.payload for cycle in cycles)])
+    objects = gc.get_objects()
+    gc.freeze()
+    del shared, cycles
+    before = len(left)
+    for _ in frozen_cycles.free_unmarked(objects, frozen_cycles.Marks()):
+        assert before - len(left) <= OBJECTS_PER_STEP
+        before = len(left)
+    assert not left
+    assert (alive.itself, alive.payload) == ([alive], "kept")
+
+
+def test_a_running_node_frees_a_frozen_cycle_without_thawing_the_rest(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(long_lived, "THAW_INTERVAL", 0.0)
+    monkeypatch.setattr(long_lived, "SETTLING_TIME", 0.0)
+    cycle, alive = Cycle(), Cycle()
+    monkeypatch.setattr(Cycle, "reachable", alive, raising=False)
     gc.freeze()
     seen = weakref.ref(cycle)
     del cycle
-    gc.callbacks.append(spared.collected)
-    try:
+
+    async def take_steps(steps: Iterator[None]) -> None:
+        list(steps)
+
+    async def run() -> None:
+        task = asyncio.create_task(LongLived(heap_size=lambda: LARGE_HEAP - 1).run(take_steps))
+        await asyncio.sleep(0)
         gc.collect()
-    finally:
-        gc.callbacks.remove(spared.collected)
-    return seen() is None
+        assert seen() is not None
+        for _ in range(5):
+            await asyncio.sleep(0)
+        task.cancel()
+
+    asyncio.run(run())
+    assert seen() is None
+    assert not any(each is alive for each in gc.get_objects())
 
 
-def test_a_frozen_cycle_is_freed_in_time_although_the_heap_has_not_grown() -> None:
-    now = 0.0
-    spared = LongLived(heap_size=lambda: LARGE_HEAP - 1, now=lambda: now)
-    assert not frees_a_frozen_cycle(spared)
-    now += THAW_INTERVAL
-    assert frees_a_frozen_cycle(spared)
-    assert not frees_a_frozen_cycle(spared)
-
-
-def test_a_large_heap_is_thawed_whenever_it_has_grown() -> None:
-    now = 0.0
+def test_a_large_heap_is_searched_whenever_it_has_grown() -> None:
     heaps = (LARGE_HEAP * size for size in [100, 149, 150, 160, 80, 120])
-    spared, thawed = LongLived(lambda: 0.0, lambda: next(heaps), lambda: now), []
-    for _ in range(6):
-        gc.freeze()
-        now += THAW_INTERVAL
-        collect(spared)
-        thawed.append(gc.get_freeze_count() == 0)
-    assert thawed == [False, False, True, False, False, True]
+    spared = LongLived(heap_size=lambda: next(heaps))
+    assert [spared.is_search_worth_its_cost() for _ in range(6)] == [False, False, True, False, False, True]
