@@ -85,7 +85,7 @@ def queue_append(
     content: LogContent, appending: Generator[Job, None, LogAppendInfo], kind: ChangeKind
 ) -> LogAppendInfo | QueuedAppend:
     """Queue an append. In a log that no shell serves, the append has ended when this function returns."""
-    content.save_snapshot_if_due()
+    content.save_state_if_due()
     queued = QueuedAppend(content, appending, kind)
     return queued.result() if queued.busy.is_over else queued
 
@@ -108,5 +108,5 @@ def writing_in_thread(
         raise
     if segment is not content.segments.active or segment.size != position:
         violated("nothing moves the log end during a write", log=content.directory, position=position)
-    content.note_write(len(data), batches)
+    content.note_write(data, batches)
     return segment

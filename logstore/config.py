@@ -29,8 +29,8 @@ _INT64_MAX = 2**63 - 1
 class LogConfig(msgspec.Struct, frozen=True, dict=True):
     """Settings of one partition's log; sizes in bytes, times in milliseconds.
 
-    Each field is the topic key of the same name with dots for underscores, except
-    `keeps_manifest` and the brokers' `producer_id_expiration_ms`, `validate_all_records` and
+    Each field is the topic key of the same name with dots for underscores, except `keeps_manifest`,
+    `keeps_recovery_checkpoint` and the brokers' `producer_id_expiration_ms`, `validate_all_records` and
     `restore_grace_ms`.
     """
 
@@ -74,6 +74,8 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
     restore_grace_ms: int = _DAY_MS
     keeps_manifest: bool = False
     """Whether the cluster's level allows a manifest (see `logstore.manifest`)."""
+    keeps_recovery_checkpoint: bool = False
+    """Whether the cluster's level allows a recovery checkpoint (see `logstore.recovery.checkpoint`)."""
 
     @property
     def deletes(self) -> bool:

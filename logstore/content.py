@@ -30,6 +30,7 @@ from logstore.manifest import Listing, Manifest, mark_first
 from logstore.producers.expiry import ProducerExpiry, expiry_at
 from logstore.producers.replay import note_batch
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
+from logstore.recovery.checkpoint import CheckpointWriter
 from logstore.recovery.recovery import LoadedLog
 from logstore.remote.remote_log import RemoteLog
 from logstore.segments.segment import Segment
@@ -53,6 +54,7 @@ class LogContent:
 
     __slots__ = (
         "_batches_since_snapshot",
+        "_checkpoints",
         "_is_manifest_queued",
         "_requested_local_start",
         "_requested_start",
@@ -106,6 +108,7 @@ class LogContent:
         """The error of a queued roll, until a caller of `roll` gets that error."""
         self.snapshots = SnapshotFiles(storage, directory, self.changes.sync_soon)
         self._batches_since_snapshot = self._unreported = 0
+        self._checkpoints = CheckpointWriter()
         self._requested_start = self._requested_local_start = 0
         self.on_appended: tuple[AppendObserver, ...] = ()
         self.reported_bytes = 1 << 20
@@ -342,15 +345,15 @@ class LogContent:
 
         After a StorageError the write is undone, or the log has failed.
         """
-        if self._batches_since_snapshot >= BATCHES_PER_SNAPSHOT:  # saves the call in each other append
-            self.save_snapshot_if_due()
+        if self._batches_since_snapshot >= BATCHES_PER_SNAPSHOT or self._checkpoints.is_due:
+            self.save_state_if_due()  # the condition saves this call in most appends
         segment = self.segments.active
         try:
             segment.file.append_at(segment.size, data)
         except StorageError as error:
             self.undo_write(error)
             raise
-        self.note_write(len(data), batches)
+        self.note_write(data, batches)
         return segment
 
     def undo_write(self, error: StorageError) -> None:
@@ -360,9 +363,11 @@ class LogContent:
         except StorageError:
             self.fail(str(error))
 
-    def note_write(self, size: int, batches: int) -> None:
-        """Account for `size` new bytes in the active segment's file, before `Segment.note` counts them."""
-        segment = self.segments.active
+    def note_write(self, data: Buffer, batches: int) -> None:
+        """Account for new bytes in the active segment's file, before `Segment.note` counts them."""
+        segment, size = self.segments.active, len(data)
+        if self.config.keeps_recovery_checkpoint:
+            self._checkpoints.note_write(segment, data, batches)
         segment.written_ms = self.now_ms
         self._batches_since_snapshot += batches
         self._unreported += size
@@ -380,7 +385,21 @@ class LogContent:
         if aborted is not None:
             self.segments.active.aborted.append(aborted)
 
-    def save_snapshot_if_due(self) -> None:
+    def save_state_if_due(self) -> None:
+        """Queue a snapshot or a recovery checkpoint, between two appends."""
+        self._save_snapshot_if_due()
+        if self._checkpoints.is_due and self.changes.busy() is None:
+            self._save_checkpoint()
+
+    def _save_checkpoint(self) -> None:
+        segment = self.segments.active
+        if self.durability.recovery_point < segment.base_offset and len(self.segments.all) > 1:
+            return  # a recovery would begin in an earlier segment, and needs that segment's checkpoint
+        if save := self._checkpoints.saving(segment, self.epochs, self.producers):
+            work = partial(save, self.storage, self.directory)
+            self.changes.submit(self.changes.in_thread(work), ChangeKind.BACKGROUND)
+
+    def _save_snapshot_if_due(self) -> None:
         """Queue a snapshot of the producers now and then, so that a truncation has few batches to replay."""
         interval = max(BATCHES_PER_SNAPSHOT, len(self.producers))  # a large snapshot takes longer
         if self._batches_since_snapshot < interval or self.changes.busy() is not None:

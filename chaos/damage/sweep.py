@@ -32,6 +32,7 @@ from kraft.client.cluster import ClusterClient
 from logstore.checkpoints import LEADER_EPOCHS
 from logstore.disk.files import LOG
 from logstore.log import Log, Origin
+from logstore.recovery.checkpoint import RECOVERY_CHECKPOINT
 from logstore.steps import run
 from metadata.image import MetadataImage, PartitionImage
 from replication.leader import LeaderRole
@@ -63,6 +64,8 @@ class Situation(NamedTuple):
     is_clean: bool
     min_isr: int = 2
     cleanup_policy: str = "delete"
+    has_checkpoint: bool = False
+    """Whether the log is one segment with a recovery checkpoint."""
 
 
 class Flip(NamedTuple):
@@ -98,7 +101,9 @@ class StoppedReplica(ClusterHistory):
         self._flipped = ""
         self._was_refused = False
         shape = {"min_isr": situation.min_isr, "roll": None, "lag": 10.0, "latency": 0.001}
-        scenario = small_cluster({}, index_interval=1, further_brokers=0, **shape)
+        scenario = small_cluster(
+            {}, index_interval=4096 if situation.has_checkpoint else 1, further_brokers=0, **shape
+        )
         super().__init__(Plan(0, frozenset({"cold-reads"}), scenario=scenario))
         for machine in self._machines.values():
             machine.start()
@@ -110,12 +115,15 @@ class StoppedReplica(ClusterHistory):
         self._storage = storage_of(self._machines[self._victim])
         self._write_history()
         self._stop_victim()
+        has_checkpoint = any(path.endswith(RECOVERY_CHECKPOINT) for path in self._storage.paths())
+        assert has_checkpoint == situation.has_checkpoint, "the caller sets BATCHES_PER_CHECKPOINT"
 
     def _settings(self) -> dict[str, str]:
         return super()._settings() | {
             "auto.leader.rebalance.enable": "false",
             "log.cleanup.policy": self._situation.cleanup_policy,
-            "log.roll.ms": "3500",  # four batches, by their timestamps
+            # 3.5 s are four batches, by their timestamps.
+            "log.roll.ms": "3600000" if self._situation.has_checkpoint else "3500",
         }
 
     def _image_changed(self, old: MetadataImage, new: MetadataImage) -> None:

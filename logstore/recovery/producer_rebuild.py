@@ -23,6 +23,7 @@ from logstore.producers.replay import (
     replay_range,
     replay_segment,
 )
+from logstore.recovery.checkpoint import RECOVERY_CHECKPOINT
 from logstore.segments.aborted import AbortedTransaction, AbortedTransactions
 from logstore.segments.segment import Segment
 from logstore.steps import LogSteps, in_thread
@@ -114,6 +115,8 @@ class ProducerRebuild:
 
     def install(self) -> None:
         """Replace the log's producer state. Call in the last step of `replay_later`."""
+        if self._content.config.keeps_recovery_checkpoint:  # it has the old state
+            self._content.storage.remove(f"{self._content.directory}/{RECOVERY_CHECKPOINT}")
         self._content.snapshots.keep_rebuilt(self._start, self._complete, self.states.gap)
         self.states.forget_deleted_gap(self._content.segments.first_offset)
         self.states.verifications = self._content.producers.verifications

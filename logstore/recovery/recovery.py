@@ -2,7 +2,7 @@
 
 Recovery verifies all segments from the recovery point's segment on. The log is truncated at the first batch
 that is torn, fails its checksum, or goes back in offset or leader epoch. Indexes, epochs, producer state and
-aborted transactions are rebuilt.
+aborted transactions are rebuilt, from the recovery checkpoint on if it is valid (see `resuming`).
 
 No checksum covers a batch's base offset and leader epoch, so a jump in either is checked against the next
 batch. The last batch has no such witness. It stays, and other replicas judge it (see `RecoveredEnd`).
@@ -45,7 +45,9 @@ from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_stored_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
 from logstore.recovery.absence import Expected
+from logstore.recovery.checkpoint import read_checkpoint
 from logstore.recovery.epoch_evidence import contradicts, correct_epoch, observe_all, successor_of
+from logstore.recovery.resuming import resume
 from logstore.recovery.salvage import find_successor
 from logstore.segments.index import CorruptIndexError
 from logstore.segments.scan import MAX_SPAN, scan_valid
@@ -322,9 +324,10 @@ class LogLoader:
     def _recover(self, first: int, epochs: EpochCache, recovery_point: int) -> ProducerStates:
         """Verify the segments from number `first` on, and truncate the log at the first bad batch."""
         base = self._segments[first].base_offset
-        self._snapshots.remove_after(base)
         producers = restore_producers(self._snapshots, self._segments[:first], base, self._expiry)
         epochs.truncate_end(base)
+        producers = self._skip_to_checkpoint(first, producers, epochs)
+        self._snapshots.remove_after(self._segments[first].next_offset)
         for number in range(first, len(self._segments)):
             segment = self._segments[number]
             expected = self._segments[number - 1].next_offset if number > first else base
@@ -332,6 +335,7 @@ class LogLoader:
                 self._drop_from(number, expected, recovery_point)
                 break
             if number > first:
+                segment.clear()
                 self._unsynced.append(self._snapshots.save(segment.base_offset, producers))
             dropped = self._recover_segment(number, producers, epochs)
             if self._promises_syncs:
@@ -347,6 +351,25 @@ class LogLoader:
             segment.seal()
         return producers
 
+    def _skip_to_checkpoint(
+        self, number: int, producers: ProducerStates, epochs: EpochCache
+    ) -> ProducerStates:
+        """Set a segment to its valid checkpoint, or else to its start. Returns the producers there."""
+        segment, resumed = self._segments[number], None
+        limit = _NO_LIMIT if segment is self._segments[-1] else self._segments[number + 1].base_offset
+        has_met_damage = self._epochs_settled or producers.incomplete
+        found = None if has_met_damage else read_checkpoint(self._storage, self._directory)
+        if found and found.base_offset == segment.base_offset and found.spans[-1].next_offset <= limit:
+            resumed = resume(segment, found, self._known_epochs, self._recovery_point)
+        if resumed is None or resumed.epochs[0].epoch < epochs.latest:
+            segment.clear()
+            return producers
+        for epoch, start_offset in resumed.epochs:
+            epochs.assign(epoch, start_offset)
+        self._end = RecoveredEnd(resumed.last, resumed.previous_end)
+        self._may_have_gaps = self._may_have_gaps or self._end.follows_gap
+        return resumed.producers
+
     def _roll_corrupt_segment(self, producers: ProducerStates, epochs: EpochCache) -> None:
         """Roll a corrupt active segment, since only closed segments can be repaired."""
         corrupt = self._segments[-1]
@@ -358,7 +381,7 @@ class LogLoader:
         self._segments.append(self._open(corrupt.next_offset))
 
     def _recover_segment(self, number: int, producers: ProducerStates, epochs: EpochCache) -> int:
-        """Rebuild a segment's state from its batches; return the number of truncated bytes.
+        """Add a segment's remaining batches to its state; return the number of truncated bytes.
 
         A bad batch from the recovery point on ends the segment. A bad batch below the recovery point is
         skipped: the scan goes on at the next valid batch, and the producers' state gets a replay gap.
@@ -367,7 +390,6 @@ class LogLoader:
         is_last = number == len(self._segments) - 1
         limit = _NO_LIMIT if is_last else self._segments[number + 1].base_offset
         file_size = segment.file.size()
-        segment.clear()
         self._note_batches(segment, limit, producers, epochs)
         while segment.size < file_size and segment.next_offset < min(self._recovery_point, limit):
             if segment not in self._corrupt:

@@ -25,7 +25,8 @@ from logstore.disk.files import LEFTOVERS
 from logstore.disk.storage import Stamp, Storage
 from logstore.epochs import EpochCache, EpochStart
 from logstore.producers.expiry import expiry_at
-from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch
+from logstore.producers.producers import ProducerStates
+from logstore.producers.summaries import ProducerSummary, state_of, summary_of
 from logstore.recovery.epoch_evidence import contradicts
 from logstore.recovery.recovery import LoadedLog
 from logstore.segments.index import CorruptIndexError
@@ -50,16 +51,6 @@ class _SegmentSummary(NamedTuple):
     has_aborted: bool
 
 
-class _ProducerSummary(NamedTuple):
-    producer_id: int
-    epoch: int
-    coordinator_epoch: int
-    last_timestamp: int | None
-    active_ms: int
-    transaction_start: int | None
-    batches: tuple[RememberedBatch, ...]
-
-
 class LogSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The state of a closed log. `stamp` is its directory's. `indexes` is None if they are in their files.
 
@@ -73,7 +64,7 @@ class LogSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
     may_have_index: bool
     epochs: tuple[EpochStart, ...]
     epochs_unsaved: bool
-    producers: tuple[_ProducerSummary, ...]
+    producers: tuple[ProducerSummary, ...]
     purged_to: int | None
 
     @property
@@ -145,7 +136,7 @@ def summarize(content: LogContent) -> LogSummary | None:
         active.may_have_index,
         epochs,
         content.epochs_unsaved or len(epochs) < len(entries),
-        tuple(map(_summary_of, content.producers)),
+        tuple(map(summary_of, content.producers)),
         content.purges.end,
     )
 
@@ -204,32 +195,10 @@ def restore(
     except CorruptIndexError:
         return None
     files.resume(segments[-1].file)
-    producers = ProducerStates(map(_state_of, summary.producers))
+    producers = ProducerStates(map(state_of, summary.producers))
     if summary.producers:
         producers.expire(expiry_at(now_ms, config))
     epochs, inherited = EpochCache(summary.epochs), list(segments)
     return LoadedLog(
         files, segments, epochs, producers, None, [], inherited, summary.purged_to, summary.epochs_unsaved
     )
-
-
-def _summary_of(state: ProducerState) -> _ProducerSummary:
-    return _ProducerSummary(
-        state.producer_id,
-        state.epoch,
-        state.coordinator_epoch,
-        state.last_timestamp,
-        state.active_ms,
-        state.transaction_start,
-        tuple(state.batches),
-    )
-
-
-def _state_of(summary: _ProducerSummary) -> ProducerState:
-    state = ProducerState(summary.producer_id, summary.epoch)
-    state.coordinator_epoch = summary.coordinator_epoch
-    state.last_timestamp = summary.last_timestamp
-    state.active_ms = summary.active_ms
-    state.transaction_start = summary.transaction_start
-    state.batches.extend(summary.batches)
-    return state

@@ -15,13 +15,11 @@ import sys
 from array import array
 from bisect import bisect_left, bisect_right
 from operator import lt
-from struct import Struct
 from typing import NamedTuple
 
 OFFSET_ENTRY = 8
 TIME_ENTRY = 12
 
-_TIME = Struct(">qi")
 _PIECE = 8192
 
 
@@ -170,8 +168,13 @@ class TimeIndex:
 
     def encode(self) -> bytes:
         """The content of the `.timeindex` file."""
-        pack = _TIME.pack
-        return b"".join(map(pack, self._timestamps, self._offsets))
+        timestamps, offsets = self._timestamps[:], self._offsets[:]
+        if sys.byteorder == "little":
+            timestamps.byteswap()
+            offsets.byteswap()
+        halves, words = array("i", timestamps.tobytes()), array("i", bytes(TIME_ENTRY * len(offsets)))
+        words[0::3], words[1::3], words[2::3] = halves[0::2], halves[1::2], offsets
+        return words.tobytes()
 
     @classmethod
     def decode(cls, base_offset: int, data: bytes, next_offset: int) -> TimeIndex:

@@ -14,6 +14,7 @@ from chaos.cluster.plan import TOPIC
 from chaos.damage.sweep import Flip, Role, Situation, StoppedReplica, Verdict
 from logstore.checkpoints import LEADER_EPOCHS
 from logstore.disk.files import LOG
+from logstore.recovery import checkpoint
 from tests.chaos.children import in_a_child
 
 pytestmark = pytest.mark.cluster
@@ -21,6 +22,7 @@ pytestmark = pytest.mark.cluster
 WITH_EACH_BYTE = {
     "stopped leader": Situation(Role.LAST_LEADER, is_clean=True, min_isr=1),
     "killed leader": Situation(Role.LAST_LEADER, is_clean=False),
+    "killed leader with a checkpoint": Situation(Role.LAST_LEADER, False, min_isr=1, has_checkpoint=True),
 }
 WITH_OFFSETS_AND_EPOCHS = {
     "killed only in-sync replica": Situation(Role.LAST_LEADER, is_clean=False, min_isr=1),
@@ -51,6 +53,8 @@ def outcome_in_a_fork(cluster: StoppedReplica, flip: Flip) -> str:
 
 def sweep(name: str, choose: Callable[[list[Flip]], list[Flip]]) -> dict[Flip, str]:
     gc.disable()  # a collection would copy all pages of each fork
+    if SITUATIONS[name].has_checkpoint:
+        vars(checkpoint)["BATCHES_PER_CHECKPOINT"] = 3  # only in this child process
     with longer_pauses(), shared_images():
         cluster = StoppedReplica(SITUATIONS[name])
         flips = [flip for flip in cluster.flips() if flip.is_plausible or name in WITH_EACH_BYTE]
