@@ -68,7 +68,7 @@ def test_frozen_garbage_is_freed_in_small_steps_and_live_suspects_stay() -> None
     assert (alive.itself, alive.payload) == ([alive], "kept")
 
 
-def test_a_running_node_frees_a_frozen_cycle_without_thawing_the_rest(
+def test_a_running_node_frees_a_frozen_cycle_and_leaves_the_others_frozen(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(long_lived, "THAW_INTERVAL", 0.0)
