@@ -59,6 +59,7 @@ class _Opening(StepPolicy):
 
     def __init__(self, clock: Clock, after_group: Callable[[], None]) -> None:
         self._now = clock.monotonic
+        self._lane = Lane(WorkClass.CONTROL, clock.monotonic)
         self._after_group = after_group
         self._trusted_until = -inf
 
@@ -71,7 +72,7 @@ class _Opening(StepPolicy):
             step()
             if self._now() - began > SLOW_DISK:
                 self._trusted_until = -inf
-            await asyncio.sleep(0)
+            await self._lane.next_turn()
         else:
             await super().call(step)
             self._trusted_until = self._now() + TRUST_DISK
@@ -159,7 +160,7 @@ class ReplicaChanges(Part):
             steps = self._replicas.tick_steps(self._checks_as_of, weight=1 + skipped)
             for number, _ in enumerate(steps, start=1):
                 if number % DEADLINES_PER_STEP == 0:
-                    await asyncio.sleep(0)
+                    await self._lane.next_turn()
             if skipped:
                 await asyncio.sleep(skipped * SKIPPED_CHECK)
             self._deadlines_due.clear()
