@@ -24,7 +24,7 @@ READERS = {
     "ClientReads.read",
     "ReplicaSession.collect",
     "StoredBatches.at",
-    "replay_log",
+    "Replay.steps",
     "_Cleaning.steps",
     "Integrity.scrub",
 }

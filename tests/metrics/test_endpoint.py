@@ -10,7 +10,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from kraft.server.metrics import exporter, exposition
+from kraft.server.metrics import exporter
 from kraft.server.metrics.catalogue import (
     SECTIONS,
     BucketMetrics,
@@ -117,8 +117,8 @@ def test_a_node_starts_without_the_code_for_scrapes_pushes_and_the_console() -> 
 
 
 async def test_rows_yield_to_the_loop_and_end_at_the_limit(monkeypatch) -> None:
-    monkeypatch.setattr(exposition, "LONGEST_SCRAPE_TURN", 0)
-    monkeypatch.setattr(exposition, "SHORTEST_SCRAPE_TURN", 0)
+    monkeypatch.setattr("kraft.server.stepping.scheduler.TURN", 0)
+    monkeypatch.setattr("kraft.server.stepping.scheduler.PASS_BUDGET", 0)
     out = Exposition("strimzi", max_bytes=1)
     rows = ((f'topic="{number}"', [number]) for number in range(10 * SCRAPED_ITEMS_PER_STEP))
     adding, passes = asyncio.create_task(out.add_rows([ClusterMetrics.PARTITIONS], rows)), 0
@@ -132,7 +132,7 @@ async def test_rows_yield_to_the_loop_and_end_at_the_limit(monkeypatch) -> None:
     assert out.dropped == 9 * SCRAPED_ITEMS_PER_STEP
 
 
-@pytest.mark.parametrize(("others", "expected"), [(0, 0.001), (0.008, 0.002), (1, 0.004)])
+@pytest.mark.parametrize(("others", "expected"), [(0, 0.0005), (0.002, 0.002), (1, 0.005)])
 async def test_steps_grow_with_the_other_work_of_the_loop(others: float, expected: float) -> None:
     now, steps = 0.0, []
 

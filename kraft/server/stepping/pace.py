@@ -26,7 +26,7 @@ class Pace:
 
     def begin_turn(self) -> None:
         """Begin a turn without queueing, because the job has just waited for something else."""
-        self.turn_ends = self._now() + turn_length(self._lane, is_contended=False)
+        self.turn_ends = self._now() + turn_length(self._lane, waited=0.0)
 
     @property
     def is_turn_over(self) -> bool:

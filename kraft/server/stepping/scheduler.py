@@ -12,7 +12,7 @@ from functools import cached_property, partial
 from typing import NamedTuple, TypeVar
 from weakref import WeakKeyDictionary
 
-from kraft.server.stepping.fair_shares import Account, FairShares, WorkClass
+from kraft.server.stepping.fair_shares import MAX_WEIGHT, Account, FairShares, WorkClass
 
 T = TypeVar("T")
 
@@ -71,6 +71,7 @@ class Scheduler:
 
     def enqueue(self, lane: Lane) -> None:
         """Let a lane wait for a turn."""
+        lane.enqueued_at = lane.now()
         self.shares.add(lane, asyncio.get_running_loop().time())
         self.schedule_pass()
 
@@ -87,11 +88,10 @@ class Scheduler:
 
     def _serve_queues(self) -> None:
         now, left = asyncio.get_running_loop().time(), PASS_BUDGET
-        is_contended = self.spent > TURN or len(self.shares.waiting_classes()) > 1
         unfinished: list[tuple[Lane, Work]] = []
         try:
             while (lane := self.shares.pop(now)) is not None:
-                left -= lane.take_turn(turn_length(lane, is_contended=is_contended), unfinished)
+                left -= lane.take_turn(unfinished)
                 if left <= 0:
                     break
         finally:  # if some work has raised, the other lanes must go on
@@ -106,15 +106,16 @@ class Scheduler:
 _SCHEDULERS = WeakKeyDictionary[asyncio.AbstractEventLoop, Scheduler]()
 
 
-def turn_length(lane: Account, *, is_contended: bool) -> float:
+def turn_length(lane: Account, waited: float) -> float:
     """The seconds of a lane's next turn.
 
-    A job gets at most one turn in each pass. On a busy loop, it therefore needs longer turns to use a raised
-    share. On an idle loop, short turns give it all the time too, and hardly delay a request that arrives.
+    A background job gets at most one turn in each pass. To keep its share when the passes grow, its turns
+    grow with the seconds that it has `waited`. On an idle loop, short turns give the job all the time, and
+    hardly delay a request that arrives.
     """
     if lane.work_class is not WorkClass.BACKGROUND:
         return TURN
-    return min(TURN * lane.weight, PASS_BUDGET) if is_contended else TURN / 4
+    return max(TURN / 4, min(waited * lane.weight / MAX_WEIGHT, PASS_BUDGET))
 
 
 class Lane(Account):
@@ -125,6 +126,7 @@ class Lane(Account):
         self.now = now
         self.waiting: deque[Work | asyncio.Future[float]] = deque()
         """Work, and the futures of coroutines. The lane waits for a turn exactly while this has entries."""
+        self.enqueued_at = 0.0
         self._is_in_turn = False
         self._resumed_at = 0.0
 
@@ -195,10 +197,11 @@ class Lane(Account):
         if self.scheduler.is_congested:
             self.scheduler.shares.queues[self.work_class].charge(self, seconds)
 
-    def take_turn(self, length: float, unfinished: list[tuple[Lane, Work]]) -> float:
+    def take_turn(self, unfinished: list[tuple[Lane, Work]]) -> float:
         """Serve the first entry, for the scheduler. Returns the seconds that count against the pass."""
         scheduler, work = self.scheduler, self.waiting.popleft()
         began = self.now()
+        length = turn_length(self, began - self.enqueued_at)
         self._is_in_turn, scheduler.turn_ends = True, began + length
         try:
             if isinstance(work, asyncio.Future):
