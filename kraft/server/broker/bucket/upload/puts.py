@@ -32,6 +32,7 @@ class Puts:
         self._has_ended = asyncio.Event()
         self.packer = packer
         self.stored: set[str] = set()
+        self.stored_bytes = 0
         self.failure: str | None = None
 
     async def send(self) -> None:
@@ -60,6 +61,7 @@ class Puts:
             data = await in_disk_thread(new.take_content) if is_long_copy else new.take_content()
             await self._store.put(new.name, data)
             self.stored.add(new.name)
+            self.stored_bytes += new.size
         except BucketError as error:
             self.failure = self.failure or str(error)
             self.found_store_full |= isinstance(error, StoreFullError)

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from math import inf
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -63,6 +64,7 @@ class Uploader:
         self._turns = UploadTurns(access)
         self._lock = asyncio.Lock()
         self._found_store_full = False
+        self._most_bytes = inf
         self._producer_layers: dict[Extent, bytes] = {}
         """The bytes of the producers' layers in the last round's results."""
         self._attempt: tuple[str, str, int] | None = None
@@ -177,7 +179,7 @@ class Uploader:
         renewals = [work.renewal for work in works.values() if work.renewal is not None]
         puts, turns = context.puts, self._turns
         turns.begin_round(works)
-        size = await turns.serve(context, uploads, deadline)
+        size = await turns.serve(context, uploads, deadline, self._most_bytes)
         if (now := self._clock.monotonic()) < deadline:
             await turns.serve(context, renewals, (now + deadline) / 2, RENEWED_BYTES + 2 * size)
         for place in (Drafts.place, Drafts.fall_back):
@@ -187,6 +189,19 @@ class Uploader:
                 await context.pace.pause()
             await puts.finish()
         self._access.note_problem(PROBLEM, puts.failure or min(turns.failures, default=None))
+        self._limit_next_round(puts, size)
+
+    def _limit_next_round(self, puts: Puts, size: int) -> None:
+        """Leave room for the index in a store that is nearly full. `size` is the bytes of this round.
+
+        Segments count only with their index pages and producers' state, which are put last. If the segments
+        took all the room in each round, the backlog would never advance. So the next round uploads half of
+        what has fitted, and the limit then doubles until it no longer binds.
+        """
+        if not puts.found_store_full:
+            self._most_bytes = 2 * size if size >= self._most_bytes else inf
+        elif puts.stored_bytes:
+            self._most_bytes = puts.stored_bytes / 2
 
     async def _collect(self, works: Mapping[TopicIdPartition, _Work]) -> dict[TopicIdPartition, Uploaded]:
         results, layers = {}, {}
