@@ -49,7 +49,7 @@ async def top(
     view: Annotated[
         str,
         typer.Argument(
-            help="cluster, topics, groups, nodes, elections, doctor, queues, mirrors; "
+            help="cluster, topics, groups, nodes, elections, doctor, queues, mirrors, load; "
             "with a name: topic, messages, group, queue, mirror",
             autocompletion=_complete_views,
         ),

@@ -17,6 +17,7 @@ from cli.top.views.contexts import ContextsView
 from cli.top.views.dashboard import DashboardView
 from cli.top.views.doctor import DoctorView
 from cli.top.views.groups import GroupsView, LagView
+from cli.top.views.load import LoadView
 from cli.top.views.messages import MessagesView
 from cli.top.views.mirrors import MirrorsView, MirrorView
 from cli.top.views.nodes import ElectionsView, NodesView
@@ -34,6 +35,7 @@ TABS: Final[dict[str, Callable[[Navigator], TopView]]] = {
     "doctor": DoctorView,
     "queues": QueuesView,
     "mirrors": MirrorsView,
+    "load": LoadView,
 }
 LISTS: Final = TABS | {"contexts": ContextsView}
 DETAILS: Final[dict[str, tuple[str, Callable[[Navigator, str], TopView]]]] = {

@@ -18,6 +18,7 @@ from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
 from kafkawire.private.iceberg import ICEBERG_CALLS
 from kafkawire.private.joining import ROTATE_JOIN_TOKEN
+from kafkawire.private.load import DESCRIBE_LOAD
 from kafkawire.private.mirrors import MIRROR_CALLS
 from kafkawire.private.queues import DESCRIBE_TASKS, FINISHED_TASKS
 from kafkawire.private.registry import ASK_REGISTRY
@@ -44,6 +45,8 @@ _CALLS: Final[list[PrivateCall[Any, Any]]] = [
     DESCRIBE_SPACE,
     LIST_STRAYS,
     REMOVE_STRAYS,
+    # load
+    DESCRIBE_LOAD,
     # queues
     DESCRIBE_TASKS,
     FINISHED_TASKS,

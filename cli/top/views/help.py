@@ -12,7 +12,7 @@ from cli.top.drawing.lines import BLANK, beside, line
 from cli.top.views.base import Navigator, TextView, TopView
 
 _KEYS: Final = {
-    "1 to 8, tab": "switch the view",
+    "1 to 9, tab": "switch the view",
     "j k, arrows": "move",
     "g G": "first, last",
     "ctrl+f ctrl+b": "page down, up",
@@ -24,7 +24,7 @@ _KEYS: Final = {
     "ctrl+c :q": "quit",
 }
 _PROMPT: Final = {
-    ":topics": "also any other tab, mirrors, contexts",
+    ":topics": "also any other tab, mirrors, load, contexts",
     ":topic NAME": "also messages, group, queue, mirror or ctx, with a name",
     ":acls list": "any kraft command; :--help lists them",
     ":kraft doctor": "the command instead of the view",

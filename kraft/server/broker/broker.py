@@ -65,6 +65,7 @@ from kraft.server.broker.metadata.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.mirrors.context import Dial, MirrorContext
 from kraft.server.broker.mirrors.mirrors import Mirrors
 from kraft.server.broker.monitoring.high_watermarks import HighWatermarks
+from kraft.server.broker.monitoring.load_monitor import LoadMonitor
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
 from kraft.server.broker.network.dynamic_listeners import apply_tls_configs
 from kraft.server.broker.network.unsupported_clients import UnsupportedClients
@@ -380,6 +381,12 @@ def _context(
     registry = Registry(
         RegistryContext(base, access, topics, coordination.lease.has_lapsed, network.run_schema_job)
     )
+    coordinators = (
+        coordination.groups.runtime,
+        coordination.transactions.coordinator.runtime,
+        shares.runtime,
+        registry.runtime,
+    )
     return BrokerContext(
         node_id=base.identity.node_id,
         cluster_id=base.identity.cluster_id,
@@ -397,6 +404,7 @@ def _context(
         transactions=coordination.transactions,
         turns=base.turns,
         traffic=traffic,
+        load=LoadMonitor(lambda: maintenance.cleaner.backlog_bytes, coordinators),
         rights=ClientRights(access, base.metadata, lambda: base.replicas.topics),
         quotas=ClientQuotas(configuration, base.turns, base.clock.monotonic),
         unsupported_clients=UnsupportedClients(base.clock.monotonic),
@@ -565,6 +573,7 @@ class BrokerServer:
             Job(Stage.REGISTERED, sizes),
             Job(Stage.UNFENCED, partial(expire_strays, base)),
             self.high_watermarks,
+            self.context.load,
             self.groups,
             self.transactions,
             self.context.registry,

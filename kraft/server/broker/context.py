@@ -21,6 +21,7 @@ from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.metadata.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.mirrors.mirrors import Mirrors
 from kraft.server.broker.monitoring.client_instances import ClientInstances
+from kraft.server.broker.monitoring.load_monitor import LoadMonitor
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
 from kraft.server.broker.network.unsupported_clients import UnsupportedClients
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
@@ -61,6 +62,7 @@ class BrokerContext(AdminContext, frozen=True):
     iceberg: Iceberg
     transactions: Transactions
     traffic: BrokerTraffic
+    load: LoadMonitor
     quotas: ClientQuotas
     unsupported_clients: UnsupportedClients
     on_storage_failure: Callable[[BaseException], None]

@@ -534,6 +534,46 @@ class IcebergMetrics:
     )
 
 
+class LoadMetrics:
+    """Load.
+
+    Scope `node`. Dedicated controllers have only the event loop's metrics. See [overloaded
+    brokers](overload.md) for the classes of work.
+    """
+
+    BUSY = plain(
+        "kraft_event_loop_busy_seconds_total",
+        "Time spent on each class of work. `other` is the remaining CPU time of the event loop.",
+        "work_class",
+    )
+    QUEUED_TURNS = plain(
+        "kraft_event_loop_queued_turns_total", "Turns that had to wait in a queue.", "work_class"
+    )
+    WAITED = plain("kraft_event_loop_queue_wait_seconds_total", "Total wait of those turns.", "work_class")
+    WAITING = plain(
+        "kraft_event_loop_queue_size", "Connections and jobs that wait for a turn now.", "work_class"
+    )
+    LONGEST_WAIT = plain(
+        "kraft_event_loop_queue_oldest_seconds", "Wait of the oldest of them so far.", "work_class"
+    )
+    OVERLOADED = plain(
+        "kraft_broker_overloaded", "1 if clients had to queue during most of the last 30 seconds."
+    )
+    CLEANER_BACKLOG = plain(
+        "kraft_log_cleaner_backlog_bytes",
+        "Bytes that were due for compaction when the cleaner last chose a log.",
+    )
+    MEMORY_LIMIT = plain(
+        "kraft_request_memory_limit_bytes",
+        "Memory budget for requests and responses: `queued.max.request.bytes`.",
+    )
+    MEMORY_USED = plain(
+        "kraft_request_memory_used_bytes",
+        "Used part of that budget: `incoming`, `working`, `unread`, `rebalances`, `fetches` or `http`.",
+        "use",
+    )
+
+
 class CoordinatorMetrics:
     """Coordinators.
 
@@ -589,6 +629,7 @@ SECTIONS: Final = (
     CertificateMetrics,
     TrafficMetrics,
     BrokerMetrics,
+    LoadMetrics,
     LoginMetrics,
     QuotaMetrics,
     ControllerMetrics,

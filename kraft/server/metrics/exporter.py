@@ -25,6 +25,7 @@ from kraft.server.metrics.collectors.controller import ControllerCollector, coll
 from kraft.server.metrics.collectors.coordinators import collect_coordinators
 from kraft.server.metrics.collectors.groups import collect_groups
 from kraft.server.metrics.collectors.iceberg import collect_iceberg
+from kraft.server.metrics.collectors.load import SchedulerCollector, collect_broker_load
 from kraft.server.metrics.collectors.logins import collect_logins
 from kraft.server.metrics.collectors.mirrors import collect_mirrors
 from kraft.server.metrics.collectors.process import LoopCollector, collect_process
@@ -67,7 +68,7 @@ class Exporter:
         partitions, groups, clients = MetricsScope(names), MetricsScope(names), MetricsScope(names)
         node = MetricsScope(names, longest_cache=0)
         self._scopes = {"node": node, "partitions": partitions, "groups": groups, "clients": clients}
-        node.collectors += [self._collect_own, collect_process, LoopCollector(watch)]
+        node.collectors += [self._collect_own, collect_process, LoopCollector(watch), SchedulerCollector()]
         node.collectors.append(partial(collect_certificates, tls))
         node.collectors.append(partial(collect_audit, audit))
         if member is not None:
@@ -79,6 +80,7 @@ class Exporter:
         if broker is not None:
             node.collectors += [
                 BrokerCollector(broker),
+                partial(collect_broker_load, broker),
                 partial(collect_bucket, broker),
                 partial(collect_coordinators, broker),
                 partial(collect_quotas, broker),

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from kafkawire.frequent.client_versions import BrokerVersions
 from kafkawire.private.clients import UnsupportedClient
 from kafkawire.private.disks import DamagedLog, TruncatedLog
+from kafkawire.private.load import BrokerLoad, LoopLoad
 from kraft.admin.console.api.advice import without_flags
 from kraft.admin.operations.cluster.certificates import BrokerCertificate
 from kraft.admin.operations.cluster.diagnosis import CONSEQUENCES
@@ -72,6 +73,15 @@ def damaged_on(*holders: int, lacking: tuple[int, ...] = ()) -> list[BrokerDirec
 CASES = [
     ("critical no-quorum", evidence(survey(quorum=NO_QUORUM))),
     ("warning controller-down", evidence(survey(quorum=quorum(down=103)))),
+    (
+        "warning broker-overloaded",
+        evidence(loads={1: BrokerLoad(LoopLoad(30_000, 1, {}, {}, True), 0, 0, {})}),
+    ),
+    ("note cleaner-behind", evidence(loads={1: BrokerLoad(None, GIB, 3_600_000, {})})),
+    (
+        "note slow-coordinator-load",
+        evidence(loads={1: BrokerLoad(None, 0, 0, {"__consumer_offsets": 20_000})}),
+    ),
     ("note even-quorum", evidence(survey(quorum=quorum(size=2)))),
     ("note one-controller", evidence(survey(quorum=quorum(size=1)))),
     ("warning broker-fenced", evidence(survey(brokers=brokers(fenced=True)))),

@@ -27,6 +27,7 @@ class Source(Enum):
     CERTIFICATES = auto()
     AUTHORIZERS = auto()
     CLIENTS = auto()
+    LOAD = auto()
     MOVES = auto()
     TRANSACTIONS = auto()
     GROUPS = auto()

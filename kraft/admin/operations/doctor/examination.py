@@ -14,11 +14,13 @@ from msgspec.structs import replace
 
 from kafkawire.private.backups import BackupStatus
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
+from kafkawire.private.load import BrokerLoad
 from kraft.admin.operations.access.acls import has_authorizer
 from kraft.admin.operations.backups.status import visible_status
 from kraft.admin.operations.cluster.autopilot import is_autopilot_on
 from kraft.admin.operations.cluster.certificates import read_certificate
 from kraft.admin.operations.cluster.features import FeatureList, list_features
+from kraft.admin.operations.cluster.load import describe_loads
 from kraft.admin.operations.cluster.log_dirs import list_log_dirs
 from kraft.admin.operations.cluster.overview import overview_of
 from kraft.admin.operations.cluster.survey import Survey, Unknown, take_survey
@@ -30,6 +32,7 @@ from kraft.admin.operations.doctor import (
     client_rules,
     damage_rules,
     iceberg_rules,
+    load_rules,
     mirror_rules,
     node_rules,
     queue_rules,
@@ -80,6 +83,7 @@ RULES: Final = {
     "clocks": _check(node_rules.clocks, Source.QUORUM, Source.TOPICS, Source.TIMESTAMPS),
     "certificates": _check(node_rules.certificates, Source.CERTIFICATES),
     "authorizers": _check(node_rules.authorizers, Source.AUTHORIZERS),
+    "load": _check(load_rules.broker_load, Source.LOAD),
     "damaged logs": _check(damage_rules.damaged_replicas, Source.DISKS),
     "truncated records": _check(damage_rules.truncated_records, Source.DISKS),
     "replicas": _check(topic_rules.replicas, Source.TOPICS),
@@ -230,10 +234,13 @@ async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Covera
     presented = await asyncio.gather(
         *(attempt(Source.CERTIFICATES, partial(read_certificate, target, each)) for each in reachable)
     )
-    clients = await attempt(
-        Source.CLIENTS, lambda: ask_knowing_brokers(target, reachable, LIST_UNSUPPORTED_CLIENTS)
+    clients, loads = await asyncio.gather(
+        attempt(Source.CLIENTS, lambda: ask_knowing_brokers(target, reachable, LIST_UNSUPPORTED_CLIENTS)),
+        _loads(target, reachable, coverage),
     )
     coverage.note(Source.CLIENTS, clients.gaps if clients else ())
+    if any(each.node_id not in loads for each in evidence.overview.brokers):
+        coverage.skip(Source.LOAD)
     compared = reachable if len(reachable) > 1 else []
     authorizers = await has_authorizer(target, compared)
     silent = (each for each in compared if each not in authorizers)
@@ -251,11 +258,18 @@ async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Covera
         evidence,
         certificates=[each for each in presented if each is not None],
         authorizers=authorizers,
+        loads=loads,
         unsupported_clients=[it for each in clients.responses.values() for it in each] if clients else (),
         backup=backup or BackupStatus(),
         mirrors=mirrors.mirrors,
         iceberg_tables=iceberg.tables if iceberg else (),
     )
+
+
+async def _loads(target: Target, brokers: list[int], coverage: Coverage) -> dict[int, BrokerLoad]:
+    asked = await coverage.attempt(Source.LOAD, lambda: describe_loads(target, brokers))
+    coverage.note(Source.LOAD, asked.gaps if asked else ())
+    return dict(asked.responses) if asked else {}
 
 
 async def _mirrors(target: Target) -> MirrorList:

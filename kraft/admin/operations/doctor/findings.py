@@ -10,6 +10,7 @@ import msgspec
 
 from kafkawire.private.backups import BackupStatus
 from kafkawire.private.clients import UnsupportedClient
+from kafkawire.private.load import BrokerLoad
 from kafkawire.private.mirrors import MirrorState
 from kraft.admin.operations.cluster.certificates import BrokerCertificate
 from kraft.admin.operations.cluster.features import FeatureList
@@ -96,6 +97,7 @@ class Evidence(msgspec.Struct, frozen=True):
     iceberg_tables: Sequence[IcebergTable] = ()
     knows_moves: bool = True
     """Whether an empty `moves` means that nothing moves."""
+    loads: Mapping[int, BrokerLoad] = {}
 
     @property
     def mirrored_topics(self) -> set[str]:

@@ -26,6 +26,7 @@ from kafkawire.private.call import Nothing
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS, UnsupportedClient
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
 from kafkawire.private.iceberg import ICEBERG_CALLS
+from kafkawire.private.load import DESCRIBE_LOAD, BrokerLoad
 from kafkawire.private.mirrors import MIRROR_CALLS
 from kafkawire.private.queues import DESCRIBE_TASKS, FINISHED_TASKS, FinishedTasks, GroupTasks
 from kafkawire.private.registry import ASK_REGISTRY
@@ -50,8 +51,13 @@ async def _list_unsupported_clients(context: BrokerContext, _: Nothing) -> list[
     return context.unsupported_clients.recent()
 
 
+async def _describe_load(context: BrokerContext, _: Nothing) -> BrokerLoad:
+    return context.load.describe(context.clock.monotonic())
+
+
 _OWN_CALLS: Final[Mapping[str, Callable[[BrokerContext, Any], Awaitable[object]]]] = {
     LIST_UNSUPPORTED_CLIENTS.name: _list_unsupported_clients,
+    DESCRIBE_LOAD.name: _describe_load,
     DESCRIBE_SPACE.name: describe_space,
     LIST_STRAYS.name: list_strays,
     REMOVE_STRAYS.name: remove_strays,

@@ -1,0 +1,45 @@
+"""The call that describes how busy a broker is."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from kafkawire.access.acls import AclOperation
+from kafkawire.private.call import Nothing, PrivateCall
+
+UNCLASSIFIED: Final = "other"
+"""The name for the event loop's work outside the scheduler's classes."""
+
+
+class LoopLoad(msgspec.Struct, frozen=True):
+    """An event loop during the last `window_ms`. `cpu` and `utilization` are shares of that time, 0 to 1."""
+
+    window_ms: int
+    cpu: float
+    utilization: dict[str, float]
+    """By class of work, including UNCLASSIFIED."""
+    delay_ms: dict[str, float]
+    """The mean wait of the turns that were queued, by class."""
+    is_overloaded: bool
+    """Whether clients had to queue during nearly all of a full window."""
+
+    @property
+    def client_delay_ms(self) -> float:
+        """The mean wait of a request that queues once for its start, and once for its response."""
+        return self.delay_ms.get("requests", 0) + self.delay_ms.get("responses", 0)
+
+
+class BrokerLoad(msgspec.Struct, frozen=True):
+    """A broker's load. `loop` is None during the first second after the start."""
+
+    loop: LoopLoad | None
+    cleaner_backlog_bytes: int
+    cleaner_behind_ms: int
+    """The time for which the backlog has given the cleaner its largest share without interruption."""
+    coordinator_load_ms: dict[str, int]
+    """By internal topic, the longest load among the partitions that the broker now coordinates."""
+
+
+DESCRIBE_LOAD: Final = PrivateCall("load.describe", Nothing, BrokerLoad, AclOperation.DESCRIBE, changes=False)

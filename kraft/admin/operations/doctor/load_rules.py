@@ -1,0 +1,69 @@
+"""Rules on overloaded brokers, the cleaner's backlog, and slow loads of coordinators."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from kafkawire.private.load import BrokerLoad, LoopLoad
+from kraft.admin.operations.doctor.findings import Evidence, Finding
+from kraft.admin.operations.units import format_age, format_duration, format_size
+
+MAX_CLEANER_BEHIND_MS: Final = 30 * 60_000
+"""Each roll of a large segment leaves a backlog for some minutes."""
+MAX_COORDINATOR_LOAD_MS: Final = 15_000
+"""A third of a consumer's default session."""
+_STARVED_CPU: Final = 0.6
+"""An overloaded loop is never idle. If it uses less of a core than this, something else holds it back."""
+
+
+def broker_load(evidence: Evidence) -> Iterator[Finding]:
+    """Finds the brokers that do not keep up with their work."""
+    for broker_id, load in sorted(evidence.loads.items()):
+        yield from load_findings(broker_id, load)
+
+
+def load_findings(broker_id: int, load: BrokerLoad) -> Iterator[Finding]:
+    """The findings of one broker."""
+    subjects = (f"broker {broker_id}",)
+    if load.loop is not None and load.loop.is_overloaded:
+        yield _overloaded(broker_id, load.loop)
+    if load.cleaner_behind_ms >= MAX_CLEANER_BEHIND_MS:
+        summary = (
+            f"Compaction has been behind for {format_age(load.cleaner_behind_ms)}: "
+            f"{format_size(load.cleaner_backlog_bytes)} are waiting."
+        )
+        advice = (
+            "Compacted topics grow until the cleaner catches up. Spread them over more brokers, "
+            "write less to them, or raise log.cleaner.io.max.bytes.per.second if you have set it."
+        )
+        command = f"kraft log-dirs --broker {broker_id}"
+        yield Finding("cleaner-behind", "note", summary, subjects, advice, command)
+    if slow := {name: ms for name, ms in load.coordinator_load_ms.items() if ms >= MAX_COORDINATOR_LOAD_MS}:
+        summary = f"A coordinator took {format_age(max(slow.values()))} to load, while its clients waited."
+        advice = (
+            "The next failover may take as long. Finalize any pending upgrade, and keep "
+            "coordinator.checkpoint.interval.records above 0. Otherwise delete unused groups, or add brokers."
+        )
+        command = f"kraft brokers describe {broker_id}"
+        yield Finding("slow-coordinator-load", "note", summary, (*subjects, *slow), advice, command)
+
+
+def _overloaded(broker_id: int, loop: LoopLoad) -> Finding:
+    busiest = sorted(loop.utilization.items(), key=lambda each: -each[1])[:3]
+    summary = (
+        f"A broker is overloaded: queued requests wait {format_duration(loop.client_delay_ms)} for a turn. "
+        f"Its time goes to {', '.join(f'{name} ({share:.0%})' for name, share in busiest)}."
+    )
+    if loop.cpu < _STARVED_CPU:
+        advice = (
+            f"The broker gets only {loop.cpu:.0%} of a core. "
+            "Check its CPU limit, the other processes on its machine, and its disks."
+        )
+    else:
+        advice = (
+            "Add brokers, or move partitions to less busy ones. "
+            "Let clients batch more (linger.ms, fetch.min.bytes), or limit them with quotas."
+        )
+    command = f"kraft brokers describe {broker_id}"
+    return Finding("broker-overloaded", "warning", summary, (f"broker {broker_id}",), advice, command)

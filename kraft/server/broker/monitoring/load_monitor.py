@@ -1,0 +1,66 @@
+"""Keeps a broker's recent load, so that a single call can tell a lasting overload from a burst."""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from kafkawire.private.load import BrokerLoad
+from kraft.server.broker.coordination.runtime import CoordinatorRuntime
+from kraft.server.broker.disks.log_cleaner import FULL_BACKLOG_BYTES
+from kraft.server.broker.monitoring.load_window import (
+    SAMPLE_INTERVAL,
+    WINDOW_INTERVALS,
+    LoopSample,
+    loop_load,
+)
+from kraft.server.broker.part import Part
+from kraft.server.stepping.scheduler import Scheduler
+
+
+def sample_loop(now: float) -> LoopSample:
+    """The totals of the running event loop."""
+    return LoopSample(now, time.thread_time(), Scheduler.current().usage())
+
+
+class LoadMonitor(Part):
+    """Samples the event loop and the cleaner. `cleaner_backlog` gives bytes."""
+
+    def __init__(
+        self, cleaner_backlog: Callable[[], int], coordinators: Sequence[CoordinatorRuntime[Any]]
+    ) -> None:
+        self._cleaner_backlog = cleaner_backlog
+        self._coordinators = coordinators
+        self._samples: deque[LoopSample] = deque(maxlen=WINDOW_INTERVALS + 1)
+        self._behind_since: float | None = None
+
+    def tick(self, now: float) -> None:
+        """See `Part`."""
+        if self._samples and now < self._samples[-1].at + SAMPLE_INTERVAL:
+            return
+        self._samples.append(sample_loop(now))
+        if self._cleaner_backlog() < FULL_BACKLOG_BYTES:
+            self._behind_since = None
+        elif self._behind_since is None:
+            self._behind_since = now
+
+    def describe(self, now: float) -> BrokerLoad:
+        """The reply to DESCRIBE_LOAD."""
+        return BrokerLoad(
+            loop=loop_load(self._samples),
+            cleaner_backlog_bytes=self._cleaner_backlog(),
+            cleaner_behind_ms=0 if self._behind_since is None else round((now - self._behind_since) * 1000),
+            coordinator_load_ms={
+                each.topic: round(max(seconds) * 1000)
+                for each in self._coordinators
+                if (seconds := _load_times(each))
+            },
+        )
+
+
+def _load_times(runtime: CoordinatorRuntime[Any]) -> list[float]:
+    """The seconds of each active partition. A partition that was empty has needed no load."""
+    active = (index for index in runtime.indices() if runtime.shard(index) is not None)
+    return [runtime.load_seconds.get(index, 0.0) for index in active]
