@@ -81,6 +81,7 @@ class Run:
     ended: float = 0.0
     replaced: int = 0
     differing: Sequence[str] = ()
+    needless_failovers: Sequence[str] = ()
 
     async def execute(self) -> None:
         """Execute the run without judging it. Never leaves a process behind."""
@@ -126,6 +127,7 @@ class Run:
             finally:
                 self.ended = time.monotonic()
                 self.journals, self.replaced = crew.journals, crew.replaced
+                self.needless_failovers = stage.needless_failovers
                 self.tracebacks = _tracebacks(nodes)
 
     async def _act(self, scene: Scene, crew: Crew, people: Cast, client: ClusterClient) -> None:

@@ -48,6 +48,8 @@ class Stage:
     disks: Disks | SmallDisks | None = None
     bucket: RunBucket | None = None
     crew: Crew | None = None
+    needless_failovers: list[str] = field(default_factory=list)
+    """Failovers during faults that must cause none. The run goes on, and fails in the end."""
 
     @property
     def brokers(self) -> list[int]:

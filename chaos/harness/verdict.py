@@ -52,8 +52,7 @@ def verdict_lines(run: Run, judgement: Judgement) -> Iterator[str]:
         yield from _by_library(run, scene)
         yield from _timing(scene)
     yield from judgement.lines()
-    yield from run.differing
-    yield from _complaints_of_logs(run)
+    yield from complaints(run)
     yield f"seed {run.options.seed}: {run.options.command}"
     yield _verdict(run, judgement)
 
@@ -92,7 +91,7 @@ def held(run: Run, judgement: Judgement) -> bool:
 
 def complaints(run: Run) -> list[str]:
     """Problems found outside the history."""
-    return [*run.differing, *_complaints_of_logs(run)]
+    return [*run.differing, *run.needless_failovers, *_complaints_of_logs(run)]
 
 
 def _complaints_of_logs(run: Run) -> list[str]:
@@ -118,6 +117,8 @@ def _verdict(run: Run, judgement: Judgement) -> str:
         return "THE CLUSTER VIOLATED ITS GUARANTEES"
     if run.tracebacks:
         return "NODES HAD INTERNAL ERRORS: their logs have tracebacks"
+    if run.needless_failovers:
+        return "THE CLUSTER FAILED OVER ALTHOUGH NO NODE HAD FAILED"
     reason = unproven(run, judgement)
     if reason is not None:
         return f"not finished: {reason}"

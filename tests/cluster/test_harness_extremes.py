@@ -68,6 +68,8 @@ def test_large_records_come_one_at_a_time_to_a_topic_that_takes_them(tmp_path: P
     ("nemesis", "nodes"),
     [
         ("big-topics", "1+1"),
+        ("overload", "3+3"),
+        ("overload-kill", "3+3"),
         ("replaced-disk", "1+3"),
         ("controller-behind", "3+1"),
         ("change-voters", "3+1"),

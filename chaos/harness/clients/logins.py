@@ -18,8 +18,10 @@ def login_of(task: Task) -> ClientLogin | None:
     """The client's login, or None if the run is not secure."""
     if not task.logins:
         return None
-    user = user_of(task.role)
-    settings = parse_settings(Path(task.logins, f"{user}.kraft.properties"), {})
-    return ClientLogin(
-        task.bootstrap, user, settings["sasl_password"], Path(settings["ssl_truststore_location"])
-    )
+    return stored_login(task.logins, user_of(task.role), task.bootstrap)
+
+
+def stored_login(directory: str, user: str, bootstrap: str) -> ClientLogin:
+    """A user's login, from the files that the run's cluster has written for its clients."""
+    settings = parse_settings(Path(directory, f"{user}.kraft.properties"), {})
+    return ClientLogin(bootstrap, user, settings["sasl_password"], Path(settings["ssl_truststore_location"]))

@@ -19,6 +19,7 @@ from chaos.harness.nemeses.network import (
     PartialDisconnect,
     SlowLink,
 )
+from chaos.harness.nemeses.overload import Overload, OverloadKill
 from chaos.harness.nemeses.power import PowerLoss
 from chaos.harness.nemeses.processes import Kill, KillAll, PauseNode, RollingRestart
 from chaos.harness.nemeses.replaced import ReplacedDisk
@@ -48,6 +49,8 @@ ALL: tuple[type[Nemesis], ...] = (
     Truncation,
     ClockSkew,
     BigTopics,
+    Overload,
+    OverloadKill,
     ReplacedDisk,
     FailedDirectory,
     LostMachine,

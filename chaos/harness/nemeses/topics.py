@@ -12,12 +12,12 @@ PARTITIONS = 1000
 MAX_REPLICAS = 3
 
 
-async def create_big_topic(stage: Stage, rng: Random) -> str:
-    """Create a topic with PARTITIONS partitions and return its unique name."""
+async def create_big_topic(stage: Stage, rng: Random, partitions: int = PARTITIONS) -> str:
+    """Create a topic with many partitions and return its unique name."""
     topic = f"big-{rng.getrandbits(48):012x}"
     replicas = min(MAX_REPLICAS, len(stage.brokers))
     try:
-        await stage.observer.admin.create_topic(topic, partitions=PARTITIONS, replication_factor=replicas)
+        await stage.observer.admin.create_topic(topic, partitions=partitions, replication_factor=replicas)
     except KafkaError as error:
         if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:  # an earlier response was lost
             raise

@@ -137,6 +137,7 @@ READ_BACK = [
         ({}, READ_BACK[:1], Verdict.INTERRUPTED, "not finished: no record was acknowledged"),
         ({"differing": ["t-0 differs"]}, READ_BACK, Verdict.BROKEN, "THE CLUSTER VIOLATED ITS GUARANTEES"),
         ({"tracebacks": ["broker-1"]}, READ_BACK, Verdict.BROKEN, "NODES HAD INTERNAL ERRORS"),
+        ({"needless_failovers": ["a new term"]}, READ_BACK, Verdict.BROKEN, "THE CLUSTER FAILED OVER"),
         ({}, READ_BACK[:2] + READ_BACK[3:], Verdict.BROKEN, "THE CLUSTER VIOLATED ITS GUARANTEES"),
     ],
 )
