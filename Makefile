@@ -186,7 +186,7 @@ test-lowest:
 		--target=test --target=test-rest --target=test-full --ignore=tests/sdk/celery/test_chords.py \
 		$(or $(ARGS),$(LIBRARY_TESTS))
 
-# The code that reads bytecode, on each Python that pyproject.toml names.
+# The code that reads bytecode or steers the garbage collector, on each Python that pyproject.toml names.
 PYTHONS := $(shell sed -n 's/.*"Programming Language :: Python :: \(3\.[0-9]*\)".*/\1/p' pyproject.toml)
 NEWEST_PYTHON := $(lastword $(PYTHONS))
 
@@ -206,7 +206,7 @@ test-django: $(WITH)test-django
 	$(PYTEST) -n $(BUSY_WORKERS) tests/sdk/django
 
 test-bytecode: $(WITH)pytest
-	$(PYTEST) tests/sdk/reading/test_unwinding.py
+	$(PYTEST) tests/sdk/reading/test_unwinding.py tests/kraft/test_long_lived.py
 
 # The compiled wheel, in an environment of its own. It is built again when a source has changed.
 COMPILED := $(abspath $(VENV))/compiled
