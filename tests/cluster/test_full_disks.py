@@ -257,6 +257,7 @@ async def test_stray_logs_are_shown_and_removed(tmp_path: Path) -> None:
             return (await cluster.metrics(2)).get("kraft_log_dir_stray_bytes", 0) > 200_000
 
         await until(strays_are_measured)
+        assert "may still contain deleted records" in (await cluster.kraft("backups status")).stderr
         preview = await cluster.kraft("log-dirs remove-strays --topic gone")
         assert preview.rows[1].startswith("2 gone 0 ")
         assert "topic deleted" in preview.rows[1]
@@ -269,3 +270,5 @@ async def test_stray_logs_are_shown_and_removed(tmp_path: Path) -> None:
         assert [path.name[:7] for path in tmp_path.glob("broker-2/*-0*")] == ["other-0"]
         unknown = await cluster.kraft("log-dirs remove-strays --broker 7 --execute", status=None)
         assert (unknown.status > 0, "broker 7 is down or unknown" in unknown.stderr) == (True, True)
+        await cluster.kraft("topics create other")
+        assert "1 stray log may" in (await cluster.kraft("topics truncate other")).stderr

@@ -111,6 +111,7 @@ def test_a_recreated_topic_gets_a_new_table_and_the_old_files_go(lake):
     lake.produce(topic, {"n": 1, "who": "Erika Mustermann"})
     lake.flush(topic)
     assert files_with(lake, b"Erika Mustermann")
+    assert "also deletes its Iceberg table" in lake.kraft("topics delete --dry-run", topic).stderr
     lake.kraft("topics delete --yes", topic)
     lake.produce(lake.topic(name=topic), *numbers(2))
     assert lake.rows(topic) == numbers(2)

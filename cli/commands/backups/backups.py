@@ -27,6 +27,7 @@ from kraft.admin.operations.backups.status import (
     require_bucket,
     summary_of,
 )
+from kraft.admin.operations.cluster.strays import erasure_warnings
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.topics.lookup import fetch_topics
@@ -60,6 +61,7 @@ async def status(session: Invocation) -> int:
     session.show(found, lambda: views.status(found, on_disks, kept), (saved.name for saved in found.topics))
     if summary and found.lacks_secrets:
         session.warn(_NO_KEY)
+    session.warn(*await erasure_warnings(session.target))
     return DEGRADED if problem_lines(found.problems) or (summary and summary.is_overdue) else 0
 
 

@@ -292,6 +292,7 @@ async def delete(
 
     If any topic is unknown, no topic is deleted.
     """
+    from kraft.admin.operations.iceberg.tables import deletion_warnings
     from kraft.admin.operations.topics import removal
 
     await session.connect(retry=True)
@@ -301,6 +302,7 @@ async def delete(
     topics = await require_topics(session.target, names, missing_ok=if_exists)
     topics.sort(key=lambda each: names.index(each.name))
     plans = session.previewed(await removal.plan_topic_deletions(session.target, topics, measured=measured))
+    session.warn(*await deletion_warnings(session.target, names))
     losses = [_loss(plan) for plan in plans]
     if plans and session.proceeds(f"delete {', '.join(losses)}", Impact.DESTROYS):
         for index, plan in enumerate(plans):
@@ -345,6 +347,7 @@ async def truncate(
 
     Shows a preview unless --execute is given.
     """
+    from kraft.admin.operations.cluster.strays import erasure_warnings
     from kraft.admin.operations.topics import removal
 
     now_ms = SystemClock().wall_ms()
@@ -357,6 +360,7 @@ async def truncate(
         session.target, name, partitions=partition, before_offset=before_offset, before_time_ms=time_ms
     )
     plan = session.previewed(plan)
+    session.warn(*await erasure_warnings(session.target, [name]))
     loss = f"{records_text(plan.records)} of {name}"
     if session.proceeds(f"delete {loss}", Impact.DESTROYS):
         await removal.apply_truncation(session.target, plan)

@@ -76,6 +76,18 @@ async def plan_stray_removal(
     return StrayList(tuple(strays), tuple(gaps))
 
 
+async def erasure_warnings(target: Target, topics: Collection[str] = ()) -> list[str]:
+    """A warning if stray logs of `topics`, or of any topic, exist. No deletion or compaction reaches them."""
+    try:
+        found = await plan_stray_removal(target, topics=topics)
+    except OperationError:  # Apache Kafka, or a user who may not describe the cluster
+        return []
+    if not found.strays:
+        return []
+    logs = counted(len(found.strays), "stray log")
+    return [f"{logs} may still contain deleted records: see `kraft log-dirs remove-strays`"]
+
+
 async def remove_strays(target: Target, broker: int, strays: Sequence[StrayReplica]) -> list[StrayReplica]:
     """Remove those of `strays` that lie on `broker`; returns the removed logs. Raises OperationError."""
     paths = [each.path for each in strays if each.broker == broker]

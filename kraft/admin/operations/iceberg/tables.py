@@ -97,6 +97,15 @@ async def visible_tables(target: Target, broker_id: int | None = None) -> Iceber
         raise
 
 
+async def deletion_warnings(target: Target, topics: Sequence[str]) -> list[str]:
+    """A warning for each of these topics that has a table, as far as the cluster tells."""
+    try:
+        tables = {status.topic for status in await _ask(target, LIST_TABLES, Nothing())}
+    except OperationError:
+        return []
+    return [f"deleting {name} also deletes its Iceberg table" for name in topics if name in tables]
+
+
 async def find_table(target: Target, topic: str, broker_id: int | None = None) -> TableStatus | None:
     """A topic's table as one broker knows it."""
     statuses = await _ask(target, LIST_TABLES, Nothing(), broker_id)
