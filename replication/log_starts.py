@@ -43,12 +43,17 @@ def delete_records(partition: LocalReplica, offset: int) -> int:
 def low_watermark(partition: LocalReplica) -> int:
     """The earliest offset that a live replica still has. Raises KafkaError NOT_LEADER_OR_FOLLOWER."""
     leader = partition.leads()
-    starts = [
-        follower.log_start
-        for broker, follower in leader.followers.items()
+    starts = (leader.followers[broker].log_start for broker in live_followers(leader))
+    return min([partition.log.start_offset, *starts])
+
+
+def live_followers(leader: LeaderRole) -> list[int]:
+    """The followers for which DeleteRecords waits."""
+    return [
+        broker
+        for broker in leader.followers
         if leader.broker_epochs(broker) is not None and broker not in leader.offline
     ]
-    return min([partition.log.start_offset, *starts])
 
 
 def record_log_start(partition: LocalReplica, follower_id: int, log_start: int) -> None:

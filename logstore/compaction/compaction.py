@@ -15,6 +15,9 @@ from __future__ import annotations
 
 import contextlib
 from functools import partial
+from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, RawRecord
@@ -44,11 +47,23 @@ class CleaningAborted(Exception):  # noqa: N818 - nothing is wrong
     """The log was repaired, truncated or closed during the cleaning, whose output is discarded."""
 
 
+class _MissedCleaning(NamedTuple):
+    """Another replica's cleaning up to `end`. It counts only until this log's next truncation."""
+
+    end: int
+    known_since_ms: int
+    truncations: int
+
+
+_NONE_MISSED = _MissedCleaning(0, 0, 0)
+
+
 class Compaction:
     """Measures and cleans a log. Offsets below `cleaned_to` are clean."""
 
     def __init__(self, content: LogContent) -> None:
         self._content = content
+        self._missed = _NONE_MISSED
         self.undecodable: int | None = None
         """The offset of the first batch that the last cleaning kept because it cannot be decoded."""
 
@@ -88,22 +103,58 @@ class Compaction:
             names = DirectoryNames(content.storage, content.directory)
             content.changes.submit(iter([names]), ChangeKind.BARRIER)
 
+    def last_cleaning(self) -> tuple[int, int] | None:
+        """`cleaned_to` and the epoch before it, if compaction is off and the log has compacted segments."""
+        content = self._content
+        was_cleaned = content.purges.end is not None and content.cleaned_to > content.local_start
+        if content.config.compacts or not was_cleaned:
+            return None
+        return content.cleaned_to, content.epochs.epoch_at(content.cleaned_to - 1)
+
+    def catch_up_to(self, end: int, epoch: int, now_ms: int) -> None:
+        """Plan to repeat another replica's `last_cleaning`, unless that replica has a different history.
+
+        This is the only cleaning of a log whose compaction is off. It removes only what the other replica has
+        removed: records from `end` on stay, and replace no earlier record. Tombstones and markers stay too.
+        """
+        content = self._content
+        is_same_history = end <= content.end_offset and content.epochs.epoch_at(end - 1) == epoch
+        if is_same_history and not (self.is_behind and end <= self._missed.end):
+            self._missed = _MissedCleaning(end, now_ms, content.truncations)
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether the cleaning of `catch_up_to` is still to do. A log that has offloaded is never cleaned."""
+        content, missed = self._content, self._missed
+        if missed.end <= max(content.cleaned_to, content.local_start):
+            return False
+        return missed.truncations == content.truncations and not (
+            content.config.compacts or content.has_remote_head
+        )
+
     def close_quiet_segment(self, now_ms: int) -> None:
         """Begin a roll if the log has had no write for `max.compaction.lag.ms`. Raises StorageError.
 
         Otherwise only a later write closes the active segment, as in Kafka. A last tombstone would then never
         remove its key's values. A log that is busy, or has no room, is left for the next call.
+        A log that `is_behind` rolls if the missed cleaning reaches into its active segment.
         """
         content, lag_ms = self._content, self._content.config.max_compaction_lag_ms
-        if lag_ms >= now_ms:  # no limit
+        must_catch_up = self.is_behind and content.segments.active.base_offset < self._missed.end
+        if lag_ms >= now_ms and not must_catch_up:  # no limit
             return
         content.now_ms = now_ms  # dates a follower's next writes, which bring no time of their own
-        if content.segments.active.is_quiet(lag_ms, now_ms):
+        if must_catch_up or content.segments.active.is_quiet(lag_ms, now_ms):
             with contextlib.suppress(StorageFullError):
                 roll(content)
 
     def was_due_before(self, time_ms: int) -> bool:
-        """Whether a segment is dirty that had been complete for twice `max.compaction.lag.ms` by then."""
+        """Whether a segment is dirty that had been complete for twice `max.compaction.lag.ms` by then.
+
+        A missed cleaning is due as soon as it is known.
+        """
+        if self.is_behind:
+            return self._missed.known_since_ms < time_ms
         content, allowed_ms = self._content, 2 * self._content.config.max_compaction_lag_ms
         if allowed_ms >= time_ms or not content.config.compacts:
             return False
@@ -121,9 +172,13 @@ class Compaction:
             first = content.local_start
         if gap := content.producers.gap:
             stable_offset = min(stable_offset, gap.start)
-        return find_cleanable(
-            content.segments.all, content.config, first_dirty=first, up_to=stable_offset, now_ms=now_ms
-        )
+        segments, config = content.segments, content.config
+        if self.is_behind:
+            last = segments.all[segments.holding(self._missed.end - 1)]
+            stable_offset = min(stable_offset, last.next_offset)
+            config = replace(config, min_compaction_lag_ms=0)
+        found = find_cleanable(segments.all, config, first_dirty=first, up_to=stable_offset, now_ms=now_ms)
+        return found._replace(overdue=True) if self.is_behind else found
 
     def clean(
         self,
@@ -156,7 +211,10 @@ class Compaction:
                 stable_offset=stable_offset,
                 recovery_point=content.durability.recovery_point,
             )
-        cleaning = _Cleaning(content, cleanable, now_ms, chunk, purge_below)
+        keep_from = _NO_LIMIT
+        if self.is_behind:
+            keep_from, purge_below = self._missed.end, 0
+        cleaning = _Cleaning(content, cleanable, now_ms, chunk, purge_below, keep_from)
         with contextlib.closing(cleaning.steps(memory)) as steps:
             for step in steps:
                 yield step
@@ -165,16 +223,23 @@ class Compaction:
 
 
 class _Cleaning:
-    """One run over a log."""
+    """One run over a log. Records from `keep_from` on are copied as they are, and replace nothing."""
 
     def __init__(
-        self, content: LogContent, cleanable: CleanableRange, now_ms: int, chunk: int, purge_below: int
+        self,
+        content: LogContent,
+        cleanable: CleanableRange,
+        now_ms: int,
+        chunk: int,
+        purge_below: int,
+        keep_from: int,
     ) -> None:
         self._content = content
         self._cleanable = cleanable
         self._now_ms = now_ms
         self._chunk = chunk
         self._purge_below = purge_below
+        self._keep_from = keep_from
         self._truncations = content.truncations
         self._replacements = content.replacements
         self._last_batches = LastBatches()
@@ -195,6 +260,7 @@ class _Cleaning:
         keys = KeyOffsets(memory, self._cleanable.first_offset)
         yield from self._find_last_batches()
         yield from self._collect_decodable(keys)
+        keys.end = min(keys.end, self._keep_from)
         cleaner = self._cleaner(keys, 0)
         waiting = self._groups(keys)
         while waiting:
@@ -311,7 +377,7 @@ class _Cleaning:
         """Collect a batch's keys; return False when the key map is full."""
 
         def overflows(record: RawRecord) -> bool:
-            if record.key is None or record.offset < self._cleanable.first_offset:
+            if record.key is None or not self._cleanable.first_offset <= record.offset < self._keep_from:
                 return False
             return not keys.add(record.key, record.offset)
 
@@ -344,7 +410,9 @@ class _Cleaning:
                     elif (segment is group[-1] and reader.at_end) or self._ends_epoch(header):
                         keep_reason = KeepReason.END
                     left = yield from cleaner.clean(header, data, keep_reason)
-                    if left.data is not None:
+                    if header.base_offset >= self._keep_from:
+                        yield from cleaned.add(data)
+                    elif left.data is not None:
                         yield from cleaned.add(left.data)
                     if left.aborted is not None:
                         cleaned.note_aborted(left.aborted)

@@ -22,7 +22,7 @@ def uploaded_end(replica: LocalReplica) -> int:
 
 def offloadable_end(replica: LocalReplica) -> int:
     """The `covered_end` of a replica's log, or 0 while an offload could bring erased records back."""
-    if _awaits_renewal(replica):
+    if replica.log.compaction.is_behind or _awaits_renewal(replica):
         return 0
     return covered_end(replica.log, replica.high_watermark, is_mirrored=replica.settings.takes_copies)
 

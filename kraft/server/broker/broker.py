@@ -44,9 +44,11 @@ from kraft.server.broker.coordination.internal_topic_growth import InternalTopic
 from kraft.server.broker.coordination.internal_topics import InternalTopics
 from kraft.server.broker.disks.directory_watch import DirectoryWatch
 from kraft.server.broker.disks.durability import Durability, DurabilitySettings, SparedRecords
+from kraft.server.broker.disks.durable_starts import DurableStarts
 from kraft.server.broker.disks.early_write_back import EarlyWriteBack
 from kraft.server.broker.disks.full_disks import FullDisks
 from kraft.server.broker.disks.housekeeping import Housekeeping
+from kraft.server.broker.disks.last_cleanings import LastCleanings
 from kraft.server.broker.disks.log_cleaner import CleanerSettings, LogCleaner
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_eraser import LogEraser
@@ -397,6 +399,7 @@ def _context(
         controller=base.controller,
         log_directories=base.directories,
         log_moves=maintenance.moves,
+        durable_starts=DurableStarts(base, maintenance.durability),
         stalls=base.stalls,
         suspected_leaders=SuspectedLeaders(base.broker_links, base.metadata),
         internal_topics=coordination.internal_topics,
@@ -562,7 +565,9 @@ class BrokerServer:
             maintenance.durability,
             maintenance.write_back,
             maintenance.cleaner,
+            LastCleanings(base),
             self._eraser,
+            self.context.durable_starts,
             self._liveness.full_disks,
             maintenance.scrubber,
             self._feed,

@@ -12,6 +12,7 @@ from kraft.server.broker.bucket.bucket import Bucket
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.coordination.internal_topics import InternalTopics
+from kraft.server.broker.disks.durable_starts import DurableStarts
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_moves import LogMoves
 from kraft.server.broker.disks.stalls import StallDetector
@@ -51,6 +52,7 @@ class BrokerContext(AdminContext, frozen=True):
     replicas: Replicas
     log_directories: LogDirectories
     log_moves: LogMoves
+    durable_starts: DurableStarts
     stalls: StallDetector
     suspected_leaders: SuspectedLeaders
     internal_topics: InternalTopics

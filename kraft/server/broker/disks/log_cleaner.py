@@ -197,9 +197,10 @@ class LogCleaner(Part):
         return partition.log.first_segment_offset == start_then or partition.log.integrity.is_suspect
 
     def _is_wanted(self, partition: LocalReplica) -> bool:
-        """Whether the replica still exists, is not moving, has not failed, and has a compacted topic."""
+        """Whether the replica still exists, is not moving, has not failed, and is to be compacted."""
         here = self._replicas.by_key(partition.key) is partition and not partition.log.is_moving
-        return here and partition.log.failed is None and partition.log.config.compacts
+        log = partition.log
+        return here and log.failed is None and (log.config.compacts or log.compaction.is_behind)
 
     def _mark_uncleanable(self, partition: LocalReplica, error: KafkaError) -> None:
         log = partition.log
@@ -268,7 +269,8 @@ class LogCleaner(Part):
     def _fixed_settings(self, partition: LocalReplica) -> tuple[int, ...]:
         """The settings that a cleaning reads only at its start."""
         settings, config = self._settings(), partition.log.config
-        return settings.memory, settings.chunk, config.min_compaction_lag_ms, config.delete_retention_ms
+        of_topic = config.compacts, config.min_compaction_lag_ms, config.delete_retention_ms
+        return settings.memory, settings.chunk, *of_topic
 
     def _check_wanted(self, partition: LocalReplica) -> None:
         if not self._is_wanted(partition):

@@ -19,12 +19,10 @@ from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.disks.durability import Durability
 from kraft.server.broker.disks.erasure_deadlines import Deadlines, read_deadlines, write_deadlines
 from kraft.server.broker.disks.log_cleaner import CleanerSettings
-from kraft.server.broker.disks.log_names import parent_of
 from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.disk_threads import in_disk_thread
 from kraft.server.stepping.pace import in_turns
 from kraft.server.stepping.spread import spread
-from logstore.checkpoints import LOG_STARTS
 from logstore.compaction.compaction import CleaningAborted
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.steps import LogSteps
@@ -38,7 +36,7 @@ WORK_SECONDS: Final = 60.0
 _NO_ROOM: Final = "the disk has no room to rewrite a segment"
 _DAMAGED: Final = "a batch in the first segment is damaged or cannot be decoded"
 _WAITING: Final = "the erasure is waiting for retention, replication or other work on the log"
-_NOT_COMPACTED: Final = "compaction has not kept up with max.compaction.lag.ms"
+_NOT_COMPACTED: Final = "compaction has not kept up with max.compaction.lag.ms, or with another replica"
 
 
 class LogEraser(Part):
@@ -166,14 +164,10 @@ class LogEraser(Part):
         The swap rewrites the manifest, which a power loss may then destroy. Without the checkpoint, the log
         would start before the erased records again.
         """
-
-        def is_checkpointed() -> bool:
-            starts = self._base.directories.checkpoints.offsets(parent_of(replica.log.directory), LOG_STARTS)
-            return starts.get((replica.topic, replica.index), 0) >= start
-
         await self._durability.syncs.sync((replica,))
         await self._durability.write_checkpoints()
-        if self._base.replicas.by_key(replica.key) is not replica or not is_checkpointed():
+        is_here = self._base.replicas.by_key(replica.key) is replica
+        if not is_here or not self._base.directories.checkpoints.has_saved_start(replica, start):
             raise CleaningAborted
 
     async def _take_steps(self, replica: LocalReplica, steps: LogSteps[None]) -> None:

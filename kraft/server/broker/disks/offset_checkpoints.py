@@ -118,6 +118,12 @@ class OffsetCheckpoints:
         """The offsets in a file."""
         return self._written[path, name]
 
+    def has_saved_start(self, partition: LocalReplica, offset: int) -> bool:
+        """Whether the log is known to start at `offset` or later after a power loss."""
+        file = parent_of(partition.log.directory), LOG_STARTS
+        saved = {} if file in self._replacing else self._written[file]
+        return saved.get((partition.topic, partition.index), 0) >= offset
+
     def high_watermark_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
         """Checkpoint the high watermarks, without waiting for the disk."""
         return self._checkpoint(HIGH_WATERMARKS, partitions, lambda each: each.high_watermark)

@@ -1,7 +1,7 @@
 """DeleteRecords (key 21): advances a partition's log start offset. Versions 0-2 (KIP-107).
 
-The response is sent when every live replica has advanced, or when the request times out. As in Kafka, the
-timeout limits only the wait for followers: the leader's own log always advances first.
+The response is sent when every live replica has advanced durably, or when the request times out. As in Kafka,
+the timeout limits only the wait for followers: the leader's own log always advances first.
 """
 
 from __future__ import annotations
@@ -100,6 +100,7 @@ class DeleteRecordsHandler:
         deletions = await turns.collect(self._delete(*key, offset) for key, offset in offsets.items())
         begun = [each for each in deletions if each.partition is not None]
         await _await_replicas(begun, request_timeout(message.timeout_ms))
+        await self._make_durable(begun, request_timeout(message.timeout_ms))
         results = (
             (
                 each.topic,
@@ -112,6 +113,17 @@ class DeleteRecordsHandler:
         topics = await turns.finish(by_topic(DeleteRecordsResponse.DeleteRecordsTopicResult, results))
         await turns.finish(clear_in_steps(deletions))
         return DeleteRecordsResponse(topics=topics)
+
+    async def _make_durable(self, deletions: list[_Deletion], timeout: float) -> None:
+        advanced = {
+            each.partition: each for each in deletions if each.partition is not None and not each.error
+        }
+        starts = {partition: each.wanted for partition, each in advanced.items()}
+        is_saved = await self._context.durable_starts.save(starts, timeout)
+        for each in advanced.values():
+            is_complete = each.poll() and is_saved  # the poll notes a lost leadership
+            if not is_complete and not each.error:
+                each.error = ErrorCode.REQUEST_TIMED_OUT
 
     def _delete(self, topic: str, index: int, offset: int) -> _Deletion:
         try:

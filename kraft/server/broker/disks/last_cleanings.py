@@ -1,0 +1,95 @@
+"""Tells the other replicas how far a log was compacted before its topic's compaction was switched off.
+
+Each replica compacts on its own schedule, so a slower one would keep erased values for good, and serve them
+as a leader. It therefore repeats the cleaning: see `Compaction.catch_up_to`. Nothing is stored for this. A
+broker repeats its announcement for as long as it has the compacted segments.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+from typing import Any, Final
+
+from kafkawire.errors import KafkaError
+from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.part import Part, Stage
+from kraft.server.stepping.pace import in_turns
+from kraft.server.transport.errors import PeerError
+from kraft.server.transport.messages import CallResult
+from kraft.server.transport.server.handlers import Handlers
+from metadata.delta import MetadataDelta
+from metadata.levels import Level, allows
+
+CLEANED_TO: Final = "log.cleaned_to"
+CALL_TIMEOUT: Final = 5.0
+PAUSE: Final = 2.0
+"""Seconds before each announcement. While no replica is behind, a retention check's interval is added."""
+
+_Cleaned = tuple[bytes, int, int, int]
+"""A topic id, a partition, the end of its last cleaning, and the leader epoch before that offset."""
+
+
+class LastCleanings(Part):
+    """Sends and receives the announcements. A broker without formerly compacted logs sends nothing."""
+
+    runs_from = Stage.UNFENCED
+
+    def __init__(self, base: BrokerBase) -> None:
+        self._base = base
+        self._configured = asyncio.Event()
+
+    def register(self, handlers: Handlers) -> None:
+        """See `Part`."""
+        handlers.handle(CLEANED_TO, self._answer)
+
+    def metadata_changed(self, delta: MetadataDelta) -> None:
+        """See `Part`."""
+        if delta.new.configs is not delta.old.configs:
+            self._configured.set()
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        interval = self._base.configuration.seconds("log.retention.check.interval.ms")
+        while True:
+            self._configured.clear()
+            await asyncio.sleep(PAUSE)
+            announcements = await self._announcements()
+            if all(await asyncio.gather(*(self._tell(*each) for each in announcements.items()))):
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(interval):
+                        await self._configured.wait()
+
+    async def _announcements(self) -> dict[int, list[_Cleaned]]:
+        base = self._base
+        if not allows(base.metadata.image, Level.RECORDED_DELETIONS):
+            return {}
+        by_broker: dict[int, list[_Cleaned]] = {}
+        async for replica in in_turns(base.replicas, base.clock):
+            last = replica.log.compaction.last_cleaning()
+            if last and (partition := base.replicas.topics.partition(replica.topic, replica.index)):
+                for broker_id in partition.replicas:
+                    by_broker.setdefault(broker_id, []).append((*replica.key, *last))
+        by_broker.pop(base.identity.node_id, None)
+        return by_broker
+
+    async def _tell(self, broker_id: int, cleaned: Sequence[_Cleaned]) -> bool:
+        """Returns whether that broker has caught up."""
+        if (peer := self._base.broker_links.peer(broker_id)) is None:
+            return False
+        try:
+            return bool((await peer.call(CLEANED_TO, cleaned, timeout=CALL_TIMEOUT)).value)
+        except (PeerError, KafkaError):
+            return False
+
+    async def _answer(self, _link: object, cleaned: Any) -> CallResult:
+        base, has_caught_up = self._base, True
+        async for topic_id, index, offset, epoch in in_turns(cleaned, base.clock):
+            replica = base.replicas.by_key((topic_id, index))
+            if replica is None or replica.log.config.compacts or replica.high_watermark < offset:
+                has_caught_up = False
+            else:
+                replica.log.compaction.catch_up_to(offset, epoch, base.directories.expiry.now_ms())
+                has_caught_up &= not replica.log.compaction.is_behind
+        return CallResult(has_caught_up)
