@@ -35,6 +35,10 @@ MAX_DEBT: Final = 0.05
 """The most seconds of past work that count against a lane, or that one turn counts against a class."""
 FIRST_DEBT: Final = 0.00025
 """The debt with which a lane begins. Without it, a stream of new connections would always go first."""
+LIGHT_TURN: Final = 0.001
+"""A lane is light if its last turn took fewer seconds than this."""
+LIGHT_SHARE: Final = 0.25
+"""The part of a class's time for which light lanes may go ahead of the fair order."""
 OVERDUE: Final = 1.0
 """Seconds of waiting after which a lane may go ahead of the fair order."""
 
@@ -45,6 +49,9 @@ class Account:
     def __init__(self, work_class: WorkClass) -> None:
         self.work_class = work_class
         self.virtual_time = 0.0
+        self.is_light = True
+        self.has_gone_ahead = False
+        """Whether the lane's latest turn counts against LIGHT_SHARE."""
         self.backlog = 0.0
         """How far the lane's job is behind: 0 for not at all, and 1 or more for the largest share."""
 
@@ -68,11 +75,15 @@ class ClassQueue(Generic[AccountT]):
         """The total seconds that those turns were waited for."""
         self._lane_time = 0.0
         """The virtual time at which a lane without debt begins to wait."""
+        self._may_serve_overdue = False
         self._tickets = count()
         self._by_arrival: OrderedDict[int, tuple[AccountT, float]] = OrderedDict()
         """The lane of each ticket, and the time at which that lane began to wait."""
         self._by_virtual_time: list[tuple[float, int]] = []
-        """A heap of tickets. The ticket of an overdue lane stays here after its turn, and is skipped."""
+        """A heap of tickets. The ticket of a lane that has gone ahead stays here, and is skipped."""
+        self._light: OrderedDict[int, None] = OrderedDict()
+        self._light_seconds = 0.0
+        """What is left of LIGHT_SHARE."""
 
     def __len__(self) -> int:
         return len(self._by_arrival)
@@ -87,18 +98,27 @@ class ClassQueue(Generic[AccountT]):
         is_new = not account.virtual_time
         account.virtual_time = max(account.virtual_time, self._lane_time + (FIRST_DEBT if is_new else 0))
         self._by_arrival[ticket] = account, now
+        if account.is_light:
+            self._light[ticket] = None
         heapq.heappush(self._by_virtual_time, (account.virtual_time, ticket))
 
     def pop(self, now: float) -> AccountT:
         """Remove the lane whose turn it is."""
-        if self.turns % 2 and self.longest_wait(now) > OVERDUE:
+        goes_ahead = bool(self._light) and self._light_seconds > 0
+        if goes_ahead:
+            ticket = next(iter(self._light))
+        elif self._may_serve_overdue and self.longest_wait(now) > OVERDUE:
+            self._may_serve_overdue = False
             ticket = next(iter(self._by_arrival))
         else:
+            self._may_serve_overdue = True
             start, ticket = heapq.heappop(self._by_virtual_time)
             while ticket not in self._by_arrival:
                 start, ticket = heapq.heappop(self._by_virtual_time)
             self._lane_time = max(self._lane_time, start)
         account, since = self._by_arrival.pop(ticket)
+        self._light.pop(ticket, None)
+        account.has_gone_ahead = goes_ahead
         self.turns += 1
         self.waited += now - since
         return account
@@ -106,6 +126,10 @@ class ClassQueue(Generic[AccountT]):
     def charge(self, account: AccountT, seconds: float) -> None:
         """Advance a lane's virtual time."""
         account.virtual_time = min(account.virtual_time + seconds, self._lane_time + MAX_DEBT)
+        account.is_light = seconds < LIGHT_TURN
+        spent = seconds if account.has_gone_ahead else 0.0
+        self._light_seconds = min(self._light_seconds + LIGHT_SHARE * seconds - spent, MAX_DEBT)
+        account.has_gone_ahead = False
 
 
 class FairShares(Generic[AccountT]):

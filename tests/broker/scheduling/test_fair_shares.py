@@ -58,6 +58,18 @@ def test_a_rare_request_goes_ahead_of_busy_clients():
     assert loop.turn() is rare
 
 
+def test_a_series_of_small_requests_is_quick_beside_busy_clients_and_a_storm_of_connections():
+    loop, doctor = Loop(*(Busy(0.002) for _ in range(300))), Busy(0.0003)
+    loop.run(1)
+    loop.add(*(Busy(0.0002) for _ in range(10)))
+    began = loop.now
+    for _ in range(50):
+        loop.add(doctor)
+        while (lane := loop.turn()) is not doctor:
+            loop.add(lane if lane.cost == 0.002 else Busy(0.0002))
+    assert loop.now - began < 1
+
+
 @pytest.mark.parametrize("work_class", [WorkClass.REQUESTS, WorkClass.RESPONSES])
 def test_idle_time_earns_no_credit(work_class):
     loop = Loop(early := Busy())
