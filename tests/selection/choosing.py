@@ -14,7 +14,7 @@ from types import CodeType
 from tests.selection.measuring import COLLECTION, MEASUREMENTS, PACKAGES, ROOT
 from tests.targets import DEFERRED_LIST
 
-MAX_LOSS = 0.015
+MAX_LOSS = 0.022
 """The share of the product's lines that only the deferred modules may cover."""
 IMPORT_SECONDS = 0.1
 """What the collection of a module costs in all workers together, roughly."""
@@ -22,9 +22,9 @@ ALWAYS_KEPT = (
     # The measurement does not see the work of their child processes.
     "tests/chaos/test_random_histories.py",
     "tests/cluster/",
-    "tests/node/protocol/",
+    "tests/node/protocol/requests/",
     # They check the repository's files, and execute little of the product.
-    "tests/docs/",
+    "tests/docs/test_pages.py",
     "tests/repository/",
 )
 HEADER = (

@@ -50,6 +50,10 @@ def pytest_addoption() -> None:
     monitoring.set_events(monitoring.COVERAGE_ID, monitoring.events.LINE)
 
 
+def pytest_unconfigure() -> None:
+    sys.monitoring.set_events(sys.monitoring.COVERAGE_ID, 0)
+
+
 def pytest_collection_finish() -> None:
     _store(COLLECTION, time.process_time())
 
