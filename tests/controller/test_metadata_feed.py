@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import threading
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 from typing import Any
@@ -114,18 +115,22 @@ async def test_a_snapshot_comes_in_pieces_and_is_taken_as_one_change() -> None:
     assert follower.offset == node.service.image.offset
 
 
-async def test_a_snapshot_is_decoded_off_the_loop_and_shares_unchanged_topics() -> None:
+async def test_a_snapshot_is_decoded_off_the_loop_and_shares_unchanged_topics(monkeypatch) -> None:
     quorum, node = await with_broker()
     follower = Follower()
     feed = MetadataFeed({}, follower, on_leader=lambda leader_id: None)
-    images = []
+    images, threads, load = [], [], feed._loader.load_snapshot
+
+    def load_and_note_thread(*arguments: Any) -> Any:
+        threads.append(threading.current_thread())
+        return load(*arguments)
+
+    monkeypatch.setattr(feed._loader, "load_snapshot", load_and_note_thread)
     for name in ("old", "new"):
         await quorum.reply_of(node.service.execute(CreateTopics((NewTopic(name, 1, 1),))))
         snapshot, next_offset = node.service.take_snapshot()(), node.service.image.next_offset
-        served = asyncio.Event()
-        asyncio.get_running_loop().call_soon(served.set)
         await feed._take({"snapshot": snapshot, "next_offset": next_offset, "more": False})
-        assert served.is_set()
+        assert threads.pop() is not threading.current_thread()
         images.append(feed._loader.image)
     assert images[1] == node.service.image
     assert images[1].topics.by_name["old"] is images[0].topics.by_name["old"]
