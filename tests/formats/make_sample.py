@@ -5,8 +5,8 @@
 broker was unregistered. The second broker has lost one log, and has an outdated copy of another.
 `secured_sample` adds two single nodes, `managed_sample` a node made by `--init`, and `queue_sample` a node
 with a queue. `mirror_sample` adds two clusters, and `registry_sample` a node with schemas. `bucket_sample`
-adds a bucket with two clusters, and `iceberg_sample` a cluster with tables. `expected.json` also names the
-version that wrote the sample.
+adds a bucket with two clusters, and `iceberg_sample` a cluster with tables. `checkpoint_sample` adds a killed
+broker with checkpoints. `expected.json` also names the version that wrote the sample.
 
 CONTRIBUTING.md names the commit that wrote each sample.
 """
@@ -32,6 +32,7 @@ from kraft.version import __version__
 from tests.forked_nodes import FORKS
 from tests.formats import (
     bucket_sample,
+    checkpoint_sample,
     iceberg_sample,
     managed_sample,
     mirror_sample,
@@ -133,6 +134,7 @@ async def _make(archive: Path) -> None:
         await registry_sample.make(directory)
         await bucket_sample.make(directory)
         await iceberg_sample.make(directory)
+        await checkpoint_sample.make(directory)
         expected["version"] = __version__
         (directory / "expected.json").write_text(json.dumps(expected, indent=1))
         with tarfile.open(archive, "w:xz") as packed:
@@ -144,6 +146,7 @@ async def _make(archive: Path) -> None:
                 *mirror_sample.FOLDERS,
                 *bucket_sample.FOLDERS,
                 *iceberg_sample.FOLDERS,
+                checkpoint_sample.FOLDER,
                 "expected.json",
             ):
                 packed.add(directory / name, name, filter=_without_ballast)

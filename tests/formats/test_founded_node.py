@@ -9,7 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.formats import bucket_sample, iceberg_sample, managed_sample, queue_sample, registry_sample
+from tests.formats import (
+    bucket_sample,
+    checkpoint_sample,
+    iceberg_sample,
+    managed_sample,
+    queue_sample,
+    registry_sample,
+)
 from tests.formats.test_versions import HERE, WRITERS
 
 
@@ -55,3 +62,10 @@ async def test_a_bucket_and_its_clusters_open_whole(number: int, tmp_path: Path)
 async def test_iceberg_tables_open_whole(number: int, tmp_path: Path) -> None:
     unpack(number, tmp_path)
     await iceberg_sample.check(tmp_path)
+
+
+@pytest.mark.cluster
+@pytest.mark.parametrize("number", [each for each in sorted(WRITERS) if each >= 14])
+async def test_a_killed_broker_with_checkpoints_opens_whole(number: int, tmp_path: Path) -> None:
+    unpack(number, tmp_path)
+    await checkpoint_sample.check(tmp_path)
