@@ -364,6 +364,10 @@ class ClientConnection(asyncio.BufferedProtocol):
         """See `BufferOwner`."""
         return self.lane.has_time()
 
+    def is_reading(self) -> bool:
+        """See `BufferOwner`."""
+        return self._flow.is_reading
+
     def _process_scheduled(self) -> None:
         self._next_turn = None
         if self._flow.life in WITHOUT_SOCKET:
@@ -384,13 +388,21 @@ class ClientConnection(asyncio.BufferedProtocol):
         """Only a new request needs a turn. Finished responses leave, and an admitted request arrives."""
         if self._flow.turn is _IDLE and self._frames.needs_turn and not self._next_must_wait():
             self._flow.turn = Turn.YIELDED
-            self.lane.run_later(self._take_turn)
+            self.lane.run_later(self._take_queued_turn)
         if self._ready:
             self._shared.writes.call(self._flush)
         if self._flow.turn is _IDLE:
             self._prepare_to_read()
         else:
             self._adjust_reading()
+
+    def _take_queued_turn(self, until: float) -> bool:
+        """Close after a failure, as the event loop does after a read. The socket would stay paused."""
+        try:
+            return self._take_turn(until)
+        except Exception:
+            self.abort()
+            raise
 
     def _take_turn(self, until: float) -> bool:
         """Start the buffered requests, write the responses, and prepare for more bytes. See `Work`."""
@@ -441,7 +453,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         """Leave the other requests to a later turn. Reading stops, or uvloop would go on with this socket."""
         self._flow.turn, self._bytes_in_turn = Turn.YIELDED, 0
         # Callbacks run before sockets are read. The extra pass lets requests that have just arrived go first.
-        self._loop.call_soon(self.lane.run_later, self._take_turn)
+        self._loop.call_soon(self.lane.run_later, self._take_queued_turn)
 
     def _close_after_bad_frame(self, reason: str) -> None:
         if self._gate is None or not self._gate.bad_frame(reason):
@@ -454,6 +466,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         flow, frames = self._flow, self._frames
         if frames.needs_accounting and not self._frames.is_lent:  # a lent buffer stays as it is
             frames.take_memory(is_held=self._next_must_wait())
+            if frames.full and self.is_muted:
+                frames.enlarge()  # a mute may last for long, and only a read shows that the client has left
         may_have_to_pause = frames.full or frames.lacks_memory or flow.turn is not _IDLE
         if may_have_to_pause or not flow.is_reading:
             self._adjust_reading()

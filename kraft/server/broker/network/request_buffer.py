@@ -19,6 +19,9 @@ class BufferOwner(Protocol):
     def has_time(self) -> bool:
         """Whether the connection could start a request now, without waiting for a turn."""
 
+    def is_reading(self) -> bool:
+        """Whether the socket is read at present."""
+
     def abort(self) -> None: ...
 
 
@@ -93,6 +96,12 @@ class RequestBuffer(FrameReader):
         is_useful = self._owner is not None and self._owner.has_time()
         return is_useful and self._memory.is_plentiful and self._reserve(capacity)
 
+    def enlarge(self) -> None:
+        """Grow to the usual capacity if memory is plentiful, whether or not the connection has time."""
+        if self._capacity < self._usual and self._memory.is_plentiful and self._reserve(self._usual):
+            self._move_to(self._usual)
+            self.full = self._is_full()
+
     def _reserve(self, capacity: int) -> bool:
         size = capacity + self._kept
         if not self._memory.take(self, size - self._first_capacity):
@@ -142,10 +151,11 @@ class RequestBuffer(FrameReader):
         return frame is not None
 
     def progress(self) -> ArrivingRequest:
-        """See `Receiver`."""
+        """See `Receiver`. A client is not to blame while the broker does not read its socket."""
+        is_read = self._owner is not None and self._owner.is_reading()
         return (
             ArrivingRequest(0, 0)
-            if self.lacks_memory or self._kept or self.is_lent
+            if not is_read or self._kept or self.is_lent
             else ArrivingRequest(self.arriving, self._received)
         )
 
