@@ -9,6 +9,7 @@ from typing import Final, TypeVar
 
 from coordinator.group.parts import first_part
 from kafkawire.steps import Steps
+from kraft.server.stepping.coroutines import run_in_parents_lane
 from kraft.server.stepping.steps import in_chunks
 from kraft.server.stepping.turns import RequestOrigin
 
@@ -37,7 +38,7 @@ async def process_each(
         part, _ = first_part(
             items[start : start + AT_ONCE], lambda each: len(id_of(each)), CHARACTERS_AT_ONCE
         )
-        results += await asyncio.gather(*map(process, part))
+        results += await asyncio.gather(*[run_in_parents_lane(process, each) for each in part])
     return results
 
 

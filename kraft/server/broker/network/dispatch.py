@@ -31,7 +31,10 @@ from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.broker.network.unsupported_clients import STREAMS_REMEDY, UnsupportedClients
 from kraft.server.broker.network.working_memory import RequestKind, Reservation
 from kraft.server.stepping.budgets import ITEMS_PER_STEP
+from kraft.server.stepping.coroutines import run_in_lane
+from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.owned_tasks import OwnedTasks
+from kraft.server.stepping.scheduler import Lane
 from kraft.server.stepping.turns import Turns
 from logstore.disk.storage import StorageError
 
@@ -110,6 +113,8 @@ class Dispatcher:
             key: gate.guard(SERVED_APIS[key], each) for key, each in message_handlers.items()
         }
         self._turns = turns
+        self._lanes = {key: Lane(WorkClass.RESPONSES, turns.lane.now) for key in message_handlers}
+        """For the handlers' coroutines. No API queues behind a storm of another."""
         self._unsupported_clients = unsupported_clients
         self._on_storage_failure = on_storage_failure
         self._tasks = OwnedTasks()
@@ -223,14 +228,14 @@ class Dispatcher:
         reservation: Reservation | None,
     ) -> None:
         """Send `response` when it is ready. None stands for a request that is not decoded yet."""
-        header, size = request.header, len(request.body)
+        header, size, lane = request.header, len(request.body), self._lanes[api.key]
         response_size: int | None = None
         try:
             if response is None:
                 assert reservation is not None
-                messages = await self._decode_and_handle(api, request, reservation)
+                messages = await run_in_lane(lane, self._decode_and_handle(api, request, reservation))
             else:
-                messages = [await response]
+                messages = [await run_in_lane(lane, response)]
             response = None  # a future keeps its result alive
             steps = encode_response_in_pieces(
                 api.key, header.api_version, header.correlation_id, messages[-1]

@@ -36,6 +36,7 @@ from kraft.server.broker.handlers.long_lists import OFFSETS_AT_ONCE
 from kraft.server.broker.handlers.topic_names import are_same, find_topic
 from kraft.server.broker.network.dispatch import Request, admit_long, close_after
 from kraft.server.broker.network.response_slot import ResponseSlot
+from kraft.server.stepping.coroutines import run_in_lane
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from metadata.image import MetadataImage
 
@@ -108,7 +109,7 @@ class OffsetCommitHandler:
 
     async def _commit_or_close(self, request: Request, slot: ResponseSlot) -> None:
         try:
-            await self._commit_later(request, slot)
+            await run_in_lane(self._context.turns.lane, self._commit_later(request, slot))
         except Exception as error:  # noqa: BLE001 - the root of a deferred request
             close_after(request.connection, error)
 
