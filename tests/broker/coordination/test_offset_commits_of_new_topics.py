@@ -21,7 +21,9 @@ from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.groups import offset_commit
 from kraft.server.broker.handlers.groups.offset_commit import OffsetCommitHandler
 from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.network.connection import SharedByConnections
 from kraft.server.broker.network.dispatch import Request
+from kraft.server.broker.network.request_memory import RequestMemory
 from kraft.server.stepping.turns import Turns
 from metadata.image import MetadataImage, PartitionImage, TopicImage, TopicsImage
 
@@ -44,7 +46,8 @@ class Connection:
 
     def __init__(self) -> None:
         self.response: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-        self.released = False
+        self.released = self.closed = False
+        self.shared = SharedByConnections(float, RequestMemory())
 
     def defer(self, *, hold: bool) -> Connection:
         self.released = not hold
@@ -52,6 +55,9 @@ class Connection:
 
     def keep_frame(self) -> None:
         pass
+
+    def when_over(self, observer: Callable[[], None]) -> None:
+        self.response.add_done_callback(lambda _: observer())
 
     def end_hold(self) -> None:
         self.released = True
