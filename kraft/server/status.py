@@ -18,7 +18,6 @@ from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditLog
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.security.tls.node_tls import NodeTls
-from kraft.server.stepping.budgets import STATUS_PARTITIONS_PER_STEP
 from kraft.server.stepping.late import Late
 from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.server.routes import PROBES, RoutePermission, Routes
@@ -31,6 +30,7 @@ from replication.partition import LocalReplica
 if TYPE_CHECKING:
     from kraft.server.processes.further import FurtherProcesses
 
+STATUS_PARTITIONS_PER_STEP: Final = 500
 _ROLE_NAMES: Final = {LeaderRole: "leader", FollowerRole: "follower", OfflineRole: "offline"}
 
 

@@ -23,11 +23,10 @@ from kraft.server.metrics.catalogue import (
     metrics_of,
 )
 from kraft.server.metrics.collectors.requests import MAX_SAMPLES, RequestTimes
-from kraft.server.metrics.exposition import Exposition, scrape_pace
+from kraft.server.metrics.exposition import SCRAPED_ITEMS_PER_STEP, Exposition, scrape_pace
 from kraft.server.metrics.rates import WINDOW, RecentRatio
 from kraft.server.metrics.reference_page import render
 from kraft.server.metrics.scopes import MetricsScope
-from kraft.server.stepping.budgets import SCRAPED_ITEMS_PER_STEP
 from tests.metrics.scraping import Samples
 from tests.registry.rest_client import Rest
 

@@ -15,12 +15,12 @@ from prometheus_client import Metric, generate_latest
 from prometheus_client.registry import Collector
 
 from kraft.server.metrics.naming import MetricSpec, NameFamily
-from kraft.server.stepping.budgets import SCRAPED_ITEMS_PER_STEP
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import Pace
 
 T = TypeVar("T")
 
+SCRAPED_ITEMS_PER_STEP: Final = 50
 PIECE: Final = 64 * 1024
 """Bytes of text that are compressed and sent at once."""
 MAX_BYTES: Final = 64 * 1024 * 1024

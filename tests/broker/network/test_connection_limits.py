@@ -18,14 +18,13 @@ import pytest
 import uvloop
 
 from kafkawire.messages import LONG_REQUEST
-from kraft.server.broker.network.connection import ClientConnection
+from kraft.server.broker.network.connection import REQUEST_BYTES_PER_TURN, ClientConnection
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.connection_quota import ConnectionQuota
 from kraft.server.broker.network.listener import Listeners
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.broker.network.session import MAX_LISTED_PARTITIONS
-from kraft.server.stepping.budgets import REQUEST_BYTES_PER_TURN
 from kraft.server.stepping.scheduler import PASS_BUDGET, TURN
 from kraft.server.system import open_files
 from tests.waiting import PATIENCE, until

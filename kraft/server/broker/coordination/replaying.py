@@ -12,7 +12,6 @@ from kafkawire.codec.varints import read_varint
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, DecodedRecord, parse_control_record, records
 from kraft.process.clock import Clock
-from kraft.server.stepping.budgets import REPLAYED_BYTES_PER_STEP
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import Pace
 from kraft.server.stepping.runner import StepPolicy
@@ -22,6 +21,8 @@ from replication.partition import LocalReplica
 
 S = TypeVar("S", bound=Shard)
 
+REPLAYED_BYTES_PER_STEP: Final = 16_384
+"""Bytes of a coordinator's log that are replayed."""
 REPLAYED_AT_ONCE: Final = 150
 """Records of one batch that are replayed in one step."""
 _FIRST_SEARCH_WIDTH: Final = 16

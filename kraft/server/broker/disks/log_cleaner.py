@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
+from typing import Final
 
 import msgspec
 
@@ -20,7 +21,6 @@ from kraft.process.events import Events
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.part import Part, Stage
-from kraft.server.stepping.budgets import CLEANER_LOGS_PER_STEP
 from kraft.server.stepping.loading import when_at_hand
 from kraft.server.stepping.spread import spread
 from logstore.compaction.cleanable import CleanableRange
@@ -34,6 +34,7 @@ from replication.partition import LocalReplica
 from replication.replicas import Replicas
 from replication.tiers.limits import uploaded_end
 
+CLEANER_LOGS_PER_STEP: Final = 64
 SHORTEST_BACKOFF = 0.004
 """Seconds. With `log.cleaner.backoff.ms=0`, an idle cleaner would keep a core busy."""
 FULL_BACKLOG_BYTES = 256 * 1024 * 1024

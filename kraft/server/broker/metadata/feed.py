@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -14,7 +14,6 @@ from kraft.process.events import Events
 from kraft.server.broker.cluster.controller_links import Addresses
 from kraft.server.broker.cluster.lifecycle import BrokerSupersededError
 from kraft.server.broker.part import Part, Stage
-from kraft.server.stepping.budgets import METADATA_BYTES_PER_STEP
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
 from metadata.calls import METADATA_FEED
@@ -22,6 +21,8 @@ from metadata.loader import MetadataLoader, MetadataPublisher
 from metadata.log import CommittedBatch, batch_bytes
 from metadata.serde import MalformedError, UnknownRecordError, from_wire
 
+METADATA_BYTES_PER_STEP: Final = 4096
+"""Bytes of applied metadata records: some dozens of new topics."""
 RETRY_BACKOFF = 0.02
 
 

@@ -27,10 +27,11 @@ from kraft.server.broker.network.response_slot import Amend, ResponseSlot
 from kraft.server.broker.network.session import ClientSession
 from kraft.server.broker.network.unread_responses import COUNTED_FROM, UnreadResponses
 from kraft.server.broker.network.working_memory import WorkingMemory
-from kraft.server.stepping.budgets import REQUEST_BYTES_PER_TURN
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.scheduler import Lane
 
+REQUEST_BYTES_PER_TURN: Final = 256 * 1024
+"""Bytes of long requests after which a connection yields. uvloop reads a full socket 32 times in a row."""
 FLUSH_FROM: Final = 64 * 1024
 """Bytes up to which the responses of pipelined requests are collected into one write."""
 _IDLE: Final = Turn.IDLE  # looking up an enum member would cost every request

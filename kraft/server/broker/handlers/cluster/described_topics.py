@@ -6,18 +6,21 @@ reused only while all three are the same. They do not depend on the client: ACLs
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from kafkawire.encoded_topics import EncodedTopic, encode_topic
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.cluster.metadata import MetadataResponse
 from kafkawire.steps import Steps, advance
 from kafkawire.versions.admin import metadata_omits_dead_replicas
-from kraft.server.stepping.budgets import DESCRIBED_PARTITIONS_PER_STEP
 from metadata.image import PartitionImage, TopicImage, TopicsImage
 
 _Topic = MetadataResponse.MetadataResponseTopic
 _Partition = _Topic.MetadataResponsePartition
+
+
+DESCRIBED_PARTITIONS_PER_STEP: Final = 16
+"""Partitions of a Metadata response."""
 
 
 class BrokerStates(NamedTuple):

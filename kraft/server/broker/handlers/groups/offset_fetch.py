@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -21,7 +22,6 @@ from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.long_lists import process_each
 from kraft.server.broker.handlers.topic_names import find_topic, why_unknown
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.stepping.budgets import COMMITTED_OFFSETS_PER_STEP
 
 _AskedGroup = OffsetFetchRequest.OffsetFetchRequestGroup
 _AskedTopic = _AskedGroup.OffsetFetchRequestTopics
@@ -31,6 +31,10 @@ _Topic = _Group.OffsetFetchResponseTopics
 
 Asked = tuple[tuple[str, tuple[int, ...]], ...]
 """Topic names with partition indexes."""
+
+
+COMMITTED_OFFSETS_PER_STEP: Final = 2000
+"""Partitions that OffsetFetch asks the coordinator for at once."""
 
 
 class OffsetFetchHandler:

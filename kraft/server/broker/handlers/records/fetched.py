@@ -14,12 +14,14 @@ from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
 from kafkawire.steps import Steps
 from kraft.server.broker.handlers.records.client_reads import ClientReads
 from kraft.server.broker.handlers.records.guarded_reads import GuardedReads
-from kraft.server.stepping.budgets import BACKLOG_BYTES_PER_STEP, FETCHED_PARTITIONS_PER_STEP
+from kraft.server.stepping.budgets import FETCHED_PARTITIONS_PER_STEP
 from logstore.log import LogSlice
 from logstore.segments.loads import Load
 from logstore.segments.slices import AFTER_REMOTE_ERROR, VirtualFile
 from logstore.steps import RemoteLoad
 
+BACKLOG_BYTES_PER_STEP: Final = 256 * 1024
+"""Bytes of old records after which a fetch leaves the rest of the pass to others."""
 READ_COMMITTED: Final = 1
 MAX_LOADS: Final = 64
 """Limit of the partitions that one fetch loads from disks, and of those from the bucket."""
