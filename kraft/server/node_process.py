@@ -60,6 +60,7 @@ async def run_node(
     gc.collect()
     gc.freeze()
     collecting = asyncio.create_task(LongLived().run(partial(apply_in_turns, clock=SystemClock())))
+    collecting.add_done_callback(lambda task: task.cancelled() or task.result())  # the loop logs a failure
     try:
         await node.run(unlocked)
     finally:
