@@ -59,7 +59,7 @@ def chunks() -> list:
 
 @pytest.mark.quick
 def test_ci_keeps_its_histories() -> None:
-    """If CI is too slow, move other tests to the release check. test_simulated_soak.py runs the soak."""
+    """If CI is too slow, move other tests to the release check. test_found_seeds.py runs the soak."""
     assert {*COUNTS, "soak"} == LAYERS.keys()
     assert sum(counts.ci for counts in COUNTS.values()) >= 560
 

@@ -42,6 +42,7 @@ async def write_checkpoint(host: ShardHost[Any], clock: Clock) -> None:
 
     A checkpoint that exceeds a batch is left out. Loads then begin at an earlier checkpoint.
     """
+    assert host.live is not None
     checkpoint = Checkpoint(host.end_offset, host.live.offsets())
     host.live.checkpointed = host.live.written
     parts = in_turns(encode_checkpoint(checkpoint), clock, WorkClass.CONTROL)  # must keep up with the writes

@@ -121,7 +121,7 @@ class ShardHost(Generic[S]):
     def __init__(
         self,
         shard: S,
-        live: LiveRecords,
+        live: LiveRecords | None,
         partition: LocalReplica,
         clock: Clock,
         commit_timeout: float,
@@ -130,6 +130,7 @@ class ShardHost(Generic[S]):
     ) -> None:
         self.shard = shard
         self.live = live
+        """None if the log gets no checkpoints. Its keys need no tombstones then, and would pile up here."""
         self.partition = partition
         self.epoch = partition.leader_epoch
         self.paused_until = 0.0
@@ -247,7 +248,8 @@ class ShardHost(Generic[S]):
             self.fail(failure)
             resolve(future, KafkaError(ErrorCode.NOT_COORDINATOR))
             return future
-        self.live.add_marker(marker, self._end)
+        if self.live is not None:
+            self.live.add_marker(marker, self._end)
         self._end += 1
         self.shard.replay_marker(marker)
         # The marker must wait for its own commit, not for the commit of the previous batch.
@@ -350,7 +352,8 @@ class ShardHost(Generic[S]):
                 # Once in the log, the record would keep every broker from loading this partition.
                 self.fail(unreadable)
                 raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, unreadable.message) from unreadable
-            self.live.add(record)
+            if self.live is not None:
+                self.live.add(record)
 
     _producer: TransactionOwner | None = None
 

@@ -342,7 +342,8 @@ class CoordinatorRuntime(Generic[S]):
     def _activate(self, loading: _Loading, replay: Replay[S]) -> None:
         index, shard = loading.partition.index, replay.shard
         clock, timeout = self._context.clock, self._context.commit_timeout
-        host = ShardHost(shard, replay.live, loading.partition, clock, timeout, self._failed, self._on_events)
+        live = None if self._context.checkpoints is None else replay.live
+        host = ShardHost(shard, live, loading.partition, clock, timeout, self._failed, self._on_events)
         self._states[index] = host
         shard.loaded(self._context.clock.monotonic(), self._context.clock.wall_ms())
         self._observer.loaded(index, shard)
@@ -393,7 +394,7 @@ class CoordinatorRuntime(Generic[S]):
 
     def _schedule_checkpoint(self, host: ShardHost[S]) -> None:
         policy = self._context.checkpoints
-        if policy is None or not host.live.needs_checkpoint(policy.interval):
+        if policy is None or host.live is None or not host.live.needs_checkpoint(policy.interval):
             return
         if host not in self._checkpointing and policy.is_enabled():
             self._checkpointing.add(host)
