@@ -225,7 +225,7 @@ class Log:
 
     @property
     def recovered_end(self) -> RecoveredEnd | None:
-        """The log's last batch, for as long as that is the last batch that a recovery has kept."""
+        """The log's last batch, for as long as that is the last batch that a start has found in the files."""
         last = self._recovered_end
         if last is None or self._content.truncations or last.header.next_offset != self.end_offset:
             return None
@@ -703,7 +703,7 @@ class Log:
         Raises StorageError.
         """
         self.changes.require_none(ChangeKind.BACKGROUND, "close")
-        summary = None if self.integrity.has_findings else summarize(self._content)
+        summary = None if self.integrity.has_findings else summarize(self._content, self.recovered_end)
         self.close(clean=summary is None)
         return summary
 

@@ -53,6 +53,8 @@ class Role(Enum):
     """All brokers have stopped, the victim last. It has the highest rank in the election."""
     OUTDATED = "outdated"
     """All brokers have stopped. The victim takes part in the election, and lacks acknowledged records."""
+    RESTARTED = "restarted"
+    """As OUTDATED, but the victim starts first, and is restarted cleanly before the others return."""
     FOLLOWER = "follower"
     """The other brokers have gone on without the victim."""
 
@@ -166,6 +168,8 @@ class StoppedReplica(ClusterHistory):
             return
         for broker in (*self._others, self._victim):
             self._stop(broker, is_clean=is_clean)
+        if role is Role.RESTARTED:
+            return
         for broker in self._others:
             self._machines[broker].start()
         self._run_for(1.0)
@@ -252,6 +256,11 @@ class StoppedReplica(ClusterHistory):
         self._flipped = flip.path
         self._storage.rot(flip.path, 8 * flip.byte + flip.bit)
         self._machines[self._victim].start()
+        if self._situation.role is Role.RESTARTED:
+            self._run_for(3.0)
+            self._stop(self._victim, is_clean=True)
+            for broker in self._partition.replicas:
+                self._machines[broker].start()
         self._await_sync()
         self._write_record()
         are_equal = [self._check_records(broker) for broker in self._partition.replicas]

@@ -161,6 +161,7 @@ class LogLoader:
             if self._ends_in_another_epoch(end):
                 self._settle_epochs(end)
             epochs = self._known_epochs
+            self._end = self._stored_end()
             producers = restore_producers(self._snapshots, self._segments, end, self._expiry)
         if known is None:
             epochs = observe_all(self._segments, EpochCache()).epochs()
@@ -312,6 +313,20 @@ class LogLoader:
         evidence = observe_all(self._segments, self._known_epochs, known_to)
         self._known_epochs = evidence.best_epochs()
         self._epochs_settled = True
+
+    def _stored_end(self) -> RecoveredEnd | None:
+        """The last batch of a cleanly closed log. An earlier recovery may have kept it without a witness."""
+        segment = next((each for each in reversed(self._segments) if each.size), None)
+        if segment is None:
+            return None
+        found: list[BatchHeader] = []
+        with contextlib.suppress(KafkaError):  # the verification finds the damage
+            found = segment.last_headers(2, 0)
+        if segment is not self._segments[-1]:
+            segment.release()
+        if not found or contradicts(self._known_epochs, found[-1]):
+            return None
+        return RecoveredEnd(found[-1], found[-2].next_offset if len(found) > 1 else segment.base_offset)
 
     def _ends_in_another_epoch(self, end: int) -> bool:
         """Whether the last batch of a log that was closed cleanly contradicts the epochs' checkpoint."""

@@ -28,7 +28,7 @@ from logstore.producers.expiry import expiry_at
 from logstore.producers.producers import ProducerStates
 from logstore.producers.summaries import ProducerSummary, state_of, summary_of
 from logstore.recovery.epoch_evidence import contradicts
-from logstore.recovery.recovery import LoadedLog
+from logstore.recovery.recovery import LoadedLog, RecoveredEnd
 from logstore.segments.index import CorruptIndexError
 from logstore.segments.segment import Segment
 from logstore.segments.segment_files import SegmentFiles
@@ -66,6 +66,8 @@ class LogSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
     epochs_unsaved: bool
     producers: tuple[ProducerSummary, ...]
     purged_to: int | None
+    recovered_end: RecoveredEnd | None = None
+    """A clean stop does not confirm the last batch of a recovery. Earlier releases skip this field."""
 
     @property
     def end_offset(self) -> int:
@@ -100,7 +102,7 @@ def prepare(content: LogContent) -> None:
     content.prepared = content.version
 
 
-def summarize(content: LogContent) -> LogSummary | None:
+def summarize(content: LogContent, recovered_end: RecoveredEnd | None) -> LogSummary | None:
     """The summary of a log that is prepared and synced, else None. Raises StorageError."""
     if not _can_be_summarized(content) or content.prepared != content.version or content.needs_sync:
         return None
@@ -138,6 +140,7 @@ def summarize(content: LogContent) -> LogSummary | None:
         content.epochs_unsaved or len(epochs) < len(entries),
         tuple(map(summary_of, content.producers)),
         content.purges.end,
+        recovered_end,
     )
 
 
@@ -200,5 +203,14 @@ def restore(
         producers.expire(expiry_at(now_ms, config))
     epochs, inherited = EpochCache(summary.epochs), list(segments)
     return LoadedLog(
-        files, segments, epochs, producers, None, [], inherited, summary.purged_to, summary.epochs_unsaved
+        files,
+        segments,
+        epochs,
+        producers,
+        None,
+        [],
+        inherited,
+        summary.purged_to,
+        summary.epochs_unsaved,
+        recovered_end=summary.recovered_end,
     )

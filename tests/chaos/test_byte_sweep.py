@@ -27,6 +27,7 @@ WITH_EACH_BYTE = {
 WITH_OFFSETS_AND_EPOCHS = {
     "killed only in-sync replica": Situation(Role.LAST_LEADER, is_clean=False, min_isr=1),
     "killed outdated replica": Situation(Role.OUTDATED, is_clean=False),
+    "killed and restarted replica": Situation(Role.RESTARTED, is_clean=False, cleanup_policy="compact"),
     "killed follower": Situation(Role.FOLLOWER, is_clean=False),
     "stopped follower": Situation(Role.FOLLOWER, is_clean=True),
     "killed compacted leader": Situation(Role.LAST_LEADER, False, min_isr=1, cleanup_policy="compact"),

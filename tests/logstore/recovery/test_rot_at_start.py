@@ -245,3 +245,18 @@ def test_unsynced_batches_refute_a_checkpoint_whose_last_epoch_is_too_high() -> 
     replica.log.close(clean=False)
     replica.storage.write_text_atomically(f"{DIRECTORY}/leader-epoch-checkpoint", "0\n2\n0 0\n9 2\n")
     assert batches_of(replica.open(recovery_point=3)) == wanted
+
+
+@pytest.mark.parametrize("config", [SMALL, LogConfig(), LogConfig(index_interval_bytes=1)])
+@pytest.mark.parametrize("count", range(1, 6))
+def test_a_clean_restart_does_not_confirm_the_last_batch(config: LogConfig, count: int) -> None:
+    replica = Replica(config)
+    for epoch in range(count):
+        append(replica.log, 0, epoch)
+    replica.log.close(clean=False)
+    replica.log = replica.open()
+    unconfirmed = replica.log.recovered_end
+    assert unconfirmed is not None
+    replica.close_cleanly()
+    replica.reopen()
+    assert replica.log.recovered_end == unconfirmed
