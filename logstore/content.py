@@ -67,6 +67,7 @@ class LogContent:
         "end_offset",
         "epochs",
         "epochs_unsaved",
+        "erased_to",
         "failure",
         "large_append_bytes",
         "last_written",
@@ -127,6 +128,8 @@ class LogContent:
         """The last wall-clock time that was passed in."""
         self.cleaned_to = 0
         """The offset up to which the log is compacted."""
+        self.erased_to = 0
+        """See `Erasure.erased_to`. After a truncation or a repair, deleted records may be copied back."""
         self.purges = Purges(storage, directory, loaded.purged_to)
         self.truncations = 0
         """The number of truncations since the log was opened. Retention does not count."""
@@ -479,6 +482,7 @@ class LogContent:
     def note_truncation(self, offset: int) -> None:
         """Void all that was known or requested about the records from `offset` on."""
         self.truncations += 1
+        self.erased_to = 0
         self.last_written = None
         self._requested_start = self._requested_local_start = 0
         self.durability.lower(offset)

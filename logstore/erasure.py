@@ -42,19 +42,16 @@ class Erasure:
 
     def __init__(self, content: LogContent) -> None:
         self._content = content
-        self._erased_to = 0
-        self._erased_in = self._layout
-
-    @property
-    def _layout(self) -> tuple[int, int]:
-        """A value that changes when batches are replaced. A repair may copy deleted records back."""
-        return self._content.truncations, self._content.replacements
 
     @property
     def erased_to(self) -> int:
         """The offset below which the segments are known to have no record."""
-        checked = self._erased_to if self._erased_in == self._layout else 0
-        return max(checked, self._content.segments.first_offset)
+        return max(self._content.erased_to, self._content.segments.first_offset)
+
+    @property
+    def _layout(self) -> tuple[int, int]:
+        """A value that changes when batches are replaced."""
+        return self._content.truncations, self._content.replacements
 
     def deadlines(self, earlier: Sequence[Deadline], now_ms: int) -> tuple[Deadline, ...]:
         """The `earlier` deadlines that are still open, and one for newly deleted records; the next is first.
@@ -80,7 +77,7 @@ class Erasure:
         segment = content.segments.all[0]
         is_divided = start < segment.next_offset
         if is_divided and not (yield from self._unless_changed(segment, _has_records_below(segment, start))):
-            self._erased_to, self._erased_in = start, self._layout
+            content.erased_to = start
             return
         while segment is content.segments.active and (busy := roll(content)) is not None:
             yield busy
@@ -99,7 +96,7 @@ class Erasure:
         if content.rewriting or not (is_closed and is_settled and is_wanted):
             raise CleaningAborted
         yield from self._unless_changed(segment, self._rewrite(segment, start))
-        self._erased_to, self._erased_in = start, self._layout
+        content.erased_to = start
         yield from content.sync_names()
 
     def _unless_changed(self, segment: Segment, steps: LogSteps[T]) -> LogSteps[T]:

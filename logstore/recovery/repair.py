@@ -214,6 +214,7 @@ class Repair:
         if clear_snapshot is not None:  # in one step with the rebuilt state and the segment
             clear_snapshot()
         self._content.swap(self._old)
+        self._content.erased_to = 0
         self._integrity.forget(self._old)
         if earlier := self._forgotten.entries:
             self._content.replace_epochs(EpochCache([*earlier, *self._content.epochs.entries]))

@@ -141,3 +141,31 @@ def test_deletions_in_one_segment_share_a_deadline_which_ends_with_the_segment(m
     assert log.erasure.deadlines(deadlines, 300) == (Deadline(END + 1, 1200),)
     log.config = LogConfig(segment_ms=1)
     assert log.erasure.deadlines(deadlines, 300) == (Deadline(END + 1, 301),)
+
+
+def test_a_compaction_does_not_reopen_a_deadline_that_was_met(memory):
+    log = prepared(memory, 5)
+    deadlines = log.erasure.deadlines((), 0)
+    run(log.erasure.erase(5, END))
+    log.config = LogConfig(cleanup_policy="compact,delete")
+    run(log.compaction.clean(END, NOW_MS, memory=1 << 16))
+    assert log.view.replacements == 2
+    assert log.erasure.deadlines(deadlines, NOW_MS) == ()
+
+
+@pytest.mark.parametrize("is_repair", [True, False])
+def test_deleted_records_that_are_copied_back_get_a_new_deadline(memory, is_repair):
+    log = prepared(memory, 5)
+    original = log.read(5, 10**6, up_to=END).bytes()
+    run(log.erasure.erase(5, END))
+    if is_repair:
+        log.integrity.damaged[0] = 0
+        with log.repairing(END, 1 << 16) as repair:
+            run(repair.copy())
+            run(repair.add(original, END))
+            run(repair.finish())
+    else:
+        log.truncate_to(3)
+        log.append_as_follower(original)
+        log.request_start(5)
+    assert log.erasure.deadlines((), 0) == (Deadline(5, 1000),)
