@@ -38,11 +38,10 @@ def retained_start(
     return start
 
 
-def expirable_end(remote: RemoteLog, policy: RetentionPolicy, later: RemoteLog) -> Reading[int]:
-    """The offset up to which `policy` expires `remote`, if the log has since become the log `later`."""
-    size = later.size + (yield from _size_below(remote.spans, later.start_offset))
+def expirable_end(remote: RemoteLog, policy: RetentionPolicy) -> Reading[int]:
+    """The offset up to which `policy` expires `remote`."""
     start, end = remote.start_offset, remote.end_offset
-    for rule in policy.rules(size):
+    for rule in policy.rules(remote.size):
         start = max(start, (yield from _first_kept(remote.spans, rule, min(end, rule.end_offset), end)))
     return start
 

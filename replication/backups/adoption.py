@@ -23,12 +23,15 @@ class Comparison(NamedTuple):
 
 
 def compare(own: RemoteLog, other: RemoteLog, policy: RetentionPolicy) -> Reading[Comparison]:
-    """Records that `policy` expires do not count as removed."""
+    """Records that `policy` expires do not count as removed.
+
+    Only the size of `own` counts for `retention.bytes`. Otherwise a clone's records could displace ours.
+    """
     agreed_end = own.agreed_end(other.epochs, other.end_offset)
     first_new = max(agreed_end, own.start_offset, other.start_offset)
     adds = other.end_offset > first_new
     if own.end_offset > first_new:
         return Comparison(adds, removes=True)
     removed_end = min(other.start_offset, own.end_offset)
-    removes = removed_end > own.start_offset and removed_end > (yield from expirable_end(own, policy, other))
+    removes = removed_end > own.start_offset and removed_end > (yield from expirable_end(own, policy))
     return Comparison(adds, removes)

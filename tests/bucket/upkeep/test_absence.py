@@ -79,6 +79,18 @@ def test_the_catalog_of_a_clone_removes_no_record(work):
 
 
 @forked
+def test_the_records_of_a_clone_do_not_count_towards_the_retention_size():
+    def outgrow_the_retention(scene):
+        scene.produce(range(4, 12))
+        scene.world.until("nothing expires", lambda: scene.remote.start_offset >= 4)
+
+    scene = offloaded({}, retention_bytes=5000)
+    in_a_clone(scene, outgrow_the_retention)
+    scene.world.run_for(2)
+    assert (scene.ranges(), "are kept in dropped-" in problems(scene.cluster)) == ([(0, 4, 4)], True)
+
+
+@forked
 def test_old_disk_images_go_on_from_a_catalog_whose_removals_the_retention_explains():
     def outlast_the_retention(scene):
         scene.until_all_logs_have(start=4, local_start=4, end=4)
