@@ -1,5 +1,7 @@
 """Only a recorded decision removes records: no lost object, short listing or catalog of a clone does."""
 
+import asyncio
+
 import pytest
 
 from chaos.bucket import stores
@@ -9,7 +11,9 @@ from kafkawire.private.backups import CHECK_BACKUPS
 from kafkawire.private.call import Nothing
 from kafkawire.private.restore_points import KEEP_POINT, RELEASE_POINT, KeepPoint, ReleasePoint
 from kraft.client.admin import Admin
+from kraft.server.broker.bucket.upkeep.keeping import CALL_WAIT
 from logstore.remote.extents import BucketError
+from metadata.controller.commands.bucket_commands import UpdateKeptPoints
 from tests.bucket.rounds.scripts import back_up, forked, order, points, problems, restart, setting
 from tests.bucket.tiers.scenes import TOPIC, VALUE, Scene
 from tests.bucket.upkeep.test_kept_points import call, keep, kept, put_kept_copy, refusal
@@ -212,3 +216,27 @@ def test_a_failed_keep_takes_back_only_its_own_copy():
     scene.world.stores.on_put.append(lambda _, name: "second" in name and scene.world.stores.lost.add(source))
     assert "expired meanwhile" in refusal(scene, KEEP_POINT, KeepPoint("second", number))
     assert (before <= objects.keys(), list(kept(scene))) == (True, ["audit"])
+
+
+@pytest.mark.parametrize("obstacle", ["no controller", "source is gone"])
+@forked
+def test_a_slow_keep_does_not_take_back_a_point_that_another_coordinator_has_recorded(obstacle):
+    scene = offloaded({})
+    keep(scene, "audit")
+    cluster, put = scene.cluster, stores._NodeStore.put
+
+    async def put_with_late_answer(store, name, data):
+        await put(store, name, data)
+        if "second" in name:
+            await asyncio.sleep(CALL_WAIT + 2)
+
+    stores._NodeStore.put = put_with_late_answer
+    assert not call(scene, KEEP_POINT, KeepPoint("second", kept(scene)["audit"])).is_done
+    (copy,) = (name for name in cluster.store.objects if "second" in name)
+    order(cluster, UpdateKeptPoints(cluster.url, kept=(copy,)))
+    if obstacle == "no controller":
+        scene.stop(*cluster.site.controllers)
+    else:
+        scene.world.stores.lost.update(name for name in cluster.store.objects if "audit" in name)
+    scene.world.run_for(40)
+    assert copy in cluster.store.objects

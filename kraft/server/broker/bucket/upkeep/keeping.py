@@ -10,6 +10,8 @@ controller orders the two jobs as well:
 - Expiry lets the controller commit its plan, and then lists the kept points.
 
 So either expiry finds the copy and spares its objects, or keeping notices the expiry and gives the copy up.
+The copy stays if the check gets no answer, or if the metadata already have the copy: another coordinator may
+have listed it, and told the user that the point is kept.
 
 A request is done only when the metadata have the point or its release, so no later listing can undo either.
 """
@@ -53,6 +55,10 @@ CALL_WAIT: Final = 3.0
 MAX_REQUESTS: Final = 8
 
 _Request = KeepPoint | ReleasePoint
+
+
+class _ExpiredError(BucketError):
+    """The source of a copy has expired, or was released."""
 
 
 class Keeping(Part):
@@ -246,8 +252,9 @@ class Keeping(Part):
         await self._access.late_puts.put_catalog(store, copy.name, data)
         try:
             await self._check_unexpired(store, source, object_number)
-        except (BucketError, KafkaError):
-            await store.delete([str(copy.name)])
+        except _ExpiredError:
+            if str(copy.name) not in self._access.image.kept_points:
+                await store.delete([str(copy.name)])
             raise
         await record_kept(self._access, self._calls, store.url, copy.name)
         self._events.info("backup.kept", name=name, point=number)
@@ -272,12 +279,12 @@ class Keeping(Part):
         return replace(catalog, topics=topics, origins=())
 
     async def _check_unexpired(self, store: ObjectStore, source: CatalogName, object_number: int) -> None:
-        """Raise BucketError if some expiry may delete the source's objects, or the copy's new objects."""
+        """Raise _ExpiredError if some expiry may delete the source's objects, or the copy's new objects."""
         bucket = (await self._calls.command(ConfirmMetadata())).bucket
         is_released = source.kept_as and not await exists(store, str(source))
         has_expired = bucket.has_expired(str(source), source.number) or bucket.expired_below >= object_number
         if is_released or has_expired or bucket.url != store.url:
-            raise BucketError(f"restore point {source.number} has expired meanwhile")
+            raise _ExpiredError(f"restore point {source.number} has expired meanwhile")
 
     async def _release(self, store: ObjectStore, points: Sequence[CatalogName]) -> None:
         catalogs = [str(point) for point in points]
