@@ -7,7 +7,7 @@ and lacks nothing if the claim is true after all:
 
 - A new epoch yields to a replica that had all committed records, or has a higher rank. Had the batch been
   committed in that epoch, such a replica would have truncated its own batch first.
-- A gap yields to a replica that had all committed records, because compaction leaves gaps only among those.
+- A gap yields to the same replicas, because compaction leaves gaps only among committed and synced records.
   It also yields to a replica that ends with the same checksum at a lower offset.
 
 A log never yields to a replica that ends before the doubtful batch, so the only copy of a record still leads.
@@ -45,10 +45,21 @@ def _has_doubtful_epoch(replica: int, logs: Mapping[int, ReportedLog], complete:
     end, last, _ = logs[replica]
     if last is None or not end.epochs or end.epochs[0].offset < last.previous_end:
         return False
-    if any(log.end.shares(end, end.end_offset) for other, log in logs.items() if other != replica):
+    if any(_confirms_epoch(log.end, end) for other, log in logs.items() if other != replica):
         return False
-    rank = list(logs).index
-    return any(other in complete or rank(other) < rank(replica) for other in _rivals(replica, last, logs))
+    return not _trusted(replica, logs, complete).isdisjoint(_rivals(replica, last, logs))
+
+
+def _confirms_epoch(witness: LogEnd, end: LogEnd) -> bool:
+    """A log whose reported epochs begin after the batch agrees with any epoch, and confirms none."""
+    knows_batch = any(each.offset < end.end_offset for each in witness.epochs)
+    return knows_batch and witness.shares(end, end.end_offset)
+
+
+def _trusted(replica: int, logs: Mapping[int, ReportedLog], complete: Collection[int]) -> set[int]:
+    """The replicas that had all committed records, or rank above `replica`."""
+    ranked = list(logs)
+    return {*complete, *ranked[: ranked.index(replica)]}
 
 
 def _has_doubtful_offset(replica: int, logs: Mapping[int, ReportedLog], complete: Collection[int]) -> bool:
@@ -59,7 +70,8 @@ def _has_doubtful_offset(replica: int, logs: Mapping[int, ReportedLog], complete
     if any(log.last == last for other, log in logs.items() if other != replica):
         return False
     without_gap = last._replace(base_offset=last.previous_end)
-    return any(other in complete or logs[other].last == without_gap for other in _rivals(replica, last, logs))
+    trusted = _trusted(replica, logs, complete)
+    return any(other in trusted or logs[other].last == without_gap for other in _rivals(replica, last, logs))
 
 
 def _rivals(replica: int, last: LastBatch, logs: Mapping[int, ReportedLog]) -> list[int]:

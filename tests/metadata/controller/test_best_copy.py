@@ -98,11 +98,20 @@ def recovered(epochs: str, committed: int = 0, *, gap: int = 0, is_older_copy: b
     )
 
 
+def starting_at(offset: int) -> ReportedLog:
+    return ReportedLog(LogEnd(NO_TOPIC, 0, 0, offset + 1, offset, (EpochStart(0, offset),)), None, False)
+
+
 DOUBTS = {
     "false epoch of an outdated replica": ({3: recovered("0000"), 2: recovered("09", 2)}, (3,), 3),
     "false epoch against a torn log": ({3: recovered("0000"), 2: recovered("09", 2)}, (), 3),
     "false epoch after a power loss": ({3: recovered("09"), 2: recovered("0000")}, (2, 3), 2),
     "false epoch against a true one": ({3: recovered("0001"), 2: recovered("09", 2)}, (3,), 3),
+    "false epoch below the start of a third log": (
+        {3: recovered("0000"), 2: recovered("09", 2), 1: starting_at(2)},
+        (3,),
+        3,
+    ),
     "epoch of the only in-sync replica": (
         {3: recovered("01"), 2: recovered("000"), 1: recovered("000")},
         (3,),
@@ -113,6 +122,7 @@ DOUBTS = {
     "epoch of two replicas": ({3: recovered("000"), 2: recovered("01"), 1: recovered("01")}, (2, 3), 2),
     "epoch against an older copy": ({3: recovered("000", is_older_copy=True), 2: recovered("01")}, (2, 3), 2),
     "false gap of an outdated replica": ({3: recovered("0000"), 2: recovered("00", gap=16)}, (3,), 3),
+    "false gap against a torn log": ({3: recovered("0000"), 2: recovered("00", 2, gap=16)}, (), 3),
     "false gap before the same batch": ({3: recovered("00", gap=16), 2: recovered("00")}, (3,), 2),
     "gap of the only in-sync replica": ({3: recovered("00", gap=16), 2: recovered("0000")}, (3,), 3),
     "gap below the high watermark": ({3: recovered("0000"), 2: recovered("00", 18, gap=16)}, (2, 3), 2),
