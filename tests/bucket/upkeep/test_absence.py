@@ -11,7 +11,6 @@ from kafkawire.private.backups import CHECK_BACKUPS
 from kafkawire.private.call import Nothing
 from kafkawire.private.restore_points import KEEP_POINT, RELEASE_POINT, KeepPoint, ReleasePoint
 from kraft.client.admin import Admin
-from kraft.server.broker.bucket.upkeep.keeping import CALL_WAIT
 from logstore.remote.extents import BucketError
 from metadata.controller.commands.bucket_commands import UpdateKeptPoints
 from tests.bucket.rounds.scripts import back_up, forked, order, points, problems, restart, setting
@@ -223,12 +222,12 @@ def test_a_failed_keep_takes_back_only_its_own_copy():
 def test_a_slow_keep_does_not_take_back_a_point_that_another_coordinator_has_recorded(obstacle):
     scene = offloaded({})
     keep(scene, "audit")
-    cluster, put = scene.cluster, stores._NodeStore.put
+    cluster, put, answer = scene.cluster, stores._NodeStore.put, asyncio.Event()
 
     async def put_with_late_answer(store, name, data):
         await put(store, name, data)
         if "second" in name:
-            await asyncio.sleep(CALL_WAIT + 2)
+            await answer.wait()
 
     stores._NodeStore.put = put_with_late_answer
     assert not call(scene, KEEP_POINT, KeepPoint("second", kept(scene)["audit"])).is_done
@@ -238,5 +237,6 @@ def test_a_slow_keep_does_not_take_back_a_point_that_another_coordinator_has_rec
         scene.stop(*cluster.site.controllers)
     else:
         scene.world.stores.lost.update(name for name in cluster.store.objects if "audit" in name)
+    answer.set()
     scene.world.run_for(40)
     assert copy in cluster.store.objects
