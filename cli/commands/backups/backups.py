@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -37,10 +38,13 @@ from kraft.process.clock import SystemClock
 from kraft.process.complaints import FAILURE
 from logstore.remote.extents import BucketError
 from replication.backups.kept_points import check_new_name, is_point_name
+from replication.backups.names import CatalogName
 
 noun = Noun()
 
 _NO_KEY = "the backup leaves out passwords and other secrets: set object.storage.secrets.key on each broker"
+_TROUBLED_STORE_WAIT = 2.0
+"""Seconds to wait for the list of kept points while there is a problem, since the store may not answer."""
 
 
 @noun.command("status", task="show the backup", examples=["kraft backups status"])
@@ -55,9 +59,10 @@ async def status(session: Invocation) -> int:
     for (topic, _), sizes in (await replica_sizes(session.target)).sizes.items() if found.topics else ():
         on_disks[topic] += sum(sizes.values())
     kept = None
-    if summary and not problem_lines(found.problems):  # otherwise the store may not answer
-        with suppress(OperationError):
-            kept = await kept_points(BrokerReader(session.target))
+    if summary:
+        with suppress(OperationError, TimeoutError):
+            async with asyncio.timeout(_TROUBLED_STORE_WAIT if problem_lines(found.problems) else None):
+                kept = await kept_points(BrokerReader(session.target))
     session.show(found, lambda: views.status(found, on_disks, kept), (saved.name for saved in found.topics))
     if summary and found.lacks_secrets:
         session.warn(_NO_KEY)
@@ -275,12 +280,27 @@ async def verify(
     """
     choice = _without_name(at)
     reader = await _reader(session, url, config, assignments)
-    found = await _verify(session, reader, choice or await _named(reader, at), topics)
+    if choice is None:
+        choice = await _named(reader, at)
+        await _require_kept_copy(reader, choice, at or "")
+    found = await _verify(session, reader, choice, topics)
     session.warn(*found.warnings)
     session.show(
         found, lambda: views.verification(found), sorted({damage.object_name for damage in found.damages})
     )
     return FAILURE if found.damages else 0
+
+
+async def _require_kept_copy(reader: PointReader, choice: PointChoice, name: str) -> None:
+    """Raise OperationError if the kept point's number selects only the original point, which will expire."""
+    catalog = CatalogName.parse((await reader.describe(choice)).catalog)
+    if catalog is not None and not catalog.kept_as:
+        raise OperationError(
+            FailureKind.NOT_FOUND,
+            f"the kept point {name} has lost its catalog",
+            f"Restore point {catalog.number} has not expired yet, so you can keep it again: "
+            f"`kraft backups keep NEW_NAME --at {catalog.number} --execute`.",
+        )
 
 
 async def _verify(

@@ -30,7 +30,7 @@ async def left_behind(target: Target, text: str | None) -> list[str]:
             wanted = status.url if text is None else plain_url(text)
             if status.moving_to not in (None, wanted):
                 lines.append(
-                    f"this cancels the move. The copies in {status.moving_to} stay until you delete them"
+                    f"this cancels the move to {status.moving_to}. Copies there stay until you delete them"
                 )
             if status.url not in (None, wanted) and (kept := await kept_points(BrokerReader(target))):
                 lines.append(f"kept points do not move. {status.url} has {counted(len(kept), 'kept point')}")
@@ -59,7 +59,7 @@ async def doubts_about(target: Target, text: str) -> list[str]:
         return []
     if status.moving_to == url:
         return [
-            f"the move to {url} has not finished: {cause}",
+            f"the move has not finished: {cause}",
             f"keep {status.url}, which stays in use until then. To cancel the move, set that URL again",
         ]
     return [f"the brokers do not use the new URL yet, and keep trying: {cause}"]

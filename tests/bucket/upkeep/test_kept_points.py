@@ -4,7 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from chaos.bucket.objects import catalog_in
-from kafkawire.private.backups import RESTORE_TOPIC, RestoreTopic
+from kafkawire.private.backups import CHECK_BACKUPS, RESTORE_TOPIC, RestoreTopic
+from kafkawire.private.call import Nothing
 from kafkawire.private.restore_points import (
     DESCRIBE_POINT,
     KEEP_POINT,
@@ -67,6 +68,21 @@ def test_damage_in_a_kept_point_is_a_problem_beyond_the_repair_of_the_newest_poi
     assert "the kept point audit is damaged" in problems(scene.cluster)
     assert call(scene, RELEASE_POINT, ReleasePoint("audit")).is_done
     scene.world.run_for(0.5)
+    assert problems(scene.cluster) == ""
+
+
+@forked
+def test_an_object_that_is_put_back_ends_the_damage_of_the_newest_and_the_kept_point_together():
+    scene = uploaded(1, ON_REQUEST, local_retention_ms=1)
+    keep(scene, "audit")
+    scene.world.run_for(10)  # the records leave the disk, so no upload can repair the loss
+    lost = lose(scene, 2)
+    assert verify(scene, 1)
+    scene.world.run_for(3)
+    assert "the kept point audit is damaged" in problems(scene.cluster)
+    scene.cluster.store.objects.update(lost)
+    call(scene, CHECK_BACKUPS, Nothing())
+    scene.world.run_for(3)
     assert problems(scene.cluster) == ""
 
 

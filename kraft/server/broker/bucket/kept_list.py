@@ -70,8 +70,8 @@ class KeptList:
             "the bucket has records that a tiered topic lacks, after an unclean election, a clone or a "
             "return to old disk images. "
             f"They are kept in {_listed(names)}. "
-            f"Save them with `kraft backups restore TOPIC --at {names[0]} --as NAME`, "
-            f"and then run `kraft backups release {names[0]}`"
+            f"Save them with `kraft backups restore TOPIC --at {names[0]} --as NAME --execute`, "
+            f"and then run `kraft backups release {names[0]} --execute`"
         )
 
     def _damage_line(self) -> str | None:
@@ -82,7 +82,7 @@ class KeptList:
         also = f" Also damaged: {_listed(others)}." if others else ""
         return (
             f"the kept point {first} is damaged: {self._faults[damaged[0]]}.{also} "
-            f"Put the object back, or run `kraft backups release {first}`"
+            f"Put the object back, or run `kraft backups release {first} --execute`"
         )
 
 

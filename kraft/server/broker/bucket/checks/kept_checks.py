@@ -45,7 +45,7 @@ class _Listing(NamedTuple):
 
 
 class KeptChecks(Part):
-    """Checks once in `backup.verify.interval.ms`, and whenever the metadata name another bad object."""
+    """Checks once in `backup.verify.interval.ms`, when another object is found bad, and when damage ends."""
 
     runs_from = Stage.UNFENCED
 
@@ -54,6 +54,7 @@ class KeptChecks(Part):
         self._now = access.base.clock.monotonic
         self._bad_objects: dict[str, None] = {}
         """The objects that the known damage has named at some time, the oldest first."""
+        self._had_damage = False
         self._is_due = asyncio.Event()
         self._interval = inf
         self._checked_at = self._now()
@@ -68,6 +69,9 @@ class KeptChecks(Part):
             if data_number(entry.object_name) is not None and entry.object_name not in self._bad_objects:
                 self._bad_objects[entry.object_name] = None
                 self._longest_wait = PAUSE
+        if self._had_damage and not image.bucket.damage:  # the objects may have been put back
+            self._longest_wait = PAUSE
+        self._had_damage = bool(image.bucket.damage)
         while len(self._bad_objects) > MAX_BAD_OBJECTS:
             del self._bad_objects[next(iter(self._bad_objects))]
 
@@ -135,7 +139,7 @@ async def missing_point_line(access: BucketAccess) -> str | None:
             if not await exists(store, str(point)) and point in recorded_points(access.image):
                 return (
                     f"the kept point {point.kept_as} has lost its catalog {point}, so nothing expires. "
-                    f"Put the object back, or run `kraft backups release {point.kept_as}`"
+                    f"Put the object back, or run `kraft backups release {point.kept_as} --execute`"
                 )
     return None
 

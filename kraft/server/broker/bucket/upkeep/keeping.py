@@ -153,6 +153,9 @@ class Keeping(Part):
         named = [name for name in names if name.kept_as and not kept_points.is_scheduled(name.kept_as)]
         if len(named) >= kept_points.MAX_NAMED_POINTS:
             raise BucketError(f"{len(named)} points are kept by name, which is the limit. Release one")
+        for copy in attempts_at(names, request.number):
+            if copy.kept_as and not await exists(store, str(copy)):  # the original may still be there
+                names.remove(copy)
         choose_catalog(store.url, names, number=request.number)  # raises the error for an unknown number
         await self._keep(store, names, request.number, request.name)
 
@@ -295,7 +298,8 @@ class Keeping(Part):
             if not await self._guard.may_delete():
                 raise BucketError(
                     "no point is released while another copy of this cluster may be running. "
-                    "After a change of the backup coordinator, that doubt lasts up to 30 minutes"
+                    "After the backup coordinator restarts or changes, it needs up to 30 minutes to rule "
+                    "that out. Run this command again later"
                 )
             self.has_released = True
             await record_released(self._access, self._calls, store.url, *points)
