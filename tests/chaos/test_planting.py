@@ -27,10 +27,10 @@ WITHIN = {
 }
 """Histories to search. The search ends at the first failure, so a wide limit is free."""
 FIRST_SEEDS = {
-    "idle-tail-not-uploaded": 1,
+    "idle-tail-not-uploaded": 3,
     "read-ends-at-gap": 1,
     "revivals-ignored": 3,
-    "sequence-gap-accepted": 13,
+    "sequence-gap-accepted": 17,
     "coordinator-answers-early": 4,
     "late-end-of-transaction": 3,
     "index-trusted-after-crash": 12,
@@ -58,7 +58,7 @@ FIRST_SEEDS = {
     "full-disk-acknowledges": 1,
     "failed-sync-ignored": 6,
     "min-isr-of-the-own-file": 1,
-    "renewal-ignored": 3,
+    "renewal-ignored": 5,
     "letters-wait-for-room": 1,
     "empty-disk-leads": 1,
     "old-bytes-judged-by-new-index": 1,
@@ -75,6 +75,8 @@ FIRST_SEEDS = {
     "empty-disk-credited": 2,
     "learner-counts": 1,
     "failed-put-counts": 1,
+    "acknowledgement-before-write": 2,
+    "snapshot-without-hold": 7,
 }
 """Seeds that have exposed a bug, as `kraft chaos mutants` prints them. Other searches begin at 0.
 
