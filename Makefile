@@ -122,7 +122,7 @@ test-full: $(VENV)/.compiled-test-full $(VENV)/kafka-python-2 bytecode
 # The long tests, and the properties of `make test` again, with random examples and in a random order.
 test-long: $(WITH)test-long bytecode
 	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),random) $(BIN)/python -m pytest --durations=30 \
-		--target=test-long -n auto $(ARGS)
+		--target=test-long -n auto -o faulthandler_timeout=3000 $(ARGS)
 	$(if $(ARGS),,$(MAKE) test-properties)
 
 test-properties: $(WITH)test-long
