@@ -15,6 +15,7 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any, TypeVar, cast
 
+from kafkawire.steps import Done, advance, interrupt
 from kraft.server.stepping.scheduler import Lane
 
 T = TypeVar("T")
@@ -52,11 +53,11 @@ def _take_steps(lane: Lane, steps: Generator[Any, None, T]) -> Generator[Any, No
                     yield from lane.next_turn()
             except (Exception, asyncio.CancelledError) as failure:  # noqa: BLE001 - the coroutine gets it
                 failures.append(failure)
-            try:
-                awaited.append(lane.run_now(partial(_resume, steps, failures)))
-            except StopIteration as done:
-                return cast("T", done.value)
+            awaited.append(lane.run_now(partial(_resume, steps, failures)))
+            if isinstance(awaited[0], Done):
+                return cast("T", awaited[0].result)
 
 
 def _resume(steps: Generator[Any, None, object], failures: list[BaseException], _until: float) -> object:
-    return steps.throw(failures.pop()) if failures else steps.send(None)
+    """Run the coroutine until it waits again. Returns what it waits for, or `Done`."""
+    return interrupt(steps, failures.pop()) if failures else advance(steps)
