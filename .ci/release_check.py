@@ -18,6 +18,7 @@ from pathlib import Path
 CHECKOUT = Path(__file__).resolve().parents[1]
 RESULTS = CHECKOUT / "build" / "release-check"
 STAGES = {
+    "lint-platforms": (),
     "test-planted": (),
     "test-long": ("curl", "javac", "jq", "kcat", "mvn"),
     "test-newest": ("curl", "javac", "jq", "kcat", "mvn"),

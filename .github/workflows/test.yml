@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        targets: [test docs lint-platforms, test-rest, test-full, test-simulations]
+        targets: [test docs, test-rest, test-full, test-simulations]
     runs-on: ubuntu-latest
     timeout-minutes: 60
     env:
