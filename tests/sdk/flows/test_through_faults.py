@@ -157,9 +157,7 @@ async def delays(sim: Simulation, orders: kraft.Topic, output: kraft.Topic) -> N
     assert by_key(await sim.values(orders)) == by_key(NUMBERS)
 
 
-@pytest.mark.parametrize(
-    "count", [1, pytest.param(4, marks=pytest.mark.simulation), pytest.param(12, marks=pytest.mark.long)]
-)
+@pytest.mark.parametrize("count", [4, pytest.param(12, marks=pytest.mark.long)])
 @pytest.mark.parametrize(
     "scenario", [processing, transactions, dead_letters, process_handlers, replays, delays]
 )

@@ -81,8 +81,6 @@ def test_a_commit_that_passes_waiting_records_is_found_early() -> None:
         simulated(histories=30)(each_order_is_billed_once)(unacknowledged_output, may_double=True)
 
 
-@pytest.mark.parametrize(
-    "count", [2, pytest.param(10, marks=pytest.mark.simulation), pytest.param(50, marks=pytest.mark.long)]
-)
+@pytest.mark.parametrize("count", [10, pytest.param(50, marks=pytest.mark.long)])
 def test_the_correct_service_passes(count: int) -> None:
     simulated(histories=count)(each_order_is_billed_once)(transactional)
