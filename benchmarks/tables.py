@@ -27,6 +27,7 @@ SUBJECTS = {
     "registry": "Schema registry",
     "arrow": "Reading into Arrow",
     "clients": "The SDK beside other Python clients",
+    "overload": "Overload",
 }
 """The benchmarks whose results are stored, with their headings. No two of them measure the same quantity."""
 
