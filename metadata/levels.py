@@ -55,6 +55,8 @@ class Level(IntEnum):
     """Topics as Iceberg tables."""
     RECORDED_DELETIONS = 14
     """Deletions that need a recorded decision, durable erasures, and bucket moves that can be cancelled."""
+    RESTORABLE_TABLES = 15
+    """Iceberg tables that restore points keep and verify."""
 
 
 NEWEST_LEVEL: Final = max(Level).value
@@ -74,6 +76,7 @@ FIRST_RELEASES: Final[Mapping[int, str]] = MappingProxyType(
         Level.CHECKED_BACKUPS: "0.11.0",
         Level.ICEBERG: "0.12.0",
         Level.RECORDED_DELETIONS: "0.13.0",
+        Level.RESTORABLE_TABLES: "0.14.0",
     }
 )
 """The first release of kraft-node for each level."""
