@@ -4,7 +4,9 @@
     rows        decodes the records to rows, with the decoders of `kraft.sdk.arrow.decoders`
     columns     lets a table's schema grow, and fits rows into that schema
     table       one version of a table, and the files that make up a version
-    draft       the next version: appends, upserts, removals and merges
+    data_files  writes and reads Parquet files: appends, removals and merges
+    fitting     fits rows into a draft's columns, and changes the types of stored columns
+    draft       the next version
     upkeep      decides what to merge, expire and delete
     writer      the rounds of one table
     sql         `kraft sql`

@@ -43,7 +43,7 @@ def merge_some(draft: Draft, *, due: Container[str]) -> bool:
     """
     for path, deletes in draft.deletes.items():
         if path in due or deletes.record_count >= _MOST_DELETED * draft.data[path].record_count:
-            draft.rewrite([path])
+            draft.stored.rewrite([path], draft.columns)
             return True
     tiers: defaultdict[int, list[str]] = defaultdict(list)
     for path, file in draft.data.items():
@@ -53,7 +53,7 @@ def merge_some(draft: Draft, *, due: Container[str]) -> bool:
             paths.append(path)
             size = sum(draft.data[it].file_size_in_bytes for it in paths)
             if len(paths) >= FILES_PER_MERGE or size >= LARGE_FILE:
-                draft.rewrite(paths)
+                draft.stored.rewrite(paths, draft.columns)
                 return True
     return False
 
@@ -62,9 +62,11 @@ def expire_rows(draft: Draft, before_ms: int) -> None:
     """Delete the rows whose records are older than a time."""
     limit = max(-(2**63), before_ms * 1000)
     for path, file in list(draft.data.items()):
-        bounds = draft.bounds(file, "_timestamp")
+        bounds = draft.stored.bounds(file, draft.columns.schema.field("_timestamp"))
         if bounds is not None and bounds[0] < limit:
-            draft.remove_rows(path, ["_timestamp"], lambda rows: pc.less(rows[0].cast(pa.int64()), limit))
+            draft.stored.remove_rows(
+                path, ["_timestamp"], lambda rows: pc.less(rows[0].cast(pa.int64()), limit)
+            )
 
 
 def cut_rows(draft: Draft, partition: int, offset: int) -> None:
@@ -76,9 +78,9 @@ def cut_rows(draft: Draft, partition: int, offset: int) -> None:
         )
 
     for path, file in list(draft.data.items()):
-        bounds = draft.bounds(file, "_offset")
+        bounds = draft.stored.bounds(file, draft.columns.schema.field("_offset"))
         if bounds is not None and bounds[1] >= offset:
-            draft.remove_rows(path, ["_kafka_partition", "_offset"], is_cut)
+            draft.stored.remove_rows(path, ["_kafka_partition", "_offset"], is_cut)
 
 
 def files_of(files: Files, table: Table, snapshot: dict[str, Any]) -> set[str]:

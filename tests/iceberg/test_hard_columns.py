@@ -75,7 +75,7 @@ class Topic(Scene):
     def rows(self):
         """The rows after a merge of all files."""
         draft = self.draft()
-        draft.rewrite(list(draft.data))
+        draft.stored.rewrite(list(draft.data), draft.columns)
         (path,) = draft.data
         return sorted(self.read(draft.base.name_in_folder(path)), key=lambda row: row["_offset"])
 
@@ -131,7 +131,7 @@ async def test_a_merge_of_narrow_rows_into_a_wide_schema_takes_little_memory(mon
     monkeypatch.setattr(
         pa, "nulls", lambda *given: (peak.append(pa.total_allocated_bytes() - before), nulls(*given))[1]
     )
-    (draft := topic.draft()).rewrite(list(draft.data))
+    (draft := topic.draft()).stored.rewrite(list(draft.data), draft.columns)
     assert max(peak) < 64 << 20
 
 

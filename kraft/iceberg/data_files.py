@@ -1,0 +1,191 @@
+"""Writes and reads the Parquet files of a draft: data files, and their files of position deletes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any, Final
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.parquet as pq
+from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
+from pyiceberg.typedef import Record
+
+from kafkawire.private.iceberg import location_of
+from kraft.iceberg.columns import Columns, as_batch, field_id, with_id
+from kraft.iceberg.files import Files, RangeFile, read_whole, store_new
+from kraft.iceberg.table import PATH_ID, POSITION_ID, Change, Progress, Table, deleted_from
+from kraft.sdk.arrow.raw_columns import row_numbers
+
+ROW_GROUP_BYTES: Final = 16 << 20
+"""Bytes of rows in memory at which they are encoded."""
+_CELLS_AT_ONCE: Final = 2_000_000
+"""Rows times fields that a merge converts at once. Each null of a later column takes memory too."""
+_BOUNDED: Final = {"_kafka_partition": 4, "_offset": 8, "_timestamp": 8}
+"""The columns whose bounds the manifests have, with the bytes of a bound."""
+_DELETES: Final = pa.schema(
+    [
+        with_id("file_path", pa.string(), PATH_ID, nullable=False),
+        with_id("pos", pa.int64(), POSITION_ID, nullable=False),
+    ]
+)
+
+
+class DataFiles:
+    """`data` and `deletes` have the live files, both by the location of the data file."""
+
+    def __init__(self, files: Files, base: Table) -> None:
+        self.base = base
+        self.data: dict[str, DataFile] = {}
+        self.deletes: dict[str, DataFile] = {}
+        self._files = files
+        for entry in base.entries():
+            if (file := entry.data_file).content == DataFileContent.DATA:
+                self.data[file.file_path] = file
+            else:
+                self.deletes[deleted_from(file)] = file
+
+    def change(self, columns: Columns, progress: Progress, *, is_merge: bool) -> Change:
+        """The difference between the base version and these files."""
+        before = {entry.data_file.file_path for entry in self.base.entries()}
+        live = {file.file_path: file for file in (*self.data.values(), *self.deletes.values())}
+        added = [file for path, file in live.items() if path not in before]
+        removed = frozenset(before - live.keys())
+        only_adds = not removed and all(file.content == DataFileContent.DATA for file in added)
+        operation = "replace" if is_merge else "append" if only_adds else "overwrite"
+        return Change(columns, progress, added, removed, operation)
+
+    def bounds(self, file: DataFile, column: pa.Field) -> tuple[int, int] | None:
+        """The least and the greatest value of one of the bounded columns, or None if all are null."""
+        number = field_id(column)
+        if number not in file.lower_bounds:
+            return None
+        least, most = (it[number] for it in (file.lower_bounds, file.upper_bounds))
+        return int.from_bytes(least, "little", signed=True), int.from_bytes(most, "little", signed=True)
+
+    def remove_rows(self, path: str, columns: list[str], is_removed: Callable[[Any], pa.Array]) -> None:
+        """Delete the rows of a data file that a test of some columns selects."""
+        found, start = [], 0
+        for batch in self.batches(path, columns):
+            chosen = is_removed(batch).fill_null(False)
+            found.append(pc.add(pc.indices_nonzero(chosen).cast(pa.int64()), start))
+            start += len(batch)
+        self.remove_positions(path, pa.concat_arrays(found))
+
+    def remove_positions(self, path: str, removed: pa.Array) -> None:
+        """Delete rows of a data file by their positions, which may be deleted already."""
+        deleted = self.deleted(path)
+        positions = pa.concat_arrays([deleted, removed]).unique().sort()
+        if len(positions) == self.data[path].record_count:
+            self._drop(path)
+        elif len(positions) > len(deleted):
+            rows = pa.table([pa.repeat(path, len(positions)), positions], schema=_DELETES)
+            pq.write_table(rows, sink := pa.BufferOutputStream(), compression="zstd", store_schema=False)
+            bounds = {PATH_ID: path.encode()}
+            self.deletes[path] = self._store(
+                sink, DataFileContent.POSITION_DELETES, len(rows), bounds, bounds
+            )
+
+    def rewrite(self, paths: Sequence[str], columns: Columns) -> None:
+        """Replace data files by one file without their deleted rows."""
+
+        most_rows = _CELLS_AT_ONCE // columns.last_id
+
+        def live_rows() -> Iterator[pa.RecordBatch]:
+            for path in paths:
+                deleted, start = self.deleted(path), 0
+                for batch in self.batches(path, None, most_rows):
+                    values = dict(zip(batch.schema.names, batch.columns, strict=True))
+                    rows = as_batch(values, columns.schema, len(batch))
+                    if len(deleted):
+                        rows = rows.filter(
+                            pc.invert(pc.is_in(pc.add(row_numbers(len(rows)), start), deleted))
+                        )
+                    start += len(batch)
+                    yield rows
+
+        self.store_rows(live_rows(), columns.schema)
+        for path in paths:
+            self._drop(path)
+
+    def _drop(self, path: str) -> None:
+        del self.data[path]
+        self.deletes.pop(path, None)
+
+    def open(self, path: str) -> pq.ParquetFile:
+        """A live data file."""
+        name, is_small = self.base.name_in_folder(path), self.data[path].file_size_in_bytes < 1 << 20
+        source = pa.BufferReader(read_whole(self._files, name)) if is_small else RangeFile(self._files, name)
+        return pq.ParquetFile(source, pre_buffer=False)
+
+    def batches(
+        self, path: str, columns: list[str] | None, most_rows: int | None = None
+    ) -> Iterator[pa.RecordBatch]:
+        """Some or all columns of a data file, including its deleted rows."""
+        file = self.open(path)
+        for group in range(file.num_row_groups):
+            yield from file.read_row_group(group, columns, use_threads=False).to_batches(most_rows)
+
+    def deleted(self, path: str) -> pa.Array:
+        """The positions of the deleted rows of a data file."""
+        if path not in self.deletes:
+            return pa.array([], pa.int64())
+        data = read_whole(self._files, self.base.name_in_folder(self.deletes[path].file_path))
+        return pq.ParquetFile(pa.BufferReader(data)).read(["pos"], use_threads=False)["pos"].combine_chunks()
+
+    def store_rows(self, batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> None:
+        """Add a data file, unless there are no rows."""
+        sink, count = pa.BufferOutputStream(), 0
+        extremes: dict[str, list[int]] = {name: [] for name in _BOUNDED}
+        options = {"compression": "zstd", "store_decimal_as_integer": True, "store_schema": False}
+        with pq.ParquetWriter(sink, schema, **options) as writer:
+            for group in _row_groups(batches):
+                writer.write_table(group)
+                count += len(group)
+                for name, found in extremes.items():
+                    least_and_most = pc.min_max(group[name].cast(pa.int64())).as_py().values()
+                    found += [value for value in least_and_most if value is not None]
+        lower, upper = (
+            {
+                field_id(schema.field(name)): choose(found).to_bytes(_BOUNDED[name], "little", signed=True)
+                for name, found in extremes.items()
+                if found
+            }
+            for choose in (min, max)
+        )
+        if count:
+            file = self._store(sink, DataFileContent.DATA, count, lower, upper)
+            self.data[file.file_path] = file
+
+    def _store(
+        self,
+        sink: Any,
+        content: DataFileContent,
+        count: int,
+        lower: dict[int, bytes],
+        upper: dict[int, bytes],
+    ) -> DataFile:
+        data = sink.getvalue().to_pybytes()
+        name = store_new(self._files, self.base.version + 1, "parquet", data)
+        return DataFile.from_args(
+            content=content,
+            file_path=f"{location_of(self.base.folder)}/{name}",
+            file_format=FileFormat.PARQUET,
+            partition=Record(),
+            record_count=count,
+            file_size_in_bytes=len(data),
+            lower_bounds=lower,
+            upper_bounds=upper,
+        )
+
+
+def _row_groups(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.Table]:
+    group, size = [], 0
+    for batch in filter(len, batches):
+        group.append(batch)
+        size += batch.nbytes
+        if size >= ROW_GROUP_BYTES:
+            yield pa.Table.from_batches(group)
+            group, size = [], 0
+    if group:
+        yield pa.Table.from_batches(group)
