@@ -9,6 +9,7 @@
     draft       the next version
     upkeep      decides what to merge, expire and delete
     writer      the rounds of one table
+    gathering   a topic's rows for a query: the table, and the records behind it
     sql         `kraft sql`
 
 `kraft.server.iceberg` runs the writers in a child of the broker.

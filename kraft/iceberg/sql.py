@@ -1,102 +1,30 @@
-"""Runs a query in DuckDB over topics: over each table's snapshot, and over the records behind the snapshot.
-
-The records behind a snapshot go through the table writer's own code into a temporary folder. So a query sees
-exactly the rows that the next commit would have. A topic without a table is an empty table with a long tail.
-"""
+"""Runs a query in DuckDB over topics."""
 
 from __future__ import annotations
 
 import asyncio
 import json
-import sys
 from collections.abc import Iterator, Sequence
-from datetime import UTC, datetime
 from itertools import chain, count
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import duckdb
-import fsspec
 import msgspec
 import pyarrow as pa
 
-from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.iceberg import (
-    MAX_READ_BYTES,
-    OPEN_TABLE,
-    READ_TABLE_FILE,
-    OpenedTable,
-    TableFileRange,
     TableGap,
 )
 from kraft.client.cluster import CachedTopic, ClusterClient
-from kraft.iceberg.draft import Draft
-from kraft.iceberg.files import MissingFileError, RangeFile, size_of
-from kraft.iceberg.reading import TableError, TopicReader, ask
+from kraft.iceberg.gathering import TableFileSystem, TopicRows
+from kraft.iceberg.reading import TableError, TopicReader
 from kraft.iceberg.rows import RowDecoder
-from kraft.iceberg.table import load_table, new_table
 from kraft.sdk.schemas.api import RegistryApi
-
-_SCHEME: Final = "kraft"
-_NO_TABLES: Final = (ErrorCode.UNSUPPORTED_VERSION, ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
-"""The answers of Apache Kafka, and of older nodes."""
 
 
 class QueryError(Exception):
     """A query is invalid, or has failed. The message is one line."""
-
-
-class _OverlaidFiles:
-    """Reads a table's files through a broker, and keeps new files in a local folder."""
-
-    def __init__(self, cluster: ClusterClient, topic: str, folder: Path) -> None:
-        self._cluster = cluster
-        self._topic = topic
-        self._folder = folder
-        self._loop = asyncio.get_running_loop()
-        self.failure: MissingFileError | None = None
-
-    def put(self, name: str, data: bytes) -> None:
-        (self._folder / Path(name).name).write_bytes(data)
-
-    def get(self, name: str, position: int, size: int) -> bytes:
-        if (local := self._folder / Path(name).name).exists():
-            with local.open("rb") as file:
-                file.seek(position)
-                return file.read(size)
-        return asyncio.run_coroutine_threadsafe(self._download(name, position, size), self._loop).result()
-
-    async def _download(self, name: str, position: int, size: int) -> bytes:
-        parts = []
-        for start in range(position, position + size, MAX_READ_BYTES):
-            asked = TableFileRange(self._topic, name, start, min(MAX_READ_BYTES, position + size - start))
-            try:
-                parts.append(await ask(self._cluster, READ_TABLE_FILE, asked))
-            except KafkaError as error:
-                self.failure = MissingFileError(f"cannot read the table {self._topic}: {error.message}")
-                raise self.failure from None
-        return b"".join(parts)
-
-
-class _TableFileSystem(fsspec.AbstractFileSystem):  # type: ignore[misc]
-    """Gives DuckDB the files `kraft://FOLDER/NAME`."""
-
-    protocol, cachable = _SCHEME, False
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.folders: dict[str, _OverlaidFiles] = {}
-
-    def info(self, path: str, **_: object) -> dict[str, object]:
-        path = self._strip_protocol(path)
-        return {"name": path, "size": size_of(path.partition("/")[2]), "type": "file"}
-
-    def modified(self, _: str) -> datetime:
-        return datetime.fromtimestamp(0, UTC)  # a file never changes
-
-    def _open(self, path: str, *_: object, **__: object) -> RangeFile:
-        folder, _slash, name = self._strip_protocol(path).partition("/")
-        return RangeFile(self.folders[folder], name)
 
 
 class Query:
@@ -105,7 +33,7 @@ class Query:
     def __init__(self, text: str, scratch: Path) -> None:
         self._text = text
         self._scratch = scratch
-        self._file_system = _TableFileSystem()
+        self._file_system = TableFileSystem()
         settings: Any = {"autoinstall_known_extensions": False, "temp_directory": str(scratch / "spill")}
         self._database = duckdb.connect(config=settings)
         self._database.execute("SET python_enable_replacements = false; SET TimeZone = 'UTC'")
@@ -130,54 +58,26 @@ class Query:
         self, parts: tuple[str, ...], found: CachedTopic, cluster: ClusterClient, registry: RegistryApi
     ) -> Sequence[TableGap]:
         """Make a view with the topic's rows, and return its gaps. Also raises TableError and KafkaError."""
-        topic, topic_id = found.name, found.topic_id
-        try:
-            opened = await ask(cluster, OPEN_TABLE, topic)
-        except KafkaError as error:
-            if error.code not in _NO_TABLES:
-                raise
-            opened = OpenedTable()
-        files, table = _OverlaidFiles(cluster, topic, self._scratch), new_table(topic_id.hex())
-        if opened.metadata:
-            table = await asyncio.to_thread(load_table, files, opened.folder, opened.metadata)
-        draft = Draft(files, table)
-        reader = TopicReader(cluster, topic, topic_id, RowDecoder(topic, registry))
+        rows = await TopicRows.open(cluster, found, self._scratch)
+        reader = TopicReader(cluster, found.name, found.topic_id, RowDecoder(found.name, registry))
         ends = await reader.ends()
         if reader.offline:
-            raise TableError(f"{topic}-{reader.offline[0]} has no leader")
-        await reader.align(draft, opened.settings, list(ends))
-        if not await reader.read(draft, opened.settings, ends, sys.maxsize):
-            raise TableError(f"the records of {topic} do not arrive")
-        await asyncio.to_thread(draft.finish)
-        self._file_system.folders[table.folder] = files
-        await asyncio.to_thread(self._create_view, parts, draft)
-        return draft.progress.gaps
+            raise TableError(f"{found.name}-{reader.offline[0]} has no leader")
+        await rows.read(reader, ends)
+        await asyncio.to_thread(self._create_view, parts, rows)
+        return rows.draft.progress.gaps
 
-    def _create_view(self, parts: tuple[str, ...], draft: Draft) -> None:
-        def url(path: str) -> str:
-            return f"'{_SCHEME}://{draft.base.folder}/{draft.base.name_in_folder(path)}'"
-
-        empty = f"empty {len(self._file_system.folders)} {draft.base.folder}"
-        self._database.register(empty, draft.columns.schema.empty_table())
-        selects = [f"FROM {_quoted(empty)}"]
-        if whole := [url(path) for path in draft.data if path not in draft.deletes]:
-            selects.append(f"FROM read_parquet([{', '.join(whole)}], union_by_name = true)")
-        for path, deletes in draft.deletes.items():
-            selects.append(
-                f"SELECT * FROM read_parquet({url(path)}) "
-                f"WHERE file_row_number NOT IN (SELECT pos FROM read_parquet({url(deletes.file_path)}))"
-            )
+    def _create_view(self, parts: tuple[str, ...], rows: TopicRows) -> None:
+        select = rows.select(self._database, self._file_system)
         names = list(map(_quoted, parts))
         try:
             if len(names) == 3:
                 self._database.execute(f"ATTACH IF NOT EXISTS ':memory:' AS {names[0]}")
             if len(names) > 1:
                 self._database.execute(f"CREATE SCHEMA IF NOT EXISTS {'.'.join(names[:-1])}")
-            self._database.execute(f"CREATE VIEW {'.'.join(names)} AS {' UNION ALL BY NAME '.join(selects)}")
+            self._database.execute(f"CREATE VIEW {'.'.join(names)} AS {select}")
         except duckdb.Error as error:
-            raise self._file_system.folders[draft.base.folder].failure or QueryError(
-                _first_line(error)
-            ) from None
+            raise rows.files.failure or QueryError(_first_line(error)) from None
 
     def run(self) -> pa.Table:
         """The result."""

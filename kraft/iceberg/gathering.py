@@ -1,0 +1,139 @@
+"""Gathers a topic's rows for a query: its table's snapshot, and the records behind the snapshot.
+
+The records behind a snapshot go through the table writer's own code into a temporary folder. So a query sees
+exactly the rows that the next commit would have. A topic without a table is an empty table with a long tail.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Final
+
+import duckdb
+import fsspec
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.iceberg import (
+    MAX_READ_BYTES,
+    OPEN_TABLE,
+    READ_TABLE_FILE,
+    OpenedTable,
+    TableFileRange,
+)
+from kraft.client.cluster import CachedTopic, ClusterClient
+from kraft.iceberg.draft import Draft
+from kraft.iceberg.files import MissingFileError, RangeFile, size_of
+from kraft.iceberg.reading import TableError, TopicReader, ask
+from kraft.iceberg.table import load_table, new_table
+
+_SCHEME: Final = "kraft"
+_NO_TABLES: Final = (ErrorCode.UNSUPPORTED_VERSION, ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
+"""The answers of Apache Kafka, and of older nodes."""
+
+
+class _OverlaidFiles:
+    """Reads a table's files through a broker, and keeps new files in a local folder."""
+
+    def __init__(self, cluster: ClusterClient, topic: str, folder: Path) -> None:
+        self._cluster = cluster
+        self._topic = topic
+        self._folder = folder
+        self._loop = asyncio.get_running_loop()
+        self.failure: MissingFileError | None = None
+
+    def put(self, name: str, data: bytes) -> None:
+        (self._folder / Path(name).name).write_bytes(data)
+
+    def get(self, name: str, position: int, size: int) -> bytes:
+        if (local := self._folder / Path(name).name).exists():
+            with local.open("rb") as file:
+                file.seek(position)
+                return file.read(size)
+        return asyncio.run_coroutine_threadsafe(self._download(name, position, size), self._loop).result()
+
+    async def _download(self, name: str, position: int, size: int) -> bytes:
+        parts = []
+        for start in range(position, position + size, MAX_READ_BYTES):
+            asked = TableFileRange(self._topic, name, start, min(MAX_READ_BYTES, position + size - start))
+            try:
+                parts.append(await ask(self._cluster, READ_TABLE_FILE, asked))
+            except KafkaError as error:
+                self.failure = MissingFileError(f"cannot read the table {self._topic}: {error.message}")
+                raise self.failure from None
+        return b"".join(parts)
+
+
+class TableFileSystem(fsspec.AbstractFileSystem):  # type: ignore[misc]
+    """Gives DuckDB the files `kraft://FOLDER/NAME`."""
+
+    protocol, cachable = _SCHEME, False
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.folders: dict[str, _OverlaidFiles] = {}
+
+    def info(self, path: str, **_: object) -> dict[str, object]:
+        path = self._strip_protocol(path)
+        return {"name": path, "size": size_of(path.partition("/")[2]), "type": "file"}
+
+    def modified(self, _: str) -> datetime:
+        return datetime.fromtimestamp(0, UTC)  # a file never changes
+
+    def _open(self, path: str, *_: object, **__: object) -> RangeFile:
+        folder, _slash, name = self._strip_protocol(path).partition("/")
+        return RangeFile(self.folders[folder], name)
+
+
+class TopicRows:
+    """The rows of one topic. The methods raise TableError, MissingFileError and KafkaError."""
+
+    def __init__(self, topic: str, opened: OpenedTable, files: _OverlaidFiles, draft: Draft) -> None:
+        self.topic = topic
+        self.settings = opened.settings
+        self.files = files
+        self.draft = draft
+
+    @classmethod
+    async def open(cls, cluster: ClusterClient, topic: CachedTopic, scratch: Path) -> TopicRows:
+        """Begin with the current snapshot of the topic's table. New files go to the folder `scratch`."""
+        try:
+            opened = await ask(cluster, OPEN_TABLE, topic.name)
+        except KafkaError as error:
+            if error.code not in _NO_TABLES:
+                raise
+            opened = OpenedTable()
+        files, table = _OverlaidFiles(cluster, topic.name, scratch), new_table(topic.topic_id.hex())
+        if opened.metadata:
+            table = await asyncio.to_thread(load_table, files, opened.folder, opened.metadata)
+        return cls(topic.name, opened, files, Draft(files, table))
+
+    async def read(self, reader: TopicReader, ends: Mapping[int, int]) -> None:
+        """Add the records between the snapshot and the ends."""
+        await reader.align(self.draft, self.settings, list(ends))
+        if not await reader.read(self.draft, self.settings, ends, sys.maxsize):
+            raise TableError(f"the records of {self.topic} do not arrive")
+        await asyncio.to_thread(self.draft.finish)
+
+    def select(self, database: duckdb.DuckDBPyConnection, file_system: TableFileSystem) -> str:
+        """A query for the live rows, with the columns of `draft.columns.schema`."""
+        draft = self.draft
+
+        def url(path: str) -> str:
+            return f"'{_SCHEME}://{draft.base.folder}/{draft.base.name_in_folder(path)}'"
+
+        file_system.folders[draft.base.folder] = self.files
+        empty = f"empty {len(file_system.folders)} {draft.base.folder}"
+        database.register(empty, draft.columns.schema.empty_table())
+        selects = [f'FROM "{empty}"']
+        if whole := [url(path) for path in draft.data if path not in draft.deletes]:
+            selects.append(f"FROM read_parquet([{', '.join(whole)}], union_by_name = true)")
+        for path, deletes in draft.deletes.items():
+            selects.append(
+                f"SELECT * FROM read_parquet({url(path)}) "
+                f"WHERE file_row_number NOT IN (SELECT pos FROM read_parquet({url(deletes.file_path)}))"
+            )
+        return " UNION ALL BY NAME ".join(selects)
