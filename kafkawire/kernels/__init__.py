@@ -1,0 +1,1 @@
+"""The loops over the records of a batch, as typed Python that mypyc compiles to native code."""
