@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from kraft.launch.local_cluster import HOST
-from kraft.server.broker.network import tls_handshakes, tls_transport
+from kraft.server.broker.network import polled_sockets, tls_handshakes, tls_transport
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.connection_quota import ConnectionQuota
@@ -95,6 +95,21 @@ async def test_pipelined_requests_of_any_size_come_back(tmp_path: Path, new_loop
         for size in sizes:
             writer.write(framed(BYTES[:size]))
         assert await reader.readexactly(len(expected)) == expected
+
+
+@on_both_loops
+async def test_clients_that_displace_each_others_sockets_get_all_responses(tmp_path, new_loop, monkeypatch):
+    monkeypatch.setattr(polled_sockets, "MAX_POLLED", 4)
+    bodies = [BYTES[:size] for size in (1, 16_381, 700_000, *range(1, 300), 262_144, 1)]
+
+    async def client():
+        async with connected(port, context_of()) as (reader, writer):
+            writer.writelines(map(framed, bodies))
+            for body in bodies:
+                assert await reader.readexactly(len(body)) == body
+
+    async with serving(tmp_path, echo) as (_, port):
+        await asyncio.gather(*(client() for _ in range(10)))
 
 
 @pytest.mark.parametrize("missing", [0, 1])

@@ -21,6 +21,7 @@ from kraft.process.lost_transport import LOST_TRANSPORT
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.flow_control import ENDED_BY_BROKER, WITHOUT_SOCKET, FlowControl, Pause, Turn
 from kraft.server.broker.network.outgoing import Outgoing, ResponsePart, bytes_in_memory
+from kraft.server.broker.network.polled_sockets import PolledSockets
 from kraft.server.broker.network.request_buffer import RequestBuffer
 from kraft.server.broker.network.request_memory import RebalanceMemory, RequestMemory
 from kraft.server.broker.network.response_slot import Amend, ResponseSlot
@@ -72,6 +73,7 @@ class SharedByConnections:
         self.rebalances = RebalanceMemory(memory.budget.rebalances)
         self.open: dict[ClientConnection, None] = {}
         """Open connections, oldest first."""
+        self.polled = PolledSockets()
         self.writes = Lane(WorkClass.RESPONSES, now)
         """Writes the finished responses of connections that cannot have a turn now."""
         self.refusals = RefusalLog()
@@ -169,11 +171,13 @@ class ClientConnection(asyncio.BufferedProtocol):
         if peer := transport.get_extra_info("peername"):
             self.session.address = (peer[0], peer[1])
         self._shared.open[self] = None
+        self._shared.polled.add(self._transport)
         if self._gate is not None:
             self._gate.opened(self)
 
     def connection_lost(self, exc: BaseException | None) -> None:  # noqa: ARG002 - asyncio calls it so
         self._flow.lose()
+        self._shared.polled.remove(self._transport)
         if self._gate is not None:
             self._gate.lost()
         self._shared.unread.end(self)
@@ -556,5 +560,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         if self._flow.switch_reading(has_room=not (self._frames.full or self._frames.lacks_memory)):
             if self._flow.is_reading:
                 self._transport.resume_reading()
+                self._shared.polled.add(self._transport)
             else:
                 self._transport.pause_reading()
+                self._shared.polled.remove(self._transport)

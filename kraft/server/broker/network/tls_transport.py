@@ -199,6 +199,10 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
 
     # -- the connection's transport ---------------------------------------------------------------
 
+    def is_reading(self) -> bool:
+        """Whether only the socket can bring the next bytes."""
+        return self._reads_socket and not self._has_backlog()
+
     def pause_reading(self) -> None:
         self._wants_data = False
         self._adjust_reading()
