@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import uuid
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -29,6 +30,7 @@ from kraft.client.retries import RESTARTS, Backoff
 from kraft.sdk.errors import UnknownTopicError
 from kraft.sdk.flows.delay_format import delay_topic, tombstone, unwrapped
 from kraft.sdk.flows.timetable import Timetable
+from kraft.sdk.flows.timetable_file import TimetableFile, TimetableFileError
 from kraft.sdk.flows.waiting_records import await_due
 from kraft.sdk.flows.writer import (
     BURST_BYTES,
@@ -75,6 +77,10 @@ _REFUSALS = (
 )
 
 _FOREIGN = "%r is skipped: send(after=...) did not write the record"
+_WITHOUT_FILE = (
+    "the delayed records of %s do not fit into a temporary file (%s), so this client rereads their topic "
+    "repeatedly. Raise buffer_memory, or delay references instead of large values"
+)
 
 
 Revision = Callable[[bytes, int, EncodedRecord], tuple[int, EncodedRecord]]
@@ -107,7 +113,9 @@ class _Term:
         self._partition = TopicPartition(name, 0)
         self._feed = RecordFeed(runtime, [name], lambda _: source, options, auxiliary=True)
         self.writer = TransactionWriter(runtime, name, BURST_TIMEOUT_MS, copies=True)
-        self._timetable = Timetable[_Delayed](producer_options(runtime.settings).buffer_size)
+        self._capacity = producer_options(runtime.settings).buffer_size
+        self._timetable: Timetable[_Delayed] | TimetableFile[_Delayed] = Timetable(self._capacity)
+        self._may_use_file = True
         self._marker: bytes | None = None
         self._is_over = False
         self.has_begun = False
@@ -125,12 +133,38 @@ class _Term:
             await self._begin_pass()
             self.has_begun = True
             while not self._is_over:
-                await self._step()
+                try:
+                    await self._step()
+                except TimetableFileError as error:
+                    _log.warning(_WITHOUT_FILE, self._topic, error)
+                    self._may_use_file = False
+                    self._return_to_memory()
+                    await self._begin_pass()
         finally:
+            self._return_to_memory()
             try:
                 await self.writer.close()
             finally:
                 await self._feed.close(failing=True)
+
+    def _return_to_memory(self) -> None:
+        """Go on with an empty timetable in memory."""
+        if isinstance(self._timetable, TimetableFile):
+            self._timetable.close()
+        self._timetable = Timetable(self._capacity)
+
+    async def _make_room(self) -> None:
+        """Find the records that did not fit, once those in memory are delivered. Delete an empty file."""
+        timetable = self._timetable
+        if isinstance(timetable, TimetableFile):
+            if timetable.next_due == math.inf:
+                self._return_to_memory()
+        elif timetable.needs_pass:
+            if self._may_use_file:
+                self._timetable = TimetableFile()
+            else:
+                timetable.begin_pass()
+            await self._begin_pass()
 
     async def _begin_pass(self) -> None:
         self._marker = uuid.uuid4().bytes
@@ -146,10 +180,8 @@ class _Term:
             is_current = timetable.next_due <= now_ms and await self._read_to_end()
             if is_current and (due := timetable.take(now_ms, _BATCH, BURST_BYTES)):
                 await self._deliver(due)
-            if timetable.needs_pass:
-                timetable.begin_pass()
-                await self._begin_pass()
-            wait = min(wait, (timetable.next_due - self._runtime.clock_ms()) / 1000)
+            await self._make_room()
+            wait = min(wait, (self._timetable.next_due - self._runtime.clock_ms()) / 1000)
         await self._read(wait)
 
     async def _read_to_end(self) -> bool:

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 import pytest
 
 import kraft
+from kraft.sdk.flows import relay, timetable_file
 from kraft.testing import Simulation, simulated
 
 pytestmark = pytest.mark.cluster
@@ -182,6 +183,28 @@ async def test_a_delayed_record_outlives_its_sender_and_is_punctual(sim: Simulat
     if delivering is not None:
         with pytest.raises(kraft.ClientClosedError):
             await delivering
+
+
+@pytest.mark.parametrize("file_bytes", [2**30, 2**15])
+@healthy
+async def test_a_large_backlog_is_read_twice_unless_the_file_is_full(
+    sim: Simulation, file_bytes: int
+) -> None:
+    def counted(*arguments):
+        reads.append(1)
+        return unwrapped(*arguments)
+
+    reads, unwrapped, delays = [], relay.unwrapped, [number * 7 % 40 for number in range(40)]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(relay, "unwrapped", counted)
+        patch.setattr(timetable_file, "MAX_BYTES", file_bytes)
+        async with kraft.connect("localhost:9092", buffer_memory=10_000) as k:
+            await k.topic("orders").create(partitions=1)
+            for delay in delays:
+                await k.topic("orders").send(bytes([delay]) * 2000, after=10 + 2 * delay)
+            async with k.topic("orders").read() as records:
+                assert [(await anext(records)).value[0] for _ in delays] == sorted(delays)
+    assert (len(reads) == 2 * len(delays)) == (file_bytes == 2**30)
 
 
 async def like_a_thread(seconds: float) -> None:
