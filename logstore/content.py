@@ -26,7 +26,7 @@ from logstore.disk.storage import DirectoryNames, Storage, StorageError, Syncabl
 from logstore.durability import LogSyncState
 from logstore.epochs import NO_EPOCH, EpochCache, EpochStart
 from logstore.invariants import violated
-from logstore.manifest import Listing, Manifest, mark_first
+from logstore.manifest import ListedSegment, Listing, Manifest, mark_first
 from logstore.producers.expiry import ProducerExpiry, expiry_at
 from logstore.producers.replay import note_batch
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
@@ -55,6 +55,7 @@ class LogContent:
     __slots__ = (
         "_batches_since_snapshot",
         "_checkpoints",
+        "_has_only_rolled",
         "_is_manifest_queued",
         "_requested_local_start",
         "_requested_start",
@@ -146,7 +147,7 @@ class LogContent:
         self.last_written: BatchHeader | None = None
         """The header of the last batch if this process has appended that batch; its offsets may be stale."""
         self.manifest = Manifest(storage, loaded.listing)
-        self._is_manifest_queued = False
+        self._is_manifest_queued = self._has_only_rolled = False
 
     def known_checksum(self, next_offset: int) -> int | None:
         """The checksum of the uncompacted batch before `next_offset`, if it is known without a read."""
@@ -288,13 +289,15 @@ class LogContent:
             self._requested_start = offset
         self.update_manifest()
 
-    def requested_listing(self) -> Listing:
+    def requested_listing(self, known: tuple[ListedSegment, ...] = ()) -> Listing:
         """The log's present parts, with the requested starts."""
         local_start = max(self.local_start, self._requested_local_start)
-        return Listing.of(local_start, self.segments.all, self.purges.end, self.requested_start)
+        return Listing.of(local_start, self.segments.all, self.purges.end, self.requested_start, known)
 
-    def update_manifest(self) -> None:
+    def update_manifest(self, *, after_roll: bool = False) -> None:
         """Queue a write of the `requested_listing`, unless one has yet to begin. Raises StorageError."""
+        # The cleaner replaces segments without a write of the manifest, and the next roll lists them.
+        self._has_only_rolled = after_roll and not self._is_manifest_queued and not self.config.compacts
         if not self._is_manifest_queued:
             self._is_manifest_queued = True
             self.changes.submit(self._recording_requested(), ChangeKind.BACKGROUND)
@@ -305,7 +308,8 @@ class LogContent:
         In the other order, a client could learn that its records are deleted, and find them after a crash.
         """
         self._is_manifest_queued = False
-        start, listing = self.requested_start, self.requested_listing()
+        known = self.manifest.entries_before_roll(self.segments.all) if self._has_only_rolled else ()
+        start, listing = self.requested_start, self.requested_listing(known)
         yield from self.recording(listing, durable=self.syncs_each_append)
         has_risen = start > self.log_start
         self.local_start = max(listing.start, self.local_start)

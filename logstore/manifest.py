@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
 from crc32c import crc32c
@@ -33,7 +33,7 @@ FIRST: Final = ".first"
 _SHORT: Final = -1
 
 
-class ListedSegment(NamedTuple):
+class ListedSegment(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A closed segment. `size` is -1 if the segment is known to lack its last batches."""
 
     base_offset: int
@@ -60,16 +60,23 @@ class Listing(msgspec.Struct, frozen=True, omit_defaults=True):
     """The log start offset, if the log has a remote head (see `LogContent`)."""
 
     @classmethod
-    def of(cls, start: int, segments: Sequence[Segment], purged_to: int | None, whole_start: int) -> Listing:
-        """The listing of a log with these segments."""
-        closed = tuple(
+    def of(
+        cls,
+        start: int,
+        segments: Sequence[Segment],
+        purged_to: int | None,
+        whole_start: int,
+        known: tuple[ListedSegment, ...] = (),
+    ) -> Listing:
+        """The listing of a log with these segments. `known` has the entries of the first segments."""
+        closed = known + tuple(
             ListedSegment(
                 segment.base_offset,
                 segment.next_offset,
                 _SHORT if segment.hole else segment.size,
                 bool(segment.aborted),
             )
-            for segment in segments[:-1]
+            for segment in segments[len(known) : -1]
         )
         return cls(
             start, closed, segments[-1].base_offset, purged_to, whole_start if whole_start < start else None
@@ -98,6 +105,16 @@ class Manifest:
     def look_for_file(self, directory: str) -> None:
         """Find out whether the file `exists`, without reading it."""
         self.exists = self._storage.exists(self.path(directory))
+
+    def entries_before_roll(self, segments: Sequence[Segment]) -> tuple[ListedSegment, ...]:
+        """The file's entries, if the log has just one segment more; otherwise none.
+
+        A roll leaves the earlier segments as they were, so it need not look at thousands of them again.
+        """
+        listing = self._listing
+        if listing is None or len(segments) != len(listing.closed) + 2:
+            return ()
+        return listing.closed if listing.active == segments[-2].base_offset else ()
 
     def differs_from(self, listing: Listing) -> bool:
         """Whether the file exists, and may say something else than `listing`."""

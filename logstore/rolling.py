@@ -63,4 +63,4 @@ def rolling(content: LogContent) -> Change:
     content.durability.unsynced += unsynced
     content.durability.names_changed = True
     content.roll_failure = None
-    content.update_manifest()  # a manifest may lag behind a new segment
+    content.update_manifest(after_roll=True)  # a manifest may lag behind a new segment

@@ -17,7 +17,7 @@ from logstore.checkpoints import LEADER_EPOCHS
 from logstore.config import LogConfig
 from logstore.disk.files import read_whole, write_whole
 from logstore.log import Log
-from logstore.manifest import MANIFEST
+from logstore.manifest import MANIFEST, ListedSegment, Listing, read_manifest
 from logstore.rolling import roll
 from logstore.steps import run
 from tests.example_counts import stride
@@ -403,3 +403,16 @@ def test_retention_from_before_the_level_is_no_loss_after_a_power_loss(seed: int
     replica.storage.crash()
     log = replica.open(recovery_point=replica.log.recovery_point)
     assert (log.integrity.damaged, bases(log)) == ({}, bases(replica.log))
+
+
+def test_a_roll_lists_only_the_segment_that_it_closes(monkeypatch) -> None:
+    [replica], listed = filled(LISTED), []
+    before = len(bases(replica.log))
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            "logstore.manifest.ListedSegment", lambda *its: listed.append(its) or ListedSegment(*its)
+        )
+        while len(bases(replica.log)) < before + 5:
+            append(replica.log, 0, 9)
+    assert len(listed) == 5
+    assert read_manifest(replica.storage, DIRECTORY) == Listing.of(0, replica.log.view.segments, 0, 0)
