@@ -343,7 +343,7 @@ class SharePartitionDriver:
         """Schedule `_work`. The acknowledgements of one pass of the event loop thus share one write."""
         if not self.is_awake:
             self.is_awake = True
-            self._loop.call_soon(self._work)
+            self._loop.call_soon(self._context.broker.turns.lane.call, self._work)
 
     def _work(self) -> None:
         self.is_awake = False
