@@ -139,10 +139,6 @@ class FairShares(Generic[AccountT]):
         self.queues = {work_class: ClassQueue[AccountT]() for work_class in WorkClass}
         self._virtual_time = 0.0
 
-    def waiting_classes(self) -> list[WorkClass]:
-        """The classes in which a lane waits."""
-        return [work_class for work_class, queue in self.queues.items() if queue]
-
     def add(self, account: AccountT, now: float) -> None:
         """Let a lane, which is not waiting yet, wait for one turn."""
         queue = self.queues[account.work_class]

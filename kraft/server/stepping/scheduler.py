@@ -97,7 +97,7 @@ class Scheduler:
         finally:  # if some work has raised, the other lanes must go on
             self.spent, self._is_pass_scheduled = 0.0, False
             self.is_congested = bool(self.shares.queues[WorkClass.REQUESTS])
-            if self.shares.waiting_classes():
+            if any(self.shares.queues.values()):
                 self.schedule_pass()
             for owner, work in unfinished:
                 owner.run_later(work)
