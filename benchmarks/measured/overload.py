@@ -11,6 +11,7 @@ import contextlib
 import functools
 import resource
 import signal
+import statistics
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Sequence
@@ -100,7 +101,7 @@ def partitions_of(wire: Wire) -> list[Any]:
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """Run the three loads one after the other, and then the kill."""
+    """Run the loads one after the other, and then the kill."""
     _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     with bench.directory() as directory:
@@ -113,7 +114,11 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             configs = {"min.insync.replicas": "2"}
             await asyncio.to_thread(clients.create_topic, plan.bootstrap, TOPIC, PARTITIONS, 3, configs)
             admin = Admin(client, TIMEOUT)
-            return [*await _saturate(bench, cluster, admin), *await _kill(cluster, admin)]
+            return [
+                *await _saturate(bench, cluster, admin),
+                *await _goodput(bench, cluster),
+                *await _kill(cluster, admin),
+            ]
 
 
 async def _saturate(bench: Bench, cluster: LocalCluster, admin: Admin) -> list[Figure]:
@@ -122,28 +127,44 @@ async def _saturate(bench: Bench, cluster: LocalCluster, admin: Admin) -> list[F
             leader_epochs = sum(partition.leader_epoch for partition in partitions_of(wire))
         return leader_epochs, (await admin.quorum()).epoch
 
-    figures, goodput = [], {}
+    figures = []
     passes = [PassReports(process.log_path) for process in cluster.processes.values()]
-    for count in (FEW, MANY, MOST):
+    for count in (MANY, MOST):
         crowd, name = Crowd(cluster), f"{count:,} saturating producers"
         leader_epochs, term = await epochs()
         for reports in passes:
             reports.longest()
-        with bench.metered(name, node_pids(cluster)) as measured:
-            async with crowd.producing(count):
-                await asyncio.sleep(bench.rounds(60, 10))
+        async with crowd.producing(count):
+            await asyncio.sleep(bench.rounds(60 if count == MANY else 20, 10))
         later_leader_epochs, later_term = await epochs()
-        goodput[count] = crowd.codes[0] / measured.total_cpu
         figures += [
             Figure(f"{name}: leader changes", later_leader_epochs - leader_epochs, "", 0),
             Figure(f"{name}: new terms", later_term - term, "", 0),
             Figure(f"{name}: refused batches", crowd.codes.total() - crowd.codes[0], "", 0),
             Figure(f"{name}: longest pass", max(reports.longest() for reports in passes), "ms of CPU", 50),
-            Figure(f"{name}: goodput", goodput[count], "batches a CPU second"),
         ]
-    ratio = goodput[MANY] / goodput[FEW]
+    return figures
+
+
+async def _goodput(bench: Bench, cluster: LocalCluster) -> list[Figure]:
+    """Few and many producers take turns, since a machine's speed drifts. Connecting is not measured."""
+    goodput: dict[int, list[float]] = {FEW: [], MANY: []}
+    for count in (FEW, MANY) * bench.rounds(3, 1):
+        crowd = Crowd(cluster)
+        with contextlib.ExitStack() as until_all_are_answered:
+            async with crowd.producing(count):
+                meter = bench.metered(f"{count} producers", node_pids(cluster))
+                measured = until_all_are_answered.enter_context(meter)
+                await asyncio.sleep(5)
+        goodput[count].append(crowd.codes[0] / measured.total_cpu)
+    ratio = statistics.median(many / few for few, many in zip(goodput[FEW], goodput[MANY], strict=True))
     return [
-        *figures,
+        *(
+            Figure(
+                f"{count:,} saturating producers: goodput", statistics.median(rates), "batches a CPU second"
+            )
+            for count, rates in goodput.items()
+        ),
         Figure(f"goodput of {MANY:,} producers over {FEW}", ratio, "times", 0.95, at_least=True),
     ]
 
