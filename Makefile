@@ -29,7 +29,7 @@ SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 # The processes of a target share the modules that one of them has compiled.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: tools demo lint lint-console bench docs pictures interop bytecode lock clean release test-newest \
+.PHONY: tools demo lint lint-console bench docs pictures interop bytecode kernels lock clean release test-newest \
 	test test-without-lint test-rest test-full test-long test-simulations test-planted test-properties test-tools \
 	test-lowest test-pythons test-bytecode test-django test-celery compiled test-compiled \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest \
@@ -38,11 +38,15 @@ unexport PYTHONDONTWRITEBYTECODE
 $(RUNTIME): pyproject.toml kraft/version.py $(LOCK)
 	$(PYTHON) -m venv $(if $(UV),--without-pip) $(VENV)
 	$(INSTALL) --upgrade pip
-	$(INSTALL) --group build
+	$(INSTALL) --no-compile --group build
 	$(INSTALL) --no-compile --no-build-isolation --editable ".[uvloop]"
 	touch $@
 
-$(WITH)%: $(RUNTIME)
+# Compiles the record kernels again if their source has changed.
+kernels: $(RUNTIME)
+	@$(BIN)/python hatch_build.py
+
+$(WITH)%: $(RUNTIME) | kernels
 	$(INSTALL) --no-compile --no-build-isolation --group $*
 	touch $@
 
@@ -76,7 +80,7 @@ lock: $(BIN)/uv
 	$(RESOLVE) --group dev --constraints $(VENV)/lowest.txt --output-file $(LOWEST_LOCK)
 
 # The many processes that start at once would each compile the same modules.
-bytecode: $(RUNTIME)
+bytecode: kernels
 	@$(BIN)/python -m compileall -q -j0 $(SOURCES)
 
 demo: bytecode
@@ -268,3 +272,4 @@ interop: $(WITH)interop bytecode
 
 clean:
 	rm -rf $(VENV) $(LOWEST_VENV) .venv-newest build dist .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache
+	rm -rf kafkawire/kernels/_compiled

@@ -1,13 +1,24 @@
-"""Compiles the produce and replication path into the wheel, with mypyc. `pyproject.toml` lists the modules.
+"""Compiles parts of the source with mypyc, while a wheel or an editable install is built.
 
-The compiler works on a copy of the packages: a library that stayed in the checkout would hide its source.
+- By default, the hook compiles the record kernels. If it cannot, the install goes on without them.
+- With HATCH_BUILD_HOOKS_ENABLE=1, it also compiles the modules that `pyproject.toml` lists, and any failure
+  ends the build.
+- With HATCH_BUILD_NO_HOOKS=1, Hatch does not run the hook, and the wheel is pure Python.
+
+`python hatch_build.py` compiles the kernels of the checkout, unless their library is current.
+
+The compiler works on a copy of the packages: a library beside its source would hide later changes.
 """
 
 from __future__ import annotations
 
+import os
+import runpy
+import shlex
 import shutil
 import subprocess
 import sys
+import sysconfig
 import tempfile
 from importlib.machinery import EXTENSION_SUFFIXES
 from pathlib import Path
@@ -15,60 +26,156 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-LIBRARY = "kafkawire._compiled"
-"""All compiled code lies in one library. Each module gets a small file that loads the library."""
+ROOT = Path(__file__).resolve().parent
+KERNELS = Path("kafkawire", "kernels")
+KERNEL_LIBRARY = runpy.run_path(str(ROOT / "kafkawire" / "kernel_library.py"))
+LIBRARY_FILES = f"*{EXTENSION_SUFFIXES[0]}"
 
-MYPY_CONFIG = """
+KERNELS_CONFIG = f"""
 [mypy]
+cache_dir = {os.devnull}
 ignore_missing_imports = True
 follow_imports = skip
 warn_unreachable = True
+"""
+"""The compiler sees nothing outside the kernels, so it cannot inline a constant that their digest misses.
+
+Code that mypy takes for unreachable is not compiled, so such code must fail the build.
+"""
+
+SERVER_LIBRARY = "kafkawire._compiled"
+"""All listed modules lie in one library. Each module gets a small file that loads the library."""
+
+SERVER_CONFIG = f"""{KERNELS_CONFIG}
 [mypy-kafkawire.*,logstore.*,metadata.*,replication.*,coordinator.*,kraft.server.*,kraft.process.*,msgspec.*]
 follow_imports = silent
 [mypy-cramjam.*,crc32c.*]
 follow_imports_for_stubs = True
 """
-"""The compiler needs only the server's types. Reading the SDK and all libraries would add a minute.
-
-Code that mypy takes for unreachable is not compiled, so such code must fail the build.
-"""
+"""The compiler needs only the server's types. Reading the SDK and all libraries would add a minute."""
 
 
 class CompilingHook(BuildHookInterface):
-    """Adds the compiled modules to a wheel, beside their sources."""
+    """Adds the compiled modules to a wheel. An editable install gets its kernels in the checkout."""
+
+    def dependencies(self) -> list[str]:
+        """The packages that compile. A machine without a C compiler does not download them."""
+        if is_full_build():
+            return [*self.config["compiler"], *self.config["typed-dependencies"]]
+        return self.config["compiler"] if may_have_compiler() else []
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Compile. A failure ends the build."""
+        """Compile."""
+        self._work = tempfile.TemporaryDirectory(prefix="kraft-compiling-")
         if version == "editable":
-            sys.exit("An editable install cannot be compiled. Unset HATCH_BUILD_HOOKS_ENABLE.")
-        self._copy = tempfile.TemporaryDirectory(prefix="kraft-compiling-")
-        copy, packages = Path(self._copy.name), self.build_config.packages
-        for package in packages:
-            shutil.copytree(Path(self.root, package), copy / package, ignore=lambda *_: ["__pycache__"])
-        (copy / "mypy.ini").write_text(MYPY_CONFIG)
-        command = [sys.executable, "-P", __file__, *self.config["modules"]]
-        if subprocess.run(command, cwd=copy, check=False).returncode:
+            if is_full_build():
+                sys.exit("An editable install cannot be the compiled build. Unset HATCH_BUILD_HOOKS_ENABLE.")
+            compile_checkout()
+            return
+        copy, packages = Path(self._work.name), self.build_config.packages
+        has_kernels = compile_kernels(copy) is not None
+        if is_full_build() and not (has_kernels and compile_server(copy, packages, self.config["modules"])):
             sys.exit("The compiled build has failed. It needs a C compiler and Python's header files.")
-        for package in packages:
-            for library in (copy / package).rglob(f"*{EXTENSION_SUFFIXES[0]}"):
-                # Hatch applies the wheel's `sources` to this path, and so moves it into kraft/_bundled.
-                build_data["force_include"][str(library)] = str(library.relative_to(copy))
-        build_data.update(infer_tag=True, pure_python=False)
+        if has_kernels:
+            for package in packages:
+                for library in (copy / package).rglob(LIBRARY_FILES):
+                    # Hatch applies the wheel's `sources` to this path, and so moves it into kraft/_bundled.
+                    build_data["force_include"][str(library)] = str(library.relative_to(copy))
+            build_data.update(infer_tag=True, pure_python=False)
 
     def finalize(self, *_: object) -> None:
         """Remove the copy."""
-        self._copy.cleanup()
+        self._work.cleanup()
 
 
-def compile_in_place(modules: list[str]) -> None:
-    """Compile these files of the working directory."""
+def is_full_build() -> bool:
+    """Whether the user has asked for the compiled build."""
+    switches = ("HATCH_BUILD_HOOKS_ENABLE", "HATCH_BUILD_HOOK_ENABLE_CUSTOM")
+    return any(os.environ.get(name) in ("1", "true") for name in switches)
+
+
+def may_have_compiler() -> bool:
+    """Whether a build is worth trying. Windows' Python names no compiler, so only the build can tell."""
+    has_headers = Path(sysconfig.get_path("include"), "Python.h").exists()
+    command = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "")
+    return has_headers and (not command or shutil.which(command[0]) is not None)
+
+
+def compile_checkout() -> None:
+    """Give the checkout a current library of the kernels, and remove the older libraries."""
+    if KERNEL_LIBRARY["library_folder"](ROOT / KERNELS).exists():
+        return
+    with tempfile.TemporaryDirectory(prefix="kraft-compiling-") as copy:
+        if (built := compile_kernels(Path(copy))) is None:
+            return
+        target = ROOT / built.relative_to(copy)
+        staging = target.parents[1] / Path(copy).name
+        try:
+            # The folder appears whole, because another process may import the kernels meanwhile.
+            shutil.copytree(built, staging / target.name)
+            shutil.rmtree(target.parent, ignore_errors=True)
+            staging.rename(target.parent)
+        except OSError as error:
+            warn_uncompiled(str(error))
+
+
+def compile_kernels(copy: Path) -> Path | None:
+    """Compile a copy of the kernels. Returns the folder of their library, or None after a warning."""
+    if not may_have_compiler():
+        warn_uncompiled("a C compiler or Python's header files are missing")
+        return None
+    copy_sources(KERNELS, copy)
+    (copy / KERNELS.parent / "__init__.py").touch()
+    modules = [str(KERNELS / file.name) for file in KERNEL_LIBRARY["kernel_sources"](copy / KERNELS)]
+    if not run_compiler(copy, KERNELS_CONFIG, KERNEL_LIBRARY["LIBRARY"], "2", modules):
+        warn_uncompiled("their build has failed")
+        return None
+    folder = KERNEL_LIBRARY["library_folder"](copy / KERNELS)
+    folder.mkdir(parents=True)
+    for library in list((copy / KERNELS).glob(LIBRARY_FILES)):
+        library.rename(folder / library.name)
+    return folder
+
+
+def compile_server(copy: Path, packages: list[str], modules: list[str]) -> bool:
+    """Compile a copy of the produce and replication path. Returns whether that has worked."""
+    for package in packages:
+        copy_sources(Path(package), copy)
+    # A higher level has little to gain: six sevenths of a request's time pass outside this library.
+    return run_compiler(copy, SERVER_CONFIG, SERVER_LIBRARY, "1", modules)
+
+
+def copy_sources(package: Path, copy: Path) -> None:
+    """Copy a package of the checkout without anything that was built from it."""
+    built = shutil.ignore_patterns("__pycache__", "_compiled")
+    shutil.copytree(ROOT / package, copy / package, ignore=built, dirs_exist_ok=True)
+
+
+def warn_uncompiled(reason: str) -> None:
+    """Say why the kernels have no library."""
+    print(f"warning: the record kernels will run uncompiled: {reason}", file=sys.stderr)
+
+
+def run_compiler(copy: Path, config: str, library: str, level: str, modules: list[str]) -> bool:
+    """Run `compile_in_place` in a process of its own. Returns whether that has worked."""
+    (copy / "mypy.ini").write_text(config)
+    shutil.rmtree(copy / "build", ignore_errors=True)
+    command = [sys.executable, "-P", str(ROOT / "hatch_build.py"), library, level, *modules]
+    return subprocess.run(command, cwd=copy, check=False).returncode == 0
+
+
+def compile_in_place(library: str, level: str, *modules: str) -> None:
+    """Compile these files of the working directory, at this level of optimisation."""
     from mypyc.build import mypycify
     from setuptools import setup
 
-    # A higher level has little to gain: six sevenths of a request's time pass outside this library.
-    extensions = mypycify(modules, opt_level="1", debug_level="0", group_name=LIBRARY)
-    setup(packages=[], ext_modules=extensions, script_args=["--quiet", "build_ext", "--inplace"])
+    extensions = mypycify(list(modules), opt_level=level, debug_level="0", group_name=library)
+    arguments = ["--quiet", "build_ext", "--inplace", "--parallel", "2"]
+    setup(packages=[], ext_modules=extensions, script_args=arguments)
 
 
 if __name__ == "__main__":
-    compile_in_place(sys.argv[1:])
+    if sys.argv[1:]:
+        compile_in_place(*sys.argv[1:])
+    else:
+        compile_checkout()

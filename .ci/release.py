@@ -28,6 +28,7 @@ CHECKOUT = Path(__file__).resolve().parents[1]
 START_TIMEOUT = 300
 COMMAND_TIMEOUT = 120
 """Seconds in which the example's cluster must answer, and in which each command must end."""
+ASK_KERNELS = "from kafkawire.kernels import IS_COMPILED; print(IS_COMPILED)"
 RESULT_PAGES = {
     "docs/compatibility.md": "make interop ARGS=--write-table",
     "docs/registry/clients.md": "make interop ARGS=--write-table",
@@ -96,7 +97,7 @@ def build(work: Path) -> Iterator[Path]:
     (sdist,) = files.iterdir()
     yield sdist
     pip_wheel = ("python", "-m", "pip", "wheel", "--no-deps", "--no-cache-dir", "--wheel-dir", str(files))
-    builder.run(*pip_wheel, str(sdist))
+    builder.run(*pip_wheel, str(sdist), HATCH_BUILD_NO_HOOKS="1")
     (plain,) = files.glob("*.whl")
     yield plain
     builder.run(*pip_wheel, str(sdist), HATCH_BUILD_HOOKS_ENABLE="1")
@@ -159,6 +160,9 @@ def main() -> None:
             is_for_one_platform = file.suffix == ".whl" and not file.name.endswith("-none-any.whl")
             if version.endswith("(compiled)") != is_for_one_platform:
                 sys.exit(f"error: {file.name} reports {version}")
+            has_kernels = environment.run("python", "-c", ASK_KERNELS).strip() == "True"
+            if has_kernels == file.name.endswith("-none-any.whl"):
+                sys.exit(f"error: {file.name} installs {'' if has_kernels else 'un'}compiled record kernels")
             try_example(environment)
             print(f"{file.name}: {version} has run the README's first example", flush=True)
         shutil.copytree(work / "dist", CHECKOUT / "dist")

@@ -28,7 +28,13 @@ app = typer.Typer(
 
 def _show_version(asked: bool) -> None:
     if asked:
-        current_terminal().show([f"{__version__} (compiled)" if is_compiled() else __version__])
+        from kafkawire.kernels import IS_COMPILED
+
+        terminal = current_terminal()
+        terminal.show([f"{__version__} (compiled)" if is_compiled() else __version__])
+        # Scripts read the version from stdout, so this line goes to stderr.
+        remedy = "Install a C compiler and Python's header files, and then reinstall kraft-node."
+        terminal.note("Record kernels: " + ("compiled." if IS_COMPILED else f"not compiled. {remedy}"))
         raise typer.Exit
 
 

@@ -40,6 +40,8 @@ class BrokerLoad(msgspec.Struct, frozen=True):
     """The time for which the backlog has given the cleaner its largest share without interruption."""
     coordinator_load_ms: dict[str, int]
     """By internal topic, the longest load among the partitions that the broker now coordinates."""
+    has_compiled_kernels: bool | None = None
+    """None for a broker before 0.14.0."""
 
 
 DESCRIBE_LOAD: Final = PrivateCall("load.describe", Nothing, BrokerLoad, AclOperation.DESCRIBE, changes=False)

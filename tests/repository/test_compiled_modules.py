@@ -70,5 +70,5 @@ def test_a_breach_is_recognised(source: str, breach: str) -> None:
 
 def test_users_compile_with_the_versions_that_are_tested() -> None:
     locked = dict(re.findall(r"(?m)^([\w-]+)==(\S+)", (ROOT / "requirements.lock").read_text()))
-    for wanted in map(Requirement, HOOK["dependencies"]):
+    for wanted in map(Requirement, HOOK["compiler"] + HOOK["typed-dependencies"]):
         assert locked[wanted.name] in wanted.specifier

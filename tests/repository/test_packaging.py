@@ -13,11 +13,14 @@ from pathlib import Path
 import pytest
 
 from tests.cli.dev_process import bootstrap_in, dev_cluster
+from tests.kernel_builds import needs_compiler
 
 ROOT = Path(__file__).resolve().parents[2]
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("packaging")]
 
 KAFKA_PYTHON_2 = Path(sys.prefix) / "kafka-python-2"
+UNCOMPILED = ("env", "CC=no-such-compiler")
+"""Runs a command as on a machine without a C compiler."""
 SERVER = ("metadata", "logstore", "replication", "coordinator", "cli", "chaos")
 
 
@@ -30,7 +33,7 @@ def run(*command: object, cwd: Path, expect: int = 0) -> subprocess.CompletedPro
 
 
 def build(kind: str, folder: Path) -> Path:
-    run(sys.executable, "-m", "hatchling", "build", "-t", kind, "-d", folder, cwd=ROOT)
+    run(*UNCOMPILED, sys.executable, "-m", "hatchling", "build", "-t", kind, "-d", folder, cwd=ROOT)
     (built,) = folder.iterdir()
     return built
 
@@ -84,6 +87,35 @@ def application(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
+def kernels_of(programs: Path) -> str:
+    """What `kraft --version` says about the record kernels."""
+    return run(programs / "kraft", "--version", cwd=programs).stderr.partition(".")[0]
+
+
+def test_without_a_compiler_the_wheel_is_pure_and_says_so(wheel: Path, installed: Path) -> None:
+    assert wheel.name.endswith("-py3-none-any.whl")
+    with zipfile.ZipFile(wheel) as archive:
+        assert [name for name in archive.namelist() if "/_compiled" in name] == []
+    assert kernels_of(installed) == "Record kernels: not compiled"
+
+
+@needs_compiler
+def test_an_install_from_source_compiles_the_kernels(tmp_path: Path) -> None:
+    assert kernels_of(install(ROOT, tmp_path / "environment")) == "Record kernels: compiled"
+
+
+@needs_compiler
+def test_an_install_survives_a_failed_build(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CC", "false")
+    assert kernels_of(install(ROOT, tmp_path / "environment")) == "Record kernels: not compiled"
+
+
+def test_the_compiled_build_fails_without_a_compiler(tmp_path: Path) -> None:
+    command = (sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", tmp_path)
+    done = run(*UNCOMPILED, "HATCH_BUILD_HOOKS_ENABLE=1", *command, cwd=ROOT, expect=1)
+    assert "needs a C compiler" in done.stderr
+
+
 def test_the_wheel_runs_dev_beside_an_application(installed: Path, application: Path) -> None:
     assert_dev_serves(installed, application)
 
@@ -113,11 +145,13 @@ def test_the_wheel_runs_a_secure_dev(installed: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_the_sdist_runs_dev(sdist: Path, tmp_path: Path) -> None:
+def test_the_sdist_runs_dev(sdist: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CC", "no-such-compiler")
     assert_dev_serves(install(sdist, tmp_path / "environment"), tmp_path)
 
 
 @pytest.mark.long
+@needs_compiler
 def test_an_install_from_git_runs_dev(sdist: Path, tmp_path: Path) -> None:
     """The repository is made from the working tree, so that uncommitted changes are tested too."""
     run("tar", "-xzf", sdist, cwd=tmp_path)
@@ -126,7 +160,9 @@ def test_an_install_from_git_runs_dev(sdist: Path, tmp_path: Path) -> None:
     git = ("env", "-i", shutil.which("git"), "-c", "user.name=Test", "-c", "user.email=test@example.org")
     for arguments in (["init"], ["add", "."], ["commit", "--message", "Add everything"]):
         run(*git, *arguments, cwd=repository)
-    assert_dev_serves(install(f"git+{repository.as_uri()}", tmp_path / "environment"), tmp_path)
+    programs = install(f"git+{repository.as_uri()}", tmp_path / "environment")
+    assert_dev_serves(programs, tmp_path)
+    assert kernels_of(programs) == "Record kernels: compiled"
 
 
 @pytest.mark.long

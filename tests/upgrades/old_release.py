@@ -23,7 +23,18 @@ def unpacked_wheel(folder: Path, version: str) -> Path:
     source, site = folder / "source", folder / "site"
     subprocess.run(["git", "archive", "-0", "-o", folder / "source.zip", commit], cwd=ROOT, check=True)
     _unzip(folder / "source.zip", source)
-    build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(folder)]
+    build = [
+        "env",
+        "HATCH_BUILD_NO_HOOKS=1",
+        sys.executable,
+        "-m",
+        "hatchling",
+        "build",
+        "-t",
+        "wheel",
+        "-d",
+        str(folder),
+    ]
     subprocess.run(build, cwd=source, check=True, capture_output=True)
     (wheel,) = folder.glob("*.whl")
     _unzip(wheel, site)

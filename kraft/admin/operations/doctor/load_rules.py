@@ -1,4 +1,4 @@
-"""Rules on overloaded brokers, the cleaner's backlog, and slow loads of coordinators."""
+"""Rules on overloaded brokers, the cleaner's backlog, slow coordinators, and uncompiled kernels."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Final
 
 from kafkawire.private.load import BrokerLoad, LoopLoad
 from kraft.admin.operations.doctor.findings import Evidence, Finding
+from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_age, format_duration, format_size
 
 MAX_CLEANER_BEHIND_MS: Final = 30 * 60_000
@@ -18,9 +19,19 @@ _STARVED_CPU: Final = 0.6
 
 
 def broker_load(evidence: Evidence) -> Iterator[Finding]:
-    """Finds the brokers that do not keep up with their work."""
+    """Finds the brokers that do not keep up with their work, or need more CPU for it than they should."""
     for broker_id, load in sorted(evidence.loads.items()):
         yield from load_findings(broker_id, load)
+    if slow := [each for each, load in sorted(evidence.loads.items()) if load.has_compiled_kernels is False]:
+        summary = (
+            f"The record kernels of {counted(len(slow), 'broker')} are not compiled: "
+            "compacted topics need several times the CPU, and other topics' records are only sampled."
+        )
+        advice = (
+            "Install a C compiler and Python's header files, reinstall kraft-node, and restart each broker."
+        )
+        subjects = tuple(f"broker {each}" for each in slow)
+        yield Finding("uncompiled-kernels", "note", summary, subjects, advice, "kraft brokers list")
 
 
 def load_findings(broker_id: int, load: BrokerLoad) -> Iterator[Finding]:

@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from kafkawire.kernels import IS_COMPILED
 from kafkawire.private.load import BrokerLoad
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime
 from kraft.server.broker.disks.log_cleaner import FULL_BACKLOG_BYTES
@@ -57,6 +58,7 @@ class LoadMonitor(Part):
                 for each in self._coordinators
                 if (seconds := _load_times(each))
             },
+            has_compiled_kernels=IS_COMPILED,
         )
 
 
