@@ -7,6 +7,7 @@
     data_files  writes and reads Parquet files: appends, removals and merges
     fitting     fits rows into a draft's columns, and changes the types of stored columns
     draft       the next version
+    statistics  the bounds and counts of a file's columns
     upkeep      decides what to merge, expire and delete
     writer      the rounds of one table
     gathering   a topic's rows for a query: the table, and the records behind it

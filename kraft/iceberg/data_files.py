@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final
 
@@ -14,6 +15,7 @@ from pyiceberg.typedef import Record
 from kafkawire.private.iceberg import location_of
 from kraft.iceberg.columns import Columns, as_batch, field_id, with_id
 from kraft.iceberg.files import Files, RangeFile, read_whole, store_new
+from kraft.iceberg.statistics import Statistics, count_nans, statistics_of
 from kraft.iceberg.table import PATH_ID, POSITION_ID, Change, Progress, Table, deleted_from
 from kraft.sdk.arrow.raw_columns import row_numbers
 
@@ -21,8 +23,6 @@ ROW_GROUP_BYTES: Final = 16 << 20
 """Bytes of rows in memory at which they are encoded."""
 _CELLS_AT_ONCE: Final = 2_000_000
 """Rows times fields that a merge converts at once. Each null of a later column takes memory too."""
-_BOUNDED: Final = {"_kafka_partition": 4, "_offset": 8, "_timestamp": 8}
-"""The columns whose bounds the manifests have, with the bytes of a bound."""
 _DELETES: Final = pa.schema(
     [
         with_id("file_path", pa.string(), PATH_ID, nullable=False),
@@ -51,12 +51,10 @@ class DataFiles:
         live = {file.file_path: file for file in (*self.data.values(), *self.deletes.values())}
         added = [file for path, file in live.items() if path not in before]
         removed = frozenset(before - live.keys())
-        only_adds = not removed and all(file.content == DataFileContent.DATA for file in added)
-        operation = "replace" if is_merge else "append" if only_adds else "overwrite"
-        return Change(columns, progress, added, removed, operation)
+        return Change(columns, progress, added, removed, is_merge)
 
     def bounds(self, file: DataFile, column: pa.Field) -> tuple[int, int] | None:
-        """The least and the greatest value of one of the bounded columns, or None if all are null."""
+        """The least and the greatest value of a partition, offset or timestamp column, or None if all are null."""
         number = field_id(column)
         if number not in file.lower_bounds:
             return None
@@ -81,10 +79,10 @@ class DataFiles:
         elif len(positions) > len(deleted):
             rows = pa.table([pa.repeat(path, len(positions)), positions], schema=_DELETES)
             pq.write_table(rows, sink := pa.BufferOutputStream(), compression="zstd", store_schema=False)
-            bounds = {PATH_ID: path.encode()}
-            self.deletes[path] = self._store(
-                sink, DataFileContent.POSITION_DELETES, len(rows), bounds, bounds
-            )
+            data = sink.getvalue()
+            statistics = statistics_of(pq.read_metadata(pa.BufferReader(data)), _DELETES, {})
+            statistics["lower_bounds"][PATH_ID] = statistics["upper_bounds"][PATH_ID] = path.encode()
+            self.deletes[path] = self._store(data, DataFileContent.POSITION_DELETES, len(rows), statistics)
 
     def rewrite(self, paths: Sequence[str], columns: Columns) -> None:
         """Replace data files by one file without their deleted rows."""
@@ -136,37 +134,23 @@ class DataFiles:
     def store_rows(self, batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> None:
         """Add a data file, unless there are no rows."""
         sink, count = pa.BufferOutputStream(), 0
-        extremes: dict[str, list[int]] = {name: [] for name in _BOUNDED}
+        nans: Counter[int] = Counter()
         options = {"compression": "zstd", "store_decimal_as_integer": True, "store_schema": False}
         with pq.ParquetWriter(sink, schema, **options) as writer:
             for group in _row_groups(batches):
                 writer.write_table(group)
                 count += len(group)
-                for name, found in extremes.items():
-                    least_and_most = pc.min_max(group[name].cast(pa.int64())).as_py().values()
-                    found += [value for value in least_and_most if value is not None]
-        lower, upper = (
-            {
-                field_id(schema.field(name)): choose(found).to_bytes(_BOUNDED[name], "little", signed=True)
-                for name, found in extremes.items()
-                if found
-            }
-            for choose in (min, max)
-        )
+                nans += count_nans(schema, group.columns)
         if count:
-            file = self._store(sink, DataFileContent.DATA, count, lower, upper)
+            data = sink.getvalue()
+            statistics = statistics_of(pq.read_metadata(pa.BufferReader(data)), schema, nans)
+            file = self._store(data, DataFileContent.DATA, count, statistics)
             self.data[file.file_path] = file
 
     def _store(
-        self,
-        sink: Any,
-        content: DataFileContent,
-        count: int,
-        lower: dict[int, bytes],
-        upper: dict[int, bytes],
+        self, data: pa.Buffer, content: DataFileContent, count: int, statistics: Statistics
     ) -> DataFile:
-        data = sink.getvalue().to_pybytes()
-        name = store_new(self._files, self.base.version + 1, "parquet", data)
+        name = store_new(self._files, self.base.version + 1, "parquet", data.to_pybytes())
         return DataFile.from_args(
             content=content,
             file_path=f"{location_of(self.base.folder)}/{name}",
@@ -174,8 +158,7 @@ class DataFiles:
             partition=Record(),
             record_count=count,
             file_size_in_bytes=len(data),
-            lower_bounds=lower,
-            upper_bounds=upper,
+            **statistics,
         )
 
 

@@ -18,18 +18,21 @@ import pyarrow as pa
 from pyiceberg import manifest as manifests
 from pyiceberg.io import InputFile, OutputFile
 from pyiceberg.manifest import DataFile, DataFileContent, ManifestContent, ManifestEntry, ManifestFile
+from pyiceberg.manifest import ManifestEntryStatus as Status
 from pyiceberg.partitioning import UNPARTITIONED_PARTITION_SPEC
 from pyiceberg.schema import Schema
 
-from kafkawire.private.iceberg import METADATA_SUFFIX, TableGap, location_of
+from kafkawire.private.iceberg import METADATA_SUFFIX, TableFileName, TableGap, location_of
 from kraft.iceberg.columns import Columns, from_iceberg, to_iceberg
 from kraft.iceberg.files import Files, read_whole, store_new
+from kraft.iceberg.statistics import KINDS
 
 PATH_ID: Final = 2147483546
 POSITION_ID: Final = 2147483545
 """The ids of the two columns of a delete file."""
 _PROGRESS: Final = "kraft.progress"
 _MAX_GAPS: Final = 20
+_LOGGED_VERSIONS: Final = 10
 _FULL_MANIFEST: Final = 100
 """A manifest with this many files is kept until one of them goes. Smaller manifests are merged."""
 
@@ -95,6 +98,10 @@ class Table(NamedTuple):
         schema = pa.schema(list(from_iceberg(self.metadata["schemas"][-1])))
         return Columns(schema, self.metadata["last-column-id"])
 
+    def warnings(self) -> list[str]:
+        """The lines that tell the table's readers how its rows may mislead them."""
+        return []
+
     def entries(self) -> Iterator[ManifestEntry]:
         """The live data files and delete files."""
         for entries in self.manifests.values():
@@ -153,7 +160,17 @@ class Change(NamedTuple):
     progress: Progress
     added: Sequence[DataFile]
     removed: frozenset[str]
-    operation: str
+    is_merge: bool = False
+
+    @property
+    def operation(self) -> str:
+        """The snapshot's operation, by which a reader of changes decides to read, to skip or to stop."""
+        contents = {file.content for file in self.added}
+        if self.is_merge:
+            return "replace"
+        if not self.removed and DataFileContent.POSITION_DELETES not in contents:
+            return "append"
+        return "overwrite" if DataFileContent.DATA in contents else "delete"
 
 
 def write_version(
@@ -180,9 +197,26 @@ def write_version(
         "refs": {"main": {"snapshot-id": current, "type": "branch"}},
         "snapshots": snapshots,
         "snapshot-log": [{key: it[key] for key in ("snapshot-id", "timestamp-ms")} for it in snapshots],
+        "metadata-log": _metadata_log(base, snapshots[0]["sequence-number"]),
     }
     name = store_new(files, version, METADATA_SUFFIX, msgspec.json.encode(metadata))
     return Table(base.folder, name, metadata, written)
+
+
+def _metadata_log(base: Table, oldest_version: int) -> list[dict[str, Any]]:
+    """The latest metadata files up to that of `base`. Those before the oldest snapshot may be deleted."""
+    if not base.name:
+        return []
+    previous = {
+        "metadata-file": f"{location_of(base.folder)}/{base.name}",
+        "timestamp-ms": base.metadata["last-updated-ms"],
+    }
+    return [
+        entry
+        for entry in [*base.metadata.get("metadata-log", ()), previous][-_LOGGED_VERSIONS:]
+        if (name := TableFileName.parse(base.name_in_folder(entry["metadata-file"])))
+        and name.version >= oldest_version
+    ]
 
 
 def _write_snapshot(
@@ -192,14 +226,14 @@ def _write_snapshot(
     written: dict[ManifestFile, Sequence[ManifestEntry]] = {}
     loose: list[ManifestEntry] = []
     for manifest, entries in base.manifests.items():
-        live = [entry for entry in entries if entry.data_file.file_path not in change.removed]
-        if len(live) == len(entries) >= _FULL_MANIFEST:
+        is_unchanged = change.removed.isdisjoint(entry.data_file.file_path for entry in entries)
+        if is_unchanged and len(entries) >= _FULL_MANIFEST:
             written[manifest] = entries
         else:
-            loose += live
+            loose += (_entry_for_next(entry, change, snapshot_id) for entry in entries)
     loose += [
         ManifestEntry.from_args(
-            status=manifests.ManifestEntryStatus.ADDED,
+            status=Status.ADDED,
             snapshot_id=snapshot_id,
             sequence_number=version,
             file_sequence_number=version,
@@ -208,31 +242,24 @@ def _write_snapshot(
         for added in change.added
     ]
     parsed = Schema.model_validate(schema)
-    for content, kind in enumerate((manifests.ManifestWriterV2, _DeleteManifestWriter)):
+    for content, kind in enumerate((_DataManifestWriter, _DeleteManifestWriter)):
         if entries := [entry for entry in loose if entry.data_file.content == content]:
             output = _Output(files, base)
             with kind(UNPARTITIONED_PARTITION_SPEC, parsed, output, snapshot_id, "deflate") as writer:
                 for entry in entries:
-                    (writer.add_entry if entry.snapshot_id == snapshot_id else writer.existing)(entry)
+                    writer.add_entry(entry)
             manifest = writer.to_manifest_file()
             manifest.sequence_number = version
-            written[manifest] = entries
+            written[manifest] = [entry for entry in entries if entry.status != Status.DELETED]
     parent, output = base.metadata.get("current-snapshot-id"), _Output(files, base)
     with manifests.write_manifest_list(2, output, snapshot_id, parent, version, "deflate") as listing:
         if written:
             listing.add_manifests(list(written))
     every = [entry.data_file for entries in written.values() for entry in entries]
-    data = [file for file in every if file.content == DataFileContent.DATA]
-    records = sum(file.record_count for file in data)
-    totals = {
-        "total-records": records,
-        "total-data-files": len(data),
-        "total-delete-files": len(every) - len(data),
-        "total-position-deletes": sum(file.record_count for file in every) - records,
-        "total-equality-deletes": 0,
-        "total-files-size": sum(file.file_size_in_bytes for file in every),
-    }
-    summary = {name: str(total) for name, total in totals.items()}
+    removed = [entry.data_file for entry in loose if entry.status == Status.DELETED]
+    changes = _counts(change.added, "added", "added") | _counts(removed, "deleted", "removed")
+    counts = _counts(every, "total", "total") | {name: count for name, count in changes.items() if count}
+    summary = {name: str(count) for name, count in counts.items()}
     summary |= {"operation": change.operation, _PROGRESS: msgspec.json.encode(change.progress).decode()}
     snapshot = {
         "snapshot-id": snapshot_id,
@@ -244,7 +271,53 @@ def _write_snapshot(
     return snapshot | ({} if parent is None else {"parent-snapshot-id": parent}), written
 
 
-class _DeleteManifestWriter(manifests.ManifestWriterV2):
+def _entry_for_next(entry: ManifestEntry, change: Change, snapshot_id: int) -> ManifestEntry:
+    """A live entry, as the manifest of the next snapshot has it."""
+    file = entry.data_file
+    is_removed = file.file_path in change.removed
+    if is_removed and file.content == DataFileContent.DATA:
+        # Bounds are values of erased rows, and this snapshot may stay the current one for ever.
+        file = file_with(file, lower_bounds={}, upper_bounds={})
+    elif file.column_sizes is None:  # written before 0.14.0
+        file = file_with(file)
+    return ManifestEntry.from_args(
+        status=Status.DELETED if is_removed else Status.EXISTING,
+        snapshot_id=snapshot_id if is_removed else entry.snapshot_id,
+        sequence_number=entry.sequence_number,
+        file_sequence_number=entry.file_sequence_number,
+        data_file=file,
+    )
+
+
+def file_with(file: DataFile, **changes: object) -> DataFile:
+    """A copy of a file's description. Absent statistics become empty, as PyIceberg's `inspect` needs them."""
+    names = ("content", "file_path", "file_format", "partition", "record_count", "file_size_in_bytes")
+    fields = {name: getattr(file, name) for name in names}
+    statistics = {kind: getattr(file, kind) or {} for kind in KINDS}
+    return DataFile.from_args(**(fields | statistics | changes))
+
+
+def _counts(files: Sequence[DataFile], data_prefix: str, prefix: str) -> dict[str, int]:
+    """Fields of a snapshot's summary. Iceberg says "deleted" of data files, and "removed" of the rest."""
+    data = [file for file in files if file.content == DataFileContent.DATA]
+    deletes = [file for file in files if file.content != DataFileContent.DATA]
+    return {
+        f"{data_prefix}-records": sum(file.record_count for file in data),
+        f"{data_prefix}-data-files": len(data),
+        f"{prefix}-delete-files": len(deletes),
+        f"{prefix}-position-deletes": sum(file.record_count for file in deletes),
+        f"{prefix}-equality-deletes": 0,
+        f"{prefix}-files-size": sum(file.file_size_in_bytes for file in files),
+    }
+
+
+class _DataManifestWriter(manifests.ManifestWriterV2):
+    @property
+    def _meta(self) -> dict[str, str]:
+        return super()._meta | {"schema-id": str(self._schema.schema_id)}
+
+
+class _DeleteManifestWriter(_DataManifestWriter):
     def content(self) -> ManifestContent:
         return ManifestContent.DELETES
 
