@@ -695,6 +695,8 @@ class IcebergTableRecord(msgspec.Struct, frozen=True):
     gap_ms: int = 0
     """The time at which the last gap was found."""
     is_dropped: bool = False
+    warnings: tuple[str, ...] = ()
+    """Lines for the table's readers. Needs level 15."""
 
 
 class RemoveIcebergTableRecord(msgspec.Struct, frozen=True):

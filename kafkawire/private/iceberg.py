@@ -85,6 +85,8 @@ class TableStatus(msgspec.Struct, frozen=True):
     gap_ms: int | None = None
     """The time at which the last gap was found."""
     problem: str | None = None
+    warnings: tuple[str, ...] = ()
+    """The ways in which the table's rows may mislead a reader."""
 
 
 class OpenedTable(msgspec.Struct, frozen=True):

@@ -54,7 +54,7 @@ class DataFiles:
         return Change(columns, progress, added, removed, is_merge)
 
     def bounds(self, file: DataFile, column: pa.Field) -> tuple[int, int] | None:
-        """The least and the greatest value of a partition, offset or timestamp column, or None if all are null."""
+        """The least and the greatest value of `_offset` or `_timestamp`, or None if all are null."""
         number = field_id(column)
         if number not in file.lower_bounds:
             return None

@@ -19,10 +19,10 @@ from kraft.admin.operations.iceberg.tables import (
     IcebergTables,
     drop_table,
     flush_table,
-    gap_line,
     list_tables,
     require_table,
     turn_on,
+    warning_lines,
 )
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import parse_duration_ms
@@ -44,7 +44,7 @@ async def status(session: Invocation) -> int:
     """
     found, now_ms = await list_tables(session.target), SystemClock().wall_ms()
     session.show(found, lambda: _status_view(found, now_ms), (table.topic for table in found.tables))
-    session.warn(*found.gaps, *(gap_line(table.topic, table.gaps) for table in found.tables if table.gaps))
+    session.warn(*found.gaps, *(line for table in found.tables for line in warning_lines(table)))
     is_degraded = any(table.problem or table.is_overdue(now_ms) for table in found.tables)
     return DEGRADED if is_degraded or found.gaps else 0
 
@@ -102,8 +102,7 @@ async def flush(session: Invocation, topic: _Topic, wait: _Wait = "1m") -> None:
     session.show(table, lambda: [f"The table {topic} has {counted(table.rows, 'row')}."], [topic])
     if table.bad_records:
         session.warn(f"{counted(table.bad_records, 'record')} could not be decoded. See the column _error")
-    if table.gaps:
-        session.warn(gap_line(topic, table.gaps))
+    session.warn(*warning_lines(table))
 
 
 @noun.command(

@@ -36,6 +36,9 @@ T = TypeVar("T")
 FIRST_PAUSE: Final = 0.2
 LONGEST_PAUSE: Final = 20.0
 """Seconds after a failed round. A flush does not shorten the pause."""
+MAX_WARNINGS: Final = 10
+MAX_WARNING_CHARACTERS: Final = 600
+"""Each commit repeats the warnings in the metadata log."""
 
 
 class Host(Protocol):
@@ -234,4 +237,12 @@ def _pointer_to(table: Table, before: IcebergTableRecord, now_ms: int) -> Iceber
         bad_records=progress.bad_records,
         gaps=gaps,
         gap_ms=before.gap_ms if gaps == before.gaps else now_ms,
+        warnings=_within_limits(table.warnings()),
     )
+
+
+def _within_limits(warnings: Sequence[str]) -> tuple[str, ...]:
+    lines = [line[:MAX_WARNING_CHARACTERS] for line in warnings]
+    if len(lines) > MAX_WARNINGS:
+        lines[MAX_WARNINGS:] = [f"{len(lines) - MAX_WARNINGS} further warnings are not shown"]
+    return tuple(lines)

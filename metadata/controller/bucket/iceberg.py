@@ -20,7 +20,7 @@ from metadata.controller.commands.bucket_commands import (
     IcebergCommand,
 )
 from metadata.image import MetadataImage
-from metadata.levels import Level, require
+from metadata.levels import Level, allows, require
 from metadata.records import IcebergTableRecord, MetadataRecord, RemoveIcebergTableRecord
 
 
@@ -61,9 +61,10 @@ def _commit(image: MetadataImage, command: CommitIcebergTable) -> list[MetadataR
     current = _live_table(image, command.table.folder)
     if current is None:
         raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "the table was dropped meanwhile")
-    if current == command.table:
+    table = command.table if allows(image, Level.RESTORABLE_TABLES) else replace(command.table, warnings=())
+    if current == table:
         return []
     if current.metadata != command.expected:
         raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "another writer has committed meanwhile")
-    check_is_current_url(image.bucket, command.table.url)
-    return [command.table]
+    check_is_current_url(image.bucket, table.url)
+    return [table]

@@ -37,3 +37,8 @@ def tables(evidence: Evidence) -> Iterator[Finding]:
         advice = "A backup may have the records. To let retention wait longer, raise iceberg.max.lag.ms."
         subjects = tuple(gap_line(table.topic, table.gaps) for table in incomplete)
         yield Finding("iceberg-gap", "warning" if is_new else "note", summary, subjects, advice, _STATUS)
+    if warned := [table for table in found if table.warnings]:
+        summary = f"The rows of {counted(len(warned), 'Iceberg table')} may mislead their readers."
+        subjects = tuple(f"{table.topic}: {line}" for table in warned for line in table.warnings)
+        advice = "Check the queries that other engines run on these tables."
+        yield Finding("iceberg-warning", "note", summary, subjects, advice, _STATUS)

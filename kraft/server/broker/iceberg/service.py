@@ -81,6 +81,7 @@ class IcebergService:
             gaps=tuple(TableGap(gap.partition, gap.start, gap.end) for gap in record.gaps),
             gap_ms=record.gap_ms if record.gaps else None,
             problem=problem,
+            warnings=record.warnings,
         )
 
     def own_problem(self, table: TopicTable) -> str | None:
