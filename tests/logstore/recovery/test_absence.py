@@ -415,4 +415,4 @@ def test_a_roll_lists_only_the_segment_that_it_closes(monkeypatch) -> None:
         while len(bases(replica.log)) < before + 5:
             append(replica.log, 0, 9)
     assert len(listed) == 5
-    assert read_manifest(replica.storage, DIRECTORY) == Listing.of(0, replica.log.view.segments, 0, 0)
+    assert read_manifest(replica.storage, DIRECTORY) == Listing.of(0, replica.log.view.segments, None, 0)
