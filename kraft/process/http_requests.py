@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable, Mapping
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
+from urllib.parse import quote
 
 from aiohttp import web
 
@@ -42,6 +43,24 @@ def is_known_host(host: str, names: Iterable[str]) -> bool:
         return False
     name = (found[1] or found[2]).removesuffix(".")
     return name in ("localhost", *map(str.lower, names)) or parsed_address(name) is not None
+
+
+def public_origin(request: web.BaseRequest) -> str:
+    """The scheme, host and port that the caller has used, such as `https://kafka.example.com`.
+
+    A proxy reports them in `Forwarded`, or in `X-Forwarded-Proto` and `X-Forwarded-Host`. Any caller can send
+    these headers, so use the result only for URLs in that caller's response, and never to grant access.
+    """
+
+    def forwarded(name: str) -> str:
+        standard = request.forwarded[0].get(name) if request.forwarded else None
+        return (standard or request.headers.get(f"X-Forwarded-{name}", "")).partition(",")[0].strip().lower()
+
+    scheme, host = forwarded("proto"), forwarded("host")
+    lacks_only_port = request.host.lower().startswith(f"{host}:")
+    if lacks_only_port or not _HOST.fullmatch(host):
+        host = quote(request.host, safe=":[]", errors="replace")
+    return f"{scheme if scheme in ('http', 'https') else request.scheme}://{host}"
 
 
 def is_from_other_origin(request: web.BaseRequest, *, may_be_link: bool = False) -> bool:

@@ -63,6 +63,37 @@ async def create(api, settings=None, *, assigned=None):
     return reader
 
 
+async def test_urls_are_those_of_the_proxy(start: Start) -> None:
+    _, api = await start(OPEN | QUICK)
+    secure = api.url.replace("http:", "https:")
+    for headers, origin in (
+        ({"X-Forwarded-Proto": "https"}, secure),
+        ({"X-Forwarded-Proto": "https", "X-Forwarded-Host": "127.0.0.1"}, secure),
+        ({"X-Forwarded-Proto": "HTTPS, http", "X-Forwarded-Host": "a.test:8443, b"}, "https://a.test:8443"),
+        ({"Forwarded": "proto=https;host=a.test, proto=http"}, "https://a.test"),
+        ({"X-Forwarded-Proto": "ftp", "X-Forwarded-Host": "a/b"}, api.url),
+    ):
+        assert (await api.ask("/consumers/g", {}, headers))["base_uri"].startswith(f"{origin}/consumers/")
+        assert (await api.ask("/v3/clusters", None, headers))["metadata"]["self"] == f"{origin}/v3/clusters"
+
+
+@pytest.mark.parametrize("kind", ["json", pytest.param("avro", marks=pytest.mark.cluster)])
+async def test_a_key_in_another_format_is_shown_plainly(start: Start, kind: str) -> None:
+    _, api = await start(OPEN | QUICK)
+    schema = {"value_schema": '"int"'} if kind == "avro" else {}
+    await api.ask("/topics/t", {"records": [{"value": 7}], **schema}, v2(kind))
+    (first,) = (await api.read("t", "offset=0&format=binary"))["records"]
+    keys = [b64encode(key).decode() for key in (b"ann", (200).to_bytes(8), (2**40 + 200).to_bytes(8), b"")]
+    await api.ask(
+        "/topics/t", {"records": [{"key": key, "value": first["value"]} for key in keys]}, v2("binary")
+    )
+    reader, records = await create(api, {"format": kind}, assigned="t"), []
+    await until(lambda: reader.do("/records"), lambda more: records.extend(more) or len(records) == 5)
+    assert [each["value"] for each in records] == [7] * 5
+    assert [each["key"] for each in records] == [None, "ann", *keys[1:]]
+    assert [each.get("key_format") for each in records] == [None, "string", "binary", "binary", "string"]
+
+
 async def test_a_successor_goes_on_after_the_delivered_records(start: Start) -> None:
     """The first instance has fetched all records, and has delivered one."""
     _, api = await start(OPEN | QUICK)

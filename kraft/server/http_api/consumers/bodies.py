@@ -125,7 +125,7 @@ class RecordsQuery(Struct, frozen=True):
     max_bytes: Annotated[int, Meta(description="Of keys and values. The first record may be larger.")] = -1
 
 
-class ConsumedRecord(Struct, frozen=True):
+class ConsumedRecord(Struct, frozen=True, omit_defaults=True):
     """A record. Key and value are base64 in the binary format, and JSON in all other formats."""
 
     topic: str
@@ -133,3 +133,7 @@ class ConsumedRecord(Struct, frozen=True):
     value: msgspec.Raw
     partition: int
     offset: int
+    key_format: Annotated[
+        Literal["string", "binary"] | None,
+        Meta(description="Only for a key that is not in the instance's format. binary is base64."),
+    ] = None

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from itertools import takewhile
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 from urllib.parse import quote
 
 import msgspec
@@ -35,6 +35,8 @@ MEDIA_TYPES: Final = {kind: media_type for media_type, kind in KINDS.items()}
 _KEPT_SCHEMAS: Final = 16
 _ID_HEADERS: Final = {"key": prefix.KEY_ID_HEADER, "value": prefix.VALUE_ID_HEADER}
 _NULL: Final = b"null"
+_OTHER: Final = b"?"
+"""Stands for the JSON of a key that is not in the instance's format."""
 
 
 class _Column(NamedTuple):
@@ -42,6 +44,14 @@ class _Column(NamedTuple):
 
     documents: list[bytes]
     misfit: str = ""
+
+
+def _plain_key(key: bytes) -> tuple[bytes, Literal["string", "binary"]]:
+    """The JSON of a key as text, or else in base64."""
+    try:
+        return msgspec.json.encode(key.decode()), "string"
+    except UnicodeError:
+        return msgspec.json.encode(key), "binary"
 
 
 class RecordFormat:
@@ -66,33 +76,41 @@ class RecordFormat:
     ) -> list[ConsumedRecord]:
         """The first records, up to a misfit or about `max_bytes` of JSON from a schema.
 
-        Raises RestError if the very first record cannot be decoded.
+        Raises RestError if the very first value cannot be decoded. A key in another format is shown plainly,
+        because most producers write keys as text or numbers, whatever the format of their values is.
         """
-        columns = []
-        for side in ("key", "value"):
-            if self._kind in SCHEMA_TYPES:
-                column = await self._with_schemas(call, side, partition.topic, records, max_bytes)
-            else:
-                column = await self._plain(call, [getattr(record, side) for record in records])
-            if not column.documents:
-                place = f"offset {records[0].offset} of {partition.topic}-{partition.partition}"
-                reason = f"The {side} at {place} is not {self._kind.lower()}: {column.misfit}."
-                raise RestError(RestCode.UNDECODABLE, f"{reason} To skip the record, set the position.")
-            records = records[: len(column.documents)]
-            columns.append(map(msgspec.Raw, column.documents))
-        return [
-            ConsumedRecord(partition.topic, key, value, partition.partition, record.offset)
-            for record, key, value in zip(records, *columns, strict=False)
-        ]
+        values = await self._column(call, "value", partition.topic, records, max_bytes)
+        if not values.documents:
+            place = f"offset {records[0].offset} of {partition.topic}-{partition.partition}"
+            reason = f"The value at {place} is not {self._kind.lower()}: {values.misfit}."
+            raise RestError(RestCode.UNDECODABLE, f"{reason} To skip the record, set the position.")
+        records = records[: len(values.documents)]
+        keys = (await self._column(call, "key", partition.topic, records, max_bytes)).documents or [_OTHER]
+        shown = []
+        for record, document, value in zip(records, keys, map(msgspec.Raw, values.documents), strict=False):
+            key, key_format = _plain_key(record.key or b"") if document == _OTHER else (document, None)
+            shown.append(
+                ConsumedRecord(
+                    partition.topic, msgspec.Raw(key), value, partition.partition, record.offset, key_format
+                )
+            )
+        return shown
 
-    async def _plain(self, call: RestCall, stored: list[bytes | None]) -> _Column:
+    async def _column(
+        self, call: RestCall, side: str, topic: str, records: Sequence[DecodedRecord], max_bytes: int
+    ) -> _Column:
+        if self._kind in SCHEMA_TYPES:
+            return await self._with_schemas(call, side, topic, records, max_bytes)
         as_json = checked_json if self._kind == "JSON" else msgspec.json.encode
         documents: list[bytes] = []
-        async for data in in_turns(stored, call.context.clock, WorkClass.RESPONSES):
+        async for record in in_turns(records, call.context.clock, WorkClass.RESPONSES):
+            data = getattr(record, side)
             try:
                 documents.append(_NULL if data is None else as_json(data))
             except MISFITS as error:
-                return _Column(documents, str(error))
+                if side == "value":
+                    return _Column(documents, str(error))
+                documents.append(_OTHER)
         return _Column(documents)
 
     async def _with_schemas(
@@ -109,7 +127,11 @@ class RecordFormat:
         for place, data in enumerate(framed):
             if data is None:
                 continue
-            if (key := prefix.schema_key_of(data)) is None:
+            key = prefix.schema_key_of(data)
+            if side == "key" and not key:  # a small integer begins like the schema id 0
+                documents[place] = _OTHER
+                continue
+            if key is None:
                 break
             if key not in places_by_schema and len(places_by_schema) == _KEPT_SCHEMAS:
                 break

@@ -21,6 +21,7 @@ from kafkawire.access.acls import AclOperation, ResourceType
 from kraft.client.consuming.groups.sticky_assignor import COOPERATIVE_STICKY
 from kraft.client.consuming.membership import GroupOptions
 from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, TopicPartition
+from kraft.process.http_requests import public_origin
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.registry.parser import Parser
 from kraft.server.http_api.budget import SharedLimit
@@ -101,7 +102,7 @@ class HttpConsumers:
         self._living[name] = _Living(instance, RecordFormat(kind, self._parser), clock.monotonic())
         self._lives.start(self._live(name, self._living[name], place))
         path = f"/consumers/{quote(name.group, safe='')}/instances/{quote(name.instance, safe='')}"
-        base_uri = f"{call.request.scheme}://{quote(call.request.host, safe=':[]', errors='replace')}{path}"
+        base_uri = public_origin(call.request) + path
         return await call.reply(bodies.CreatedInstance(name.instance, base_uri), media_type=RESPONSE_TYPE)
 
     def _settings(self, group: str, body: bodies.NewInstance) -> InstanceSettings:

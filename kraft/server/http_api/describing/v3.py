@@ -11,6 +11,7 @@ import msgspec
 from aiohttp import web
 from msgspec import Meta
 
+from kraft.process.http_requests import public_origin
 from kraft.server.http_api.call import RestCall
 from kraft.server.http_api.describing import lookups
 from kraft.server.http_api.errors import RestError
@@ -167,8 +168,8 @@ class _Place(NamedTuple):
 
 
 def _cluster(call: RestCall) -> _Place:
-    host, cluster_id = call.request.host.encode(errors="replace").decode(), call.context.cluster_id
-    url = f"{call.request.scheme}://{host}/v3/clusters/{cluster_id}"
+    cluster_id = call.context.cluster_id
+    url = f"{public_origin(call.request)}/v3/clusters/{cluster_id}"
     return _Place(cluster_id, url, f"crn:///kafka={cluster_id}")
 
 
