@@ -31,7 +31,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: tools demo lint lint-console bench docs pictures interop bytecode kernels lock clean release test-newest \
 	test test-without-lint test-rest test-full test-long test-simulations test-planted test-properties test-tools \
-	test-lowest test-pythons test-bytecode test-django test-celery compiled test-compiled \
+	test-lowest test-pythons test-bytecode test-celery compiled test-compiled \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest \
 	prepare-windows test-windows lint-platforms release-check search select-tests
 
@@ -205,9 +205,6 @@ NEWEST = PYTHON=$$(.ci/find-python $(NEWEST_PYTHON)) VENV=.venv-newest
 
 test-newest:
 	$(MAKE) test-full $(NEWEST)
-
-test-django: $(WITH)test-django
-	$(PYTEST) -n $(BUSY_WORKERS) tests/sdk/django
 
 test-bytecode: $(WITH)pytest
 	$(PYTEST) tests/sdk/reading/test_unwinding.py tests/kraft/test_long_lived.py
