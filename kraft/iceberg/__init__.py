@@ -2,7 +2,10 @@
 
     reading     fetches committed records, and notices gaps and truncations
     rows        decodes the records to rows, with the decoders of `kraft.sdk.arrow.decoders`
-    columns     lets a table's schema grow, and fits rows into that schema
+    columns     lets a table's schema grow, and finds the column for each value
+    origins     the field of the records that each column stores
+    leftovers   the values that fit no column, as JSON
+    arrow_types Iceberg's types in Arrow
     table       one version of a table, and the files that make up a version
     data_files  writes and reads Parquet files: appends, removals and merges
     fitting     fits rows into a draft's columns, and changes the types of stored columns
@@ -11,6 +14,7 @@
     upkeep      decides what to merge, expire and delete
     writer      the rounds of one table
     gathering   a topic's rows for a query: the table, and the records behind it
+    views       the SQL that shows each field as one column
     sql         `kraft sql`
 
 `kraft.server.iceberg` runs the writers in a child of the broker.

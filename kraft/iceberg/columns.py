@@ -1,15 +1,15 @@
-"""Lets a table's schema grow, and fits rows into that schema.
+"""Lets a table's schema grow, and finds the column for each decoded value.
 
-A schema is an Arrow schema whose fields carry Iceberg's ids. All columns are optional, and no column is ever
-dropped or renamed. A field takes the first of these names that is free, or that has a fitting column:
+All columns are optional, and no column is ever dropped, renamed or given a new id. So old snapshots stay
+readable, and readers that follow a table's changes see new records as plain appends. If a field's values
+change to a type that Iceberg cannot widen its column to, the field gets a further column. Each column's
+`Origin` names its field, and `views` joins the columns of a field again.
 
-1. its own name, such as `price`
-2. its name with its type, such as `price_string`
+A new column takes the first of these names that is free:
+
+1. the field's name, such as `price`
+2. that name with the type, such as `price_string`
 3. that name with a number, such as `price_string_2`
-
-There is one exception. JSON writes the price 10.0 as `10`, so a field may show its first fraction only after
-some commits. Iceberg cannot widen `long` to `double`. A small table therefore replaces the field by a new
-field of the same name, and rewrites its files.
 
 A name is not free if another column differs only in case, since DuckDB and Spark would refuse the table.
 Nor are both `a.b` and a nested column `a` allowed, since Iceberg joins nested names with dots, and Spark
@@ -19,17 +19,26 @@ refuses two fields of one full name. The names with a type have `_` for each dot
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final, NamedTuple
 
+import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from kraft.iceberg.arrow_types import as_struct, field_id, type_name, with_id
+from kraft.iceberg.leftovers import Leftovers, add_field, collected, items_of, leftovers_of
+from kraft.iceberg.origins import Origin, common_time_type, guessed_origin
+from kraft.sdk.arrow.decoders.misfits import is_partly_converted, split_misfits
 from kraft.sdk.arrow.decoders.shapes import (
     LOCAL_TIME,
     MAX_FIELDS,
     MOMENT,
-    fields_of,
+    Hints,
+    entries_of,
+    hints_of,
+    same,
     with_entries,
     with_items,
 )
@@ -52,27 +61,22 @@ _OF_SPARK: Final = (
     "_spec_id",
     "_row_id",
     "_last_updated_sequence_number",
+    "_change_type",
+    "_change_ordinal",
+    "_commit_snapshot_id",
 )
 """Iceberg's metadata columns. Spark refuses to read a table's column of such a name."""
-_RESERVED: Final = dict.fromkeys(_OF_SPARK, pa.null()) | OWN_COLUMNS
+REST: Final = "_rest"
+_RESERVED: Final = dict.fromkeys((*_OF_SPARK, REST), pa.null()) | OWN_COLUMNS
 
 MAX_NAME_CHARACTERS: Final = 1000
 """Each version's metadata repeat all names, for ever."""
 
-_ID: Final = b"PARQUET:field_id"
-_NAMES: Final = {
-    pa.bool_(): "boolean",
-    pa.int32(): "int",
-    pa.int64(): "long",
-    pa.float32(): "float",
-    pa.float64(): "double",
-    pa.string(): "string",
-    pa.binary(): "binary",
-    pa.date32(): "date",
-    MOMENT: "timestamptz",
-    LOCAL_TIME: "timestamp",
-}
-_TYPES: Final = {name: kind for kind, name in _NAMES.items()}
+_MOST_IDS: Final = (MAX_FIELDS, MAX_FIELDS - 100, MAX_FIELDS - 200)
+"""The limit for new columns at the top, one level down, and deeper. A huge object leaves room for others."""
+_MOST_ADVICE: Final = 10
+_MOST_ALIASES: Final = 20
+_ORIGINS: Final = "kraft.columns"
 _WIDER: Final = {(pa.int32(), pa.int64()), (pa.float32(), pa.float64())}
 """The promotions that Iceberg allows, beside those of decimals."""
 
@@ -82,137 +86,269 @@ class _MisfitError(Exception):
 
 
 class _FullError(Exception):
-    """The table has MAX_FIELDS fields."""
+    """The table has no room for a column."""
 
 
-def field_id(field: pa.Field) -> int:
-    """Iceberg's id of a field."""
-    return int(field.metadata[_ID])
+class _Fitted(NamedTuple):
+    """A column that has grown for some values, the values in its form, and the parts that it lacks."""
 
-
-def with_id(name: str, kind: pa.DataType, number: int, *, nullable: bool = True) -> pa.Field:
-    """A field with Iceberg's id."""
-    return pa.field(name, kind, nullable, {_ID: str(number)})
+    column: pa.Field
+    values: pa.Array
+    leftovers: Leftovers
 
 
 class Columns:
-    """A schema that grows. `last_id` is the highest id so far."""
+    """A schema that grows. `last_id` is the highest id so far, and `properties` are those of the table."""
 
-    def __init__(self, schema: pa.Schema | None = None, last_id: int = 0) -> None:
+    def __init__(
+        self, schema: pa.Schema | None = None, last_id: int = 0, properties: Mapping[str, str] | None = None
+    ) -> None:
         self.last_id = last_id
-        self.may_become_double: Callable[[str], bool] = lambda _: False
-        """Whether the whole numbers of a field, by its name, may be stored again as doubles."""
-        self.has_replaced_field = False
-        """Whether a field has a new id. Its values in the existing files are then lost, unless rewritten."""
-        own = schema or [self._new(name, pa.nulls(0, kind)) for name, kind in OWN_COLUMNS.items()]
-        self.schema = pa.schema(own)
+        self.schema = pa.schema(
+            schema or [self._own_column(name, kind) for name, kind in OWN_COLUMNS.items()]
+        )
+        self.origins = msgspec.json.decode((properties or {}).get(_ORIGINS, "{}"), type=dict[int, Origin])
+        for path, columns in _structs((), pa.struct(self.of_values())):
+            for position, column in enumerate(columns):
+                if field_id(column) not in self.origins:
+                    reserved = () if path else _RESERVED
+                    self.origins[field_id(column)] = guessed_origin(column, columns[:position], reserved)
 
-    def place(self, values: pa.Array) -> tuple[dict[str, pa.Array], list[pa.Array]]:
+    def properties(self) -> dict[str, str]:
+        """The table properties that belong to this schema."""
+        return {_ORIGINS: msgspec.json.encode(self.origins).decode()}
+
+    def of_values(self) -> list[pa.Field]:
+        """The columns at the top, without OWN_COLUMNS."""
+        return [column for column in self.schema if column.name not in OWN_COLUMNS]
+
+    def origin(self, column: pa.Field) -> Origin:
+        """The origin of a column of the values, or of a part of a struct."""
+        return self.origins[field_id(column)]
+
+    def by_field(self, columns: Iterable[pa.Field]) -> dict[str, list[pa.Field]]:
+        """The columns of one struct by the names of their fields. `_rest` belongs to no field."""
+        found = defaultdict(list)
+        for column in columns:
+            if not (origin := self.origin(column)).is_rest:
+                found[origin.field].append(column)
+        return dict(found)
+
+    def advice(self) -> list[str]:
+        """Tells other query engines about each field that is not simply in the column of its name."""
+        lines = []
+        for path, columns in _structs((), pa.struct(self.of_values())):
+            for field, family in self.by_field(columns).items():
+                origins = {".".join((*path, column.name)): self.origin(column) for column in family}
+                names = [name for name, origin in origins.items() if not origin.is_placeholder]
+                full_name, listed = ".".join((*path, field)), ", ".join(names)
+                verb = "may be" if any(origin.is_guessed for origin in origins.values()) else "is"
+                if len(names) > 1:
+                    lines.append(
+                        f"the field {full_name} {verb} stored in {len(names)} columns: outside `kraft sql`, "
+                        f"cast them to one type and read coalesce({listed})"
+                    )
+                elif names and listed != full_name:
+                    lines.append(f"the field {full_name} {verb} stored in the column {listed}")
+        if len(lines) > _MOST_ADVICE:
+            lines[_MOST_ADVICE:] = [f"the table property {_ORIGINS} names the columns of further such fields"]
+        return lines
+
+    def place(
+        self, values: pa.Array, *, is_plain_json: bool = False
+    ) -> tuple[dict[str, pa.Array], Leftovers]:
         """Add the columns that these structs need.
 
-        Returns the values by the names of their columns, and the fields for which the table has no room.
+        Returns the values by the names of their columns, and the values that fit no column.
         """
-        fields = [field for field in self.schema if field.name not in OWN_COLUMNS]
-        placed, left_out = self._place(fields, values, reserved=_RESERVED)
-        self.schema = pa.schema([*fields, *map(self.schema.field, OWN_COLUMNS)])
-        return placed, left_out
+        top = _Struct(self, self.of_values(), 0, is_plain_json)
+        top.place(values)
+        self._set_columns(top.columns.values())
+        return top.placed, top.leftovers
 
-    def _place(
-        self, fields: list[pa.Field], structs: pa.Array, reserved: Mapping[str, pa.DataType]
-    ) -> tuple[dict[str, pa.Array], list[pa.Array]]:
-        placed: dict[str, pa.Array] = {}
-        left_out = []
-        positions = {field.name.casefold(): number for number, field in enumerate(fields)}
-        for name, values in fields_of(structs).items():
-            is_untyped = _is_untyped(values.type)  # nulls and empty lists make no column, but may use one
-            if not is_untyped and (len(name) > MAX_NAME_CHARACTERS or "\0" in name):
-                left_out.append(values)  # a zero byte would end the name on its way to DuckDB
-                continue
-            for candidate in [name] if is_untyped else _candidates(name, values.type):
-                at = positions.get(candidate.casefold())
-                is_other_case = at is not None and fields[at].name != candidate
-                if candidate.casefold() in reserved or candidate in placed or is_other_case:
-                    continue
-                if at is None and (is_untyped or _shares_a_path(candidate, values.type, fields, reserved)):
-                    continue
-                before = self.last_id
-                try:
-                    field = self._new(candidate, values) if at is None else fields[at]
-                    field, placed[candidate] = self._fit(field, values)
-                except _MisfitError:
-                    self.last_id = before
-                    continue
-                except _FullError:
-                    self.last_id = before
-                    left_out.append(values)
-                    break
-                at = positions.setdefault(candidate.casefold(), len(fields))
-                fields[at : at + 1] = [field]
-                break
-        return placed, left_out
+    def rest_column(self) -> str:
+        """The name of the column for leftovers, which is added at its first use, even to a full table."""
+        columns = self.of_values()
+        rest = next((column for column in columns if self.origin(column).is_rest), None)
+        if rest is None:
+            others = {column.name: column.type for column in columns}
+            rest = self.new_column(_free_name([REST], f"{REST}_string", pa.string(), others), pa.string())
+            self.origins[field_id(rest)] = Origin(REST, is_rest=True)
+            self._set_columns([*columns, rest])
+        return str(rest.name)
 
-    def _new(self, name: str, values: pa.Array, *, nullable: bool = True) -> pa.Field:
-        if self.last_id >= MAX_FIELDS:
-            raise _FullError
+    def new_column(self, name: str, kind: pa.DataType, *, nullable: bool = True) -> pa.Field:
+        """A column with new ids. A struct in it has no fields yet."""
+        if is_partly_converted(kind):
+            kind = kind.field(0).type
         number = self.last_id = self.last_id + 1
-        kind = values.type
         if pa.types.is_struct(kind):
-            fields: list[pa.Field] = []
-            if self._place(fields, values, {})[1]:
-                raise _FullError
-            kind = pa.struct(fields) if fields else pa.string()
+            kind = pa.struct([])
         elif pa.types.is_map(kind):
-            keys = self._new("key", values.keys, nullable=False)
-            kind = pa.map_(keys, self._new("value", values.items))
+            keys = self.new_column("key", kind.key_type, nullable=False)
+            kind = pa.map_(keys, self.new_column("value", kind.item_type))
         elif pa.types.is_list(kind):
-            kind = pa.list_(self._new("element", values.values))
+            kind = pa.list_(self.new_column("element", kind.value_type))
         return with_id(name, kind, number, nullable=nullable)
 
-    def _fit(self, field: pa.Field, values: pa.Array) -> tuple[pa.Field, pa.Array]:
-        """The grown field, and the values under the field's names. Raises _MisfitError or _FullError."""
-        have, new = field.type, values.type
-        if have == new and not have.num_fields:
-            return field, values
-        if pa.types.is_null(new):
-            return field, pa.nulls(len(values), have)
-        if new == pa.struct([]) and have == pa.string():
-            return field, pc.if_else(values.is_valid(), "{}", pa.scalar(None, pa.string()))
-        if pa.types.is_struct(have) and pa.types.is_struct(new):
-            fields = list(have)
-            placed, left_out = self._place(fields, values, {})
-            if left_out:
-                raise _FullError
-            return field.with_type(pa.struct(fields)), _struct(placed, pa.struct(fields), values)
-        grown: list[pa.Field] = []
+    def _own_column(self, name: str, kind: pa.DataType) -> pa.Field:
+        column = self.new_column(name, kind)
+        if not pa.types.is_list(kind):
+            return column
+        header = pa.struct([self.new_column(part.name, part.type) for part in kind.value_type])
+        return column.with_type(pa.list_(column.type.value_field.with_type(header)))
 
-        def fit_part(part: pa.Field, items: pa.Array) -> pa.Array:
-            part, items = self._fit(part, items)
-            grown.append(part)
-            return items
+    def _set_columns(self, of_values: Iterable[pa.Field]) -> None:
+        self.schema = pa.schema([*of_values, *map(self.schema.field, OWN_COLUMNS)])
 
-        if pa.types.is_map(have) and pa.types.is_map(new):
-            values = with_entries(
-                values, lambda keys: fit_part(have.key_field, keys), lambda it: fit_part(have.item_field, it)
-            )
-            return field.with_type(pa.map_(*grown)), values
-        if pa.types.is_list(have) and pa.types.is_list(new):
-            values = with_items(values, lambda items: fit_part(have.value_field, items))
-            return field.with_type(pa.list_(*grown)), values
-        if (have, new) in _WIDER or _is_longer_decimal(new, have):
-            return field.with_type(new), values
-        if pa.types.is_integer(have) and new == pa.float64() and self.may_become_double(field.name):
-            replacement, self.has_replaced_field = (
-                self._new(field.name, values, nullable=field.nullable),
-                True,
-            )
-            return replacement, values
-        is_whole_number = pa.types.is_integer(new) and have == pa.float64()
-        if (new, have) in _WIDER or _is_longer_decimal(have, new) or is_whole_number:
+
+class _Struct:
+    """Places one array of structs in the columns of a struct, or in those at the top of the table."""
+
+    def __init__(self, table: Columns, columns: Iterable[pa.Field], depth: int, is_plain_json: bool) -> None:
+        self.columns = {column.name: column for column in columns}
+        self.placed: dict[str, pa.Array] = {}
+        self.leftovers: Leftovers = {}
+        self._table = table
+        self._depth = depth
+        self._is_plain_json = is_plain_json
+        self._families = table.by_field(self.columns.values())
+        origins = map(table.origin, self.columns.values())
+        self._aliases = {alias: origin.field for origin in origins for alias in origin.aliases}
+
+    def place(self, structs: pa.Array) -> None:
+        present = {field.name for field in structs.type}
+        for field, values in zip(structs.type, structs.flatten(), strict=True):
+            if _is_absent(values):
+                continue
+            hints = hints_of(field)
+            name = self._current_name(field.name, hints, present)
+            present.add(name)
             try:
-                return field, values.cast(have)
-            except pa.ArrowInvalid:  # a double would round the integer
-                pass
-        raise _MisfitError
+                fitted = self._in_old_column(name, values) or self._in_new_column(name, values, hints)
+            except _FullError:
+                add_field(self.leftovers, field.name, leftovers_of(values))
+                continue
+            self.columns[fitted.column.name], self.placed[fitted.column.name] = fitted.column, fitted.values
+            add_field(self.leftovers, field.name, fitted.leftovers)
+            self._update_origin(fitted, hints)
+
+    def _current_name(self, name: str, hints: Hints, present: set[str]) -> str:
+        """The name under which the origins know a field. A renamed field takes over its former columns.
+
+        Two names that are `present` in the same record are different fields, whatever their aliases say.
+        """
+        if name in self._families:
+            return name
+        if (newer := self._aliases.get(name, name)) not in present:
+            return newer
+        for alias in hints.aliases:
+            former = self._aliases.get(alias, alias)
+            if former in self._families and former not in present:
+                self._families[name] = self._families.pop(former)
+                for origin in map(self._table.origin, self._families[name]):
+                    origin.field, origin.aliases = name, (*origin.aliases, former)
+                break
+        return name
+
+    def _in_old_column(self, name: str, values: pa.Array) -> _Fitted | None:
+        family, origin_of = self._families.get(name, []), self._table.origin
+        if name in self.columns and origin_of(self.columns[name]).is_guessed:
+            family = [self.columns[name], *family]  # the column may have been this field's all along
+        for column in sorted(family, key=lambda column: origin_of(column).is_placeholder):
+            is_placeholder = origin_of(column).is_placeholder
+            if column.name in self.placed or (is_placeholder and not _is_empty(values)):
+                continue
+            try:
+                return self._fit(column, _as_placeholders(values) if is_placeholder else values)
+            except _MisfitError:
+                continue
+        return None
+
+    def _in_new_column(self, name: str, values: pa.Array, hints: Hints) -> _Fitted:
+        """Empty values show no type. They leave the field's name to the first value that does."""
+        table, most_ids = self._table, _MOST_IDS[min(self._depth, len(_MOST_IDS) - 1)]
+        # A zero byte would end the name on its way to DuckDB.
+        if table.last_id >= most_ids or len(name) > MAX_NAME_CHARACTERS or "\0" in name:
+            raise _FullError
+        is_placeholder, last_id = _is_empty(values), table.last_id
+        if is_placeholder:
+            values = _as_placeholders(values)
+        try:
+            fitted = self._fit(table.new_column(name, values.type), values)
+        except _FullError:
+            table.last_id = last_id
+            raise
+        kind = fitted.column.type
+        table.origins[field_id(fitted.column)] = Origin(
+            name,
+            is_placeholder=is_placeholder,
+            time_type="DATE" if kind == pa.string() else "",
+            required_by=hints.required_by,
+            default=hints.default,
+        )
+        others = {column.name: column.type for column in self.columns.values()}
+        typed = f"{name.replace('.', '_')}_{'empty' if is_placeholder else type_name(kind)}"
+        preferred = [name] if name and not is_placeholder else []
+        free = _free_name(preferred, typed, kind, others if self._depth else others | _RESERVED)
+        return fitted._replace(column=fitted.column.with_name(free))
+
+    def _update_origin(self, fitted: _Fitted, hints: Hints) -> None:
+        """Keep only those statements of the origin that also hold for the new values."""
+        origin = self._table.origin(fitted.column)
+        origin.aliases = tuple(dict.fromkeys((*origin.aliases, *hints.aliases)))[-_MOST_ALIASES:]
+        if origin.required_by != hints.required_by:
+            origin.required_by, origin.default = "", None
+        if origin.time_type:
+            origin.time_type = (
+                common_time_type(origin.time_type, fitted.values) if self._is_plain_json else ""
+            )
+
+    def _fit(self, column: pa.Field, values: pa.Array) -> _Fitted:
+        """Raises _MisfitError, or _FullError for a new column. Either comes before an origin has changed."""
+        values, misfits = split_misfits(values)
+        have, new = column.type, values.type
+        if pa.types.is_null(have):  # a new column, none of whose values could be converted
+            raise _FullError
+        if pa.types.is_null(new):
+            fitted = _Fitted(column, pa.nulls(len(values), have), {})
+        elif pa.types.is_struct(have) and pa.types.is_struct(new):
+            inner = _Struct(self._table, have, self._depth + 1, self._is_plain_json)
+            inner.place(values)
+            if not inner.columns:  # Parquet has no struct without fields
+                raise _FullError
+            kind = pa.struct(inner.columns.values())
+            fitted = _Fitted(column.with_type(kind), as_struct(inner.placed, kind, values), inner.leftovers)
+        elif pa.types.is_map(have) and pa.types.is_map(new):
+            keys = self._fit(have.key_field, entries_of(values)[1].field(0))
+            items = self._fit(have.item_field, items_of(values))
+            maps = with_entries(values, lambda _: keys.values, lambda _: items.values)
+            kind = pa.map_(keys.column, items.column)
+            fitted = _Fitted(column.with_type(kind), maps, collected(values, items.leftovers))
+        elif pa.types.is_list(have) and pa.types.is_list(new):
+            items = self._fit(have.value_field, items_of(values))
+            lists, kind = with_items(values, lambda _: items.values), pa.list_(items.column)
+            fitted = _Fitted(column.with_type(kind), lists, collected(values, items.leftovers))
+        else:
+            fitted = _fit_scalars(column, values)
+        fitted.leftovers.update(leftovers_of(misfits))
+        return fitted
+
+
+def _fit_scalars(column: pa.Field, values: pa.Array) -> _Fitted:
+    have, new = column.type, values.type
+    if have == new:
+        return _Fitted(column, values, {})
+    if (have, new) in _WIDER or _is_longer_decimal(new, have):
+        return _Fitted(column.with_type(new), values, {})
+    is_narrower = (new, have) in _WIDER or _is_longer_decimal(have, new)
+    is_whole_number = pa.types.is_integer(new) and have == pa.float64()
+    if is_narrower or is_whole_number or (new, have) == (LOCAL_TIME, MOMENT):
+        try:
+            return _Fitted(column, values.cast(have), {})
+        except pa.ArrowInvalid:  # a double would round the integer
+            pass
+    raise _MisfitError
 
 
 def _is_longer_decimal(one: pa.DataType, other: pa.DataType) -> bool:
@@ -220,92 +356,61 @@ def _is_longer_decimal(one: pa.DataType, other: pa.DataType) -> bool:
     return bool(are_decimals and one.scale == other.scale and one.precision > other.precision)
 
 
-def _is_untyped(kind: pa.DataType) -> bool:
+def _is_empty(values: pa.Array) -> bool:
+    """Whether the values show no type for a column, like null, `[]`, `[{}]` and `{"a": null}`."""
+    if pa.types.is_struct(values.type):
+        return all(map(_is_absent, values.flatten()))
+    if pa.types.is_map(values.type) or pa.types.is_list(values.type):
+        return _is_empty(items_of(values))
+    return bool(pa.types.is_null(values.type))
+
+
+def _is_absent(values: pa.Array) -> bool:
+    return values.null_count == len(values) and _is_empty(values)
+
+
+def _as_placeholders(values: pa.Array) -> pa.Array:
+    """Empty values in types that Iceberg has: an object is the text `{}`, and a null is a null integer."""
+    if pa.types.is_map(values.type):
+        return with_entries(values, same, _as_placeholders)
+    if pa.types.is_list(values.type):
+        return with_items(values, _as_placeholders)
+    if pa.types.is_struct(values.type):
+        return pc.if_else(values.is_valid(), "{}", pa.scalar(None, pa.string()))
+    return values.cast(pa.int32())
+
+
+def placeholders_meaning(kind: pa.DataType) -> pa.DataType:
+    """The type of the empty values that a placeholder column of this type stands for."""
     if pa.types.is_map(kind):
-        return _is_untyped(kind.item_type)
-    if pa.types.is_struct(kind):
-        return bool(kind.num_fields) and all(_is_untyped(field.type) for field in kind)
-    return _is_untyped(kind.value_type) if pa.types.is_list(kind) else bool(pa.types.is_null(kind))
-
-
-def _shares_a_path(
-    name: str, kind: pa.DataType, fields: list[pa.Field], reserved: Mapping[str, pa.DataType]
-) -> bool:
-    """Whether a new column and one of its neighbours are named like a nested column and a part of it."""
-
-    def encloses(outer: str, outer_kind: pa.DataType, inner: str) -> bool:
-        return inner.casefold().startswith(f"{outer.casefold()}.") and bool(outer_kind.num_fields)
-
-    others = {**reserved, **{field.name: field.type for field in fields}}
-    return any(encloses(name, kind, other) or encloses(other, others[other], name) for other in others)
-
-
-def _candidates(name: str, kind: pa.DataType) -> Iterator[str]:
-    if name:
-        yield name
-    if kind == pa.struct([]):  # Parquet has no struct without fields
-        kind = pa.string()
-    kind_name = _NAMES.get(kind) or str(kind).partition("<")[0].partition("128")[0]
-    typed = f"{name.replace('.', '_')}_{kind_name}"
-    yield typed
-    yield from (f"{typed}_{number}" for number in itertools.count(2))
-
-
-def _struct(parts: Mapping[str, pa.Array], kind: pa.DataType, like: pa.Array) -> pa.Array:
-    arrays = [widened(parts.get(field.name), field.type, len(like)) for field in kind]
-    return pa.StructArray.from_arrays(arrays, fields=list(kind), mask=like.is_null())
-
-
-def widened(values: pa.Array | None, kind: pa.DataType, count: int) -> pa.Array:
-    """The values of a column, in a later type of that column."""
-    if values is None or values.null_count == count:
-        return pa.nulls(count, kind)
-    if values.type == kind:
-        return values
-    if pa.types.is_struct(kind):
-        return _struct(fields_of(values), kind, values)
-    if pa.types.is_map(kind):
-        values = with_entries(
-            values,
-            lambda keys: keys.cast(kind.key_type),
-            lambda items: widened(items, kind.item_type, len(items)),
-        )
-    elif pa.types.is_list(kind):
-        values = with_items(values, lambda items: widened(items, kind.value_type, len(items)))
-    return values.cast(kind)
-
-
-def as_batch(columns: Mapping[str, pa.Array], schema: pa.Schema, count: int) -> pa.RecordBatch:
-    """Rows with all columns of the schema."""
-    arrays = [widened(columns.get(field.name), field.type, count) for field in schema]
-    return pa.RecordBatch.from_arrays(arrays, schema=schema)
-
-
-def to_iceberg(kind: pa.DataType) -> Any:
-    """A type in the JSON of Iceberg's specification."""
-    if pa.types.is_struct(kind):
-        fields = [
-            {"id": field_id(it), "name": it.name, "required": False, "type": to_iceberg(it.type)}
-            for it in kind
-        ]
-        return {"type": "struct", "fields": fields}
-    if pa.types.is_map(kind):
-        key = {"key-id": field_id(kind.key_field), "key": to_iceberg(kind.key_type)}
-        value = {"value-id": field_id(kind.item_field), "value": to_iceberg(kind.item_type)}
-        return {"type": "map", **key, **value, "value-required": False}
+        return pa.map_(kind.key_type, placeholders_meaning(kind.item_type))
     if pa.types.is_list(kind):
-        element = {"element-id": field_id(kind.value_field), "element": to_iceberg(kind.value_type)}
-        return {"type": "list", **element, "element-required": False}
-    return f"decimal({kind.precision}, {kind.scale})" if pa.types.is_decimal(kind) else _NAMES[kind]
+        return pa.list_(placeholders_meaning(kind.value_type))
+    return pa.struct([]) if kind == pa.string() else pa.null()
 
 
-def from_iceberg(kind: Any) -> pa.DataType:
-    """The reverse of `to_iceberg`."""
-    if isinstance(kind, str):
-        return _TYPES.get(kind) or pa.decimal128(*map(int, kind.removeprefix("decimal(")[:-1].split(",")))
-    if kind["type"] == "struct":
-        return pa.struct([with_id(it["name"], from_iceberg(it["type"]), it["id"]) for it in kind["fields"]])
-    if kind["type"] == "list":
-        return pa.list_(with_id("element", from_iceberg(kind["element"]), kind["element-id"]))
-    key = with_id("key", from_iceberg(kind["key"]), kind["key-id"], nullable=False)
-    return pa.map_(key, with_id("value", from_iceberg(kind["value"]), kind["value-id"]))
+def _structs(path: tuple[str, ...], kind: pa.DataType) -> Iterator[tuple[tuple[str, ...], list[pa.Field]]]:
+    """The path and the columns of each struct within a type."""
+    if pa.types.is_struct(kind):
+        yield path, list(kind)
+        for column in kind:
+            yield from _structs((*path, column.name), column.type)
+    elif pa.types.is_map(kind):
+        yield from _structs(path, kind.item_type)
+    elif pa.types.is_list(kind):
+        yield from _structs(path, kind.value_type)
+
+
+def _free_name(preferred: list[str], typed: str, kind: pa.DataType, others: Mapping[str, pa.DataType]) -> str:
+    """The first name that a new column can have beside the `others`."""
+    taken = {name.casefold(): other for name, other in others.items()}
+
+    def is_free(name: str) -> bool:
+        encloses = kind.num_fields and any(other.startswith(f"{name}.") for other in taken)
+        is_enclosed = "." in name and any(
+            name.startswith(f"{other}.") and taken[other].num_fields for other in taken
+        )
+        return not (name in taken or encloses or is_enclosed)
+
+    numbered = (f"{typed}_{number}" for number in itertools.count(2))
+    return next(name for name in itertools.chain(preferred, [typed], numbered) if is_free(name.casefold()))

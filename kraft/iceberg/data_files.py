@@ -13,7 +13,8 @@ from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
 from pyiceberg.typedef import Record
 
 from kafkawire.private.iceberg import location_of
-from kraft.iceberg.columns import Columns, as_batch, field_id, with_id
+from kraft.iceberg.arrow_types import as_batch, field_id, with_id
+from kraft.iceberg.columns import Columns
 from kraft.iceberg.files import Files, RangeFile, read_whole, store_new
 from kraft.iceberg.statistics import Statistics, count_nans, statistics_of
 from kraft.iceberg.table import PATH_ID, POSITION_ID, Change, Progress, Table, deleted_from

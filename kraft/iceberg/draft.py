@@ -21,7 +21,7 @@ class Draft:
         self.base = base
         self.stored = DataFiles(files, base)
         self.data, self.deletes = self.stored.data, self.stored.deletes
-        self.fitting = Fitting(self.stored, self._store_waiting)
+        self.fitting = Fitting(base.columns())
         self.columns = self.fitting.columns
         self.progress = base.progress
         self.taken_bytes = 0
@@ -49,7 +49,6 @@ class Draft:
     def finish(self, *, is_merge: bool = False) -> Change:
         """Store the remaining rows, and apply the upserts."""
         self._store_waiting()
-        self.fitting.finish()
         self._remove_replaced()
         progress = self.progress.counting(self.fitting.bad_records)
         return self.stored.change(self.columns, progress, is_merge=is_merge)

@@ -36,6 +36,15 @@ class Rows(NamedTuple):
     stored: pa.Array
     values: pa.Array | None = None
     is_deletion: bool = False
+    is_plain_json: bool = False
+    """Whether no schema has declared the types of the values."""
+
+
+class _FailedRows(NamedTuple):
+    """The numbers of the records that could not be decoded, and the error of each."""
+
+    rows: pa.Array
+    errors: pa.Array
 
 
 class Chunk:
@@ -185,7 +194,9 @@ class RowDecoder:
                 for part in self._decode(prefix, chunk.bodies.take(chosen), settings):
                     yield from self._completed(chunk, part._replace(rows=chosen.take(part.rows)), settings)
 
-    def _decode(self, prefix: bytes, bodies: pa.Array, settings: TableSettings) -> Iterator[DecodedRows]:
+    def _decode(
+        self, prefix: bytes, bodies: pa.Array, settings: TableSettings
+    ) -> Iterator[DecodedRows | _FailedRows]:
         decoder = self._decoders[prefix]
         parts: Iterable[DecodedRows]
         if isinstance(decoder, str):
@@ -204,16 +215,18 @@ class RowDecoder:
                 bad += ((row, part.error) for row in part.rows.to_pylist())
         if bad:
             rows, errors = zip(*sorted(bad), strict=True)
-            yield DecodedRows(pa.array(rows, pa.int64()), pa.array(errors, pa.string()), "several")
+            yield _FailedRows(pa.array(rows, pa.int64()), pa.array(errors, pa.string()))
 
-    def _completed(self, chunk: Chunk, part: DecodedRows, settings: TableSettings) -> Iterator[Rows]:
-        """If `part` has an error, its `values` are the errors of its rows."""
+    def _completed(
+        self, chunk: Chunk, part: DecodedRows | _FailedRows, settings: TableSettings
+    ) -> Iterator[Rows]:
         rows = chunk.select(part.rows)
-        if part.error is not None:
-            rows.own["_error"] = part.values
+        if isinstance(part, _FailedRows):
+            rows.own["_error"] = part.errors
             yield rows
         elif not settings.opens_envelopes:
-            yield rows._replace(values=part.values)
+            has_schema = settings.uses_latest_schema or chunk.prefixes[part.rows[0].as_py()] != _NO_PREFIX
+            yield rows._replace(values=part.values, is_plain_json=not has_schema)
         else:
             for change in open_envelopes(part.values, rows.own["_key"]):
                 changed = chunk.select(part.rows.take(change.rows))

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import chain, count
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import duckdb
 import msgspec
@@ -20,7 +22,10 @@ from kraft.client.cluster import CachedTopic, ClusterClient
 from kraft.iceberg.gathering import TableFileSystem, TopicRows
 from kraft.iceberg.reading import TableError, TopicReader
 from kraft.iceberg.rows import RowDecoder
+from kraft.iceberg.views import View, quoted
 from kraft.sdk.schemas.api import RegistryApi
+
+_NAMES_A_TIME: Final = re.compile(r"\b(timestamp|date)\b", re.IGNORECASE)
 
 
 class QueryError(Exception):
@@ -33,6 +38,9 @@ class Query:
     def __init__(self, text: str, scratch: Path) -> None:
         self._text = text
         self._scratch = scratch
+        self._topics: dict[tuple[str, ...], tuple[TopicRows, str]] = {}
+        self.warnings: list[str] = []
+        """After `run`, the reasons for which the result may be incomplete."""
         self._file_system = TableFileSystem()
         settings: Any = {"autoinstall_known_extensions": False, "temp_directory": str(scratch / "spill")}
         self._database = duckdb.connect(config=settings)
@@ -64,30 +72,68 @@ class Query:
         if reader.offline:
             raise TableError(f"{found.name}-{reader.offline[0]} has no leader")
         await rows.read(reader, ends)
-        await asyncio.to_thread(self._create_view, parts, rows)
+        await asyncio.to_thread(self.add, parts, rows)
         return rows.draft.progress.gaps
 
-    def _create_view(self, parts: tuple[str, ...], rows: TopicRows) -> None:
-        select = rows.select(self._database, self._file_system)
-        names = list(map(_quoted, parts))
-        try:
-            if len(names) == 3:
-                self._database.execute(f"ATTACH IF NOT EXISTS ':memory:' AS {names[0]}")
-            if len(names) > 1:
-                self._database.execute(f"CREATE SCHEMA IF NOT EXISTS {'.'.join(names[:-1])}")
-            self._database.execute(f"CREATE VIEW {'.'.join(names)} AS {select}")
-        except duckdb.Error as error:
-            raise rows.files.failure or QueryError(_first_line(error)) from None
+    def add(self, parts: tuple[str, ...], rows: TopicRows) -> None:
+        """Offer the rows of a topic under a name."""
+        self._topics[parts] = rows, f"({rows.select(self._database, self._file_system)}) AS stored"
 
     def run(self) -> pa.Table:
         """The result."""
         try:
-            return pa.table(self._database.sql(self._text))
+            try:
+                return self._run(parses_times=True)
+            except (duckdb.BinderException, duckdb.ConversionException) as error:
+                if not _NAMES_A_TIME.search(_first_line(error)):
+                    raise
+                result = self._run(parses_times=False)
+                self.warnings.append(
+                    "the query uses a time as text, so all times in JSON are compared as text"
+                )
+                return result
         except (duckdb.Error, pa.ArrowException, OSError) as error:
-            for files in self._file_system.folders.values():
-                if files.failure is not None:  # DuckDB keeps only the text of an exception
-                    raise files.failure from None
+            for rows, _ in self._topics.values():
+                if rows.files.failure is not None:  # DuckDB keeps only the text of an exception
+                    raise rows.files.failure from None
             raise QueryError(_first_line(error)) from None
+
+    def _run(self, *, parses_times: bool) -> pa.Table:
+        self.warnings = []
+        for parts, (rows, stored) in self._topics.items():
+            view = View(
+                rows.draft.columns,
+                self._text,
+                partial(self._has_row, stored),
+                parses_times=parses_times,
+                has_numeric_booleans=rows.settings.opens_envelopes,
+            )
+            self._create_view(parts, f"SELECT {view.select_list()} FROM {stored}")
+            warnings = dict.fromkeys([*view.warnings, *self._incomplete_rows(rows, stored)])
+            self.warnings += (f"{rows.topic}: {warning}" for warning in warnings)
+        return self._database.execute(self._text).to_arrow_table()
+
+    def _has_row(self, stored: str, condition: str) -> bool:
+        return bool(self._database.execute(f"SELECT 1 FROM {stored} WHERE {condition} LIMIT 1").fetchall())
+
+    def _incomplete_rows(self, rows: TopicRows, stored: str) -> list[str]:
+        if not (rows.draft.progress.bad_records or rows.draft.fitting.bad_records):
+            return []
+        counting = f"SELECT count(_error), count(*), min(_error) FROM {stored}"
+        ((incomplete, total, example),) = self._database.execute(counting).fetchall()
+        if not incomplete:
+            return []
+        return [
+            f"{incomplete:,} of {total:,} rows are incomplete, with a reason in _error such as: {example}"
+        ]
+
+    def _create_view(self, parts: tuple[str, ...], select: str) -> None:
+        names = list(map(quoted, parts))
+        if len(names) == 3:
+            self._database.execute(f"ATTACH IF NOT EXISTS ':memory:' AS {names[0]}")
+        if len(names) > 1:
+            self._database.execute(f"CREATE SCHEMA IF NOT EXISTS {'.'.join(names[:-1])}")
+        self._database.execute(f"CREATE OR REPLACE VIEW {'.'.join(names)} AS {select}")
 
     def as_texts(self, result: pa.Table) -> list[tuple[str | None, ...]]:
         """The rows as DuckDB prints them. Python's own types end in the year 9999."""
@@ -112,11 +158,6 @@ class Query:
         )
 
 
-def is_number(kind: pa.DataType) -> bool:
-    """Whether a column of the result has numbers."""
-    return bool(pa.types.is_integer(kind) or pa.types.is_floating(kind) or pa.types.is_decimal(kind))
-
-
 def _document(text: str | None) -> object:
     """The text keeps all digits of a decimal. But NaN and Infinity are no JSON, and become strings."""
     if text is None:
@@ -129,10 +170,6 @@ def _document(text: str | None) -> object:
 
 def _first_line(error: Exception) -> str:
     return str(error).partition("\n")[0]
-
-
-def _quoted(name: str) -> str:
-    return '"' + name.replace('"', '""') + '"'
 
 
 def _table_names(node: Any) -> Iterator[tuple[str, ...]]:

@@ -15,7 +15,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
-from kraft.iceberg.columns import field_id
+from kraft.iceberg.arrow_types import field_id
 
 MAX_COLUMNS: Final = 100
 """Only the oldest columns get statistics, as in Iceberg's Java library. Each commit rewrites a manifest."""

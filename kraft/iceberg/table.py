@@ -23,7 +23,8 @@ from pyiceberg.partitioning import UNPARTITIONED_PARTITION_SPEC
 from pyiceberg.schema import Schema
 
 from kafkawire.private.iceberg import METADATA_SUFFIX, TableFileName, TableGap, location_of
-from kraft.iceberg.columns import Columns, from_iceberg, to_iceberg
+from kraft.iceberg.arrow_types import from_iceberg, to_iceberg
+from kraft.iceberg.columns import Columns
 from kraft.iceberg.files import Files, read_whole, store_new
 from kraft.iceberg.statistics import KINDS
 
@@ -96,11 +97,11 @@ class Table(NamedTuple):
     def columns(self) -> Columns:
         """The current schema, as a copy that may grow."""
         schema = pa.schema(list(from_iceberg(self.metadata["schemas"][-1])))
-        return Columns(schema, self.metadata["last-column-id"])
+        return Columns(schema, self.metadata["last-column-id"], self.metadata["properties"])
 
     def warnings(self) -> list[str]:
         """The lines that tell the table's readers how its rows may mislead them."""
-        return []
+        return self.columns().advice()
 
     def entries(self) -> Iterator[ManifestEntry]:
         """The live data files and delete files."""
@@ -192,6 +193,7 @@ def write_version(
         "last-updated-ms": now_ms,
         "last-column-id": change.columns.last_id if change else base.metadata["last-column-id"],
         "schemas": [schema for schema in schemas if schema["schema-id"] in used],
+        "properties": base.metadata["properties"] | (change.columns.properties() if change else {}),
         "current-schema-id": schemas[-1]["schema-id"],
         "current-snapshot-id": current,
         "refs": {"main": {"snapshot-id": current, "type": "branch"}},

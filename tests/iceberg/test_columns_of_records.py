@@ -70,7 +70,7 @@ def test_keys_that_never_end_fill_the_columns_and_then_become_errors(lake):
     lake.produce(topic, *({f"key{number}": number} for number in range(1200)), {"key0": -1})
     table = lake.arrow(topic)
     assert (len(table), table["key0"][-1].as_py()) == (1201, -1)
-    assert table.num_columns <= 500
+    assert table.num_columns <= 1000
     lost = [
         row
         for row in table.to_pylist()
@@ -88,7 +88,9 @@ def test_names_that_differ_in_case_or_type_get_columns_of_their_own(lake):
         {"v": 1, "V_long": 2, "_offset_long": 7, "a.b": 3, "é x-y": 4, "v_string": None},
         {"v": None, "V_long": None, "_offset_long": None, "a.b": None, "é x-y": None, "v_string": "text"},
     ]
-    assert lake.sql(f"select * exclude ({', '.join(OWN)}) from {topic} order by _offset") == expected
+    first, second = lake.sql(f"select * exclude ({', '.join(OWN)}) from {topic} order by _offset")
+    assert first == {"v": "1", "V_long": 2, "_offset_long": 7, "a.b": 3, "é x-y": 4}
+    assert second == dict.fromkeys(first) | {"v": "text"}
     assert lake.rows(topic) == expected
 
 
@@ -105,7 +107,9 @@ def test_a_schema_evolves_while_the_table_is_written(lake):
         {"n": 2**40, "at": {"city": None, "street": None}, "n_string": None},
         {"n": None, "at": None, "n_string": "three"},
     ]
-    assert lake.sql(f'select n, "at", n_string from {topic} order by _offset') == expected
+    assert lake.sql(f'select n, "at", n_string from {topic} order by _offset') == [
+        row | {"n": str(row["n"] or row["n_string"])} for row in expected
+    ]
     assert lake.rows(topic) == expected
 
 
@@ -146,13 +150,14 @@ def test_recursive_huge_and_deleted_schemas(lake):
     avro(
         lake, topic, record("Node", n="int", next=["null", "Node"]), {"n": 1, "next": {"n": 2, "next": None}}
     )
-    wide = {f"f{number}": "int" for number in range(600)}
+    wide = {f"f{number}": "int" for number in range(1100)}
     avro(lake, topic, record(**wide), dict.fromkeys(wide, 0))
     lake.kraft("schemas delete --execute --yes", f"{topic}-value")
     lake.set(topic, "iceberg.enable=true")
     first, second = lake.rows(topic, "_error")
-    assert first == {"n": 1, "next": '{"n":2,"next":null}', "_error": None}
-    assert "more than 500 fields" in second["_error"]
+    assert first == dict.fromkeys(first) | {"n": 1, "next": '{"n":2,"next":null}'}
+    assert second["f0"] == 0
+    assert second["_rest"].endswith('"f1099":0}')
 
 
 PROTO = """syntax = "proto3"; import "google/protobuf/timestamp.proto";
@@ -201,6 +206,7 @@ def test_json_schema_gives_times_and_types(lake):
         "at": datetime(2026, 1, 1, 0, 0, 0, 123456, UTC),
         "price": 1.0,
         "note": None,
+        "_rest": None,
         "_error": None,
     }
     assert bad["_error"]

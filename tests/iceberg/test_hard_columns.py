@@ -293,27 +293,9 @@ async def test_random_documents_keep_their_values_through_growth_and_a_merge(see
     assert found == [sorted(leaves(document)) for document in documents]
 
 
-@pytest.mark.parametrize(
-    ("first", "later", "expected"),
-    [
-        (10, 9.5, [10.0, 9.5]),
-        ([{"cents": 10}], [{"cents": 9.5}], [[{"cents": 10.0}], [{"cents": 9.5}]]),
-        ([10], [9.5], [[10.0], [9.5]]),
-        (2**53 + 1, 9.5, [2**53 + 1, None]),
-        ([-(2**53) - 1], [9.5], [[-(2**53) - 1], None]),
-    ],
-)
-async def test_a_first_fraction_joins_the_whole_numbers_unless_they_would_be_rounded(first, later, expected):
-    topic = Topic()
-    await topic.write({"price": first, "id": 2**60})
-    await topic.write({"price": later})
-    assert len(list(topic.writer.table.entries())) == (2 if None in expected else 1)
-    assert topic.column("price") == expected
-
-
 async def test_no_column_has_a_name_that_spark_reserves():
-    await (topic := Topic()).write({"_partition": 1, "_deleted": True})
-    assert topic.rows()[0].keys() - OWN_COLUMNS.keys() == {"_partition_long", "_deleted_boolean"}
+    await (topic := Topic()).write({"_partition": 1, "_change_type": True})
+    assert topic.rows()[0].keys() - OWN_COLUMNS.keys() == {"_partition_long", "_change_type_boolean"}
 
 
 async def test_sparse_objects_are_decoded_in_parts(monkeypatch):
@@ -323,6 +305,6 @@ async def test_sparse_objects_are_decoded_in_parts(monkeypatch):
     assert [(row["n"], bool(row["_error"])) for row in topic.rows()] == [
         (1, False),
         (2, False),
-        (None, True),
+        (9, False),
         (3, False),
     ]

@@ -38,7 +38,8 @@ async def run_query(target: Target, text: str, *, as_documents: bool) -> QueryRe
         raise OperationError(FailureKind.UNSUPPORTED, NO_EXTRA)
     from kraft.iceberg.files import MissingFileError
     from kraft.iceberg.reading import TableError
-    from kraft.iceberg.sql import Query, QueryError, is_number
+    from kraft.iceberg.sql import Query, QueryError
+    from kraft.iceberg.views import is_number
 
     topics, warnings = await fetch_topics(target), []
     with (
@@ -69,7 +70,10 @@ async def run_query(target: Target, text: str, *, as_documents: bool) -> QueryRe
         finally:
             query.close()
     return QueryResult(
-        result.column_names, [is_number(field.type) for field in result.schema], rows, warnings
+        result.column_names,
+        [is_number(field.type) for field in result.schema],
+        rows,
+        warnings + query.warnings,
     )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 from decimal import Context, Decimal
+from functools import partial
 from importlib.util import find_spec
 from io import BytesIO
 from typing import Any, Final
@@ -17,12 +18,14 @@ from fastavro import _read_py
 from kraft.schemas.avro.codec import ParsedAvro
 from kraft.schemas.avro.types import AvroTypes, Definition, branch_name, logical_type, short_name
 from kraft.sdk.arrow.decoders.decoder import SchemaDecoder
+from kraft.sdk.arrow.decoders.misfits import leniently
 from kraft.sdk.arrow.decoders.shapes import (
     MAX_DEPTH,
     MAX_FIELDS,
     NUMBERS_AS_TIMES,
     TEXTS_AS_TIMES,
     FieldBudget,
+    Hints,
     Shape,
     list_shape,
     map_shape,
@@ -44,6 +47,8 @@ _PLAIN: Final = {
     "fixed": Shape(pa.binary(), is_fast=False),
 }
 _AS_JSON: Final = Shape(pa.string(), plain=as_text, is_fast=False)
+_LITERAL_DEFAULTS: Final = ("boolean", "int", "long", "float", "double", "string", "enum")
+"""The types whose default is written in the schema as the column would have it."""
 _MOST_DIGITS: Final = 38
 """The precision of Iceberg's decimals. Longer decimals become text."""
 _LARGEST_SCALE: Final = 100_000
@@ -123,12 +128,14 @@ class AvroDecoder(SchemaDecoder):
 
     def _shape(self, schema: Any, outer: tuple[str, ...]) -> Shape:
         """`outer` names the enclosing types. A record inside itself becomes JSON text."""
-        self._budget.spend()
         full = self._schema.types.expand(schema)
         kind = full["type"]
+        if kind != "union":
+            self._budget.spend()
         if kind in _PLAIN:
             return _scalar(full)
-        if len(outer) >= MAX_DEPTH or full.get("name") in outer:
+        has_no_columns = kind == "record" and bool(outer) and (self._budget.is_spent or not full["fields"])
+        if has_no_columns or len(outer) >= MAX_DEPTH or full.get("name") in outer:
             return _AS_JSON._replace(plain=lambda value: as_text(_without_branch_names(value)))
         if kind == "union":
             return self._union(full["branches"], outer)
@@ -137,7 +144,16 @@ class AvroDecoder(SchemaDecoder):
         if kind == "array":
             return list_shape(self._shape(full["items"], (*outer, "")))
         fields = {each["name"]: self._shape(each["type"], (*outer, full["name"])) for each in full["fields"]}
-        return struct_shape(fields, dict.get)
+        hints = {field["name"]: self._hints(field, full["name"]) for field in full["fields"]}
+        return struct_shape(fields, dict.get, hints)
+
+    def _hints(self, field: Definition, record_name: str) -> Hints:
+        full, aliases = self._schema.types.expand(field["type"]), tuple(map(str, field.get("aliases") or ()))
+        if full["type"] in ("union", "null"):
+            return Hints(aliases)
+        is_literal = full["type"] in _LITERAL_DEFAULTS and not full.keys() & {"logicalType", "connect.name"}
+        default = field.get("default")
+        return Hints(aliases, record_name, default if is_literal or default in ([], {}) else None)
 
     def _union(self, branches: list[Any], outer: tuple[str, ...]) -> Shape:
         """An optional value is its type. Several records are a struct, and other unions are text."""
@@ -215,11 +231,16 @@ def _scalar(full: Definition) -> Shape:
     kind, shape = full["type"], _PLAIN[full["type"]]
     meaning = logical_type(full) or str(full.get("connect.name"))
     if kind in ("int", "long"):
-        return shape._replace(finish=NUMBERS_AS_TIMES.get(meaning, same))
+        return shape._replace(finish=partial(leniently, NUMBERS_AS_TIMES.get(meaning, same)))
     if kind == "string":
-        return shape._replace(finish=TEXTS_AS_TIMES.get(meaning, same))
+        return shape._replace(finish=partial(leniently, TEXTS_AS_TIMES.get(meaning, same)))
     if kind in ("bytes", "fixed") and meaning == "decimal":
-        return decimal_shape(full["precision"], full.get("scale", 0))
+        decimal = decimal_shape(full["precision"], full.get("scale", 0))
+
+        def decimals(unscaled: pa.Array) -> pa.Array:
+            return pa.array(map(decimal.item, unscaled.to_pylist()), decimal.stored)
+
+        return shape._replace(finish=partial(leniently, decimals))
     return shape
 
 

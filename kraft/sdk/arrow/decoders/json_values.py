@@ -5,8 +5,8 @@ The values give the types, and a schema only adds to them. Values whose types co
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Mapping, Sequence
-from functools import partial
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -14,6 +14,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from kraft.sdk.arrow.decoders.decoder import DecodedRows, Decoder, bad_row, converted
+from kraft.sdk.arrow.decoders.misfits import SURPLUS, leniently
 from kraft.sdk.arrow.decoders.shapes import (
     MAX_DEPTH,
     MAX_FIELDS,
@@ -22,24 +23,34 @@ from kraft.sdk.arrow.decoders.shapes import (
     FieldBudget,
     fields_of,
     struct_of,
+    with_entries,
     with_items,
 )
 from kraft.sdk.arrow.json_objects import parse_objects
 from kraft.sdk.arrow.untyped import leaves, may_be_rounded
 
 Kind = Any
-"""None for null, a Python type for a scalar, a list with one kind, or a dict of kinds."""
+"""None for null, a Python type for a scalar, a list with one kind, a MapOf, or a dict of kinds."""
 
 _ARROW: Final = {None: pa.null(), bool: pa.bool_(), int: pa.int64(), float: pa.float64(), str: pa.string()}
 _DECLARED: Final = {"boolean": bool, "integer": int, "number": float, "string": str}
-MAX_OBJECTS: Final = 50_000
-_MAX_GROUPS: Final = 16
+_NOT_FINITE: Final = ("NaN", "Infinity", "-Infinity")
+MAX_OBJECTS: Final = 12_500
+_MAX_GROUP_FIELDS: Final = 2 * MAX_FIELDS
+"""Each object may take a cell of every field, so these two limits together bound the memory of a group."""
+_MAX_OPEN_GROUPS: Final = 32
 _SAMPLE: Final = 32
 _EXACT: Final = 2**53
 
 
 class _ConflictError(Exception):
     """Two values need different columns."""
+
+
+class MapOf(NamedTuple):
+    """The kind of an object whose keys are data. Its meanings are a list with those of the values."""
+
+    item: Kind
 
 
 class Declared(NamedTuple):
@@ -56,12 +67,10 @@ class JsonDecoder(Decoder):
         self._declared = declared if declared and isinstance(declared.kind, dict) else Declared({})
 
     def decode(self, bodies: pa.Array, *, is_careful: bool = False) -> Iterator[DecodedRows]:
-        """See `Decoder`. Each object may take a cell of every column, so MAX_OBJECTS go at a time."""
+        """See `Decoder`. MAX_OBJECTS go at a time."""
         objects = pc.sum(pc.count_substring(bodies, "{")).as_py() or 0
-        if objects <= MAX_OBJECTS:
+        if objects <= MAX_OBJECTS or len(bodies) == 1:
             yield from super().decode(bodies, is_careful=is_careful)
-        elif len(bodies) == 1:
-            yield bad_row(0, f"it has more than {MAX_OBJECTS:,} opening braces", "the value is too large")
         else:
             half = len(bodies) // 2
             yield from self.decode(bodies.slice(0, half), is_careful=is_careful)
@@ -72,8 +81,8 @@ class JsonDecoder(Decoder):
         """See `Decoder`. The parser never guesses: endless keys would make endless columns."""
         kind = self._declared.kind
         for body in bodies.slice(0, _SAMPLE).to_pylist():
-            kind = _merged(kind, _normal(msgspec.json.decode(body), 0)[1])
-        if not kind or _count(kind) > MAX_FIELDS:
+            kind = _merged(kind, _normal(msgspec.json.decode(body), self._declared.kind, 0)[1])
+        if not kind or _count(kind) > _most_fields(bodies[0].as_py()):
             return None
         objects = parse_objects(bodies, _arrow_type(kind), others="error")
         has_nan = any(pa.types.is_floating(it.type) and pc.is_nan(it).true_count for it in leaves(objects))
@@ -81,70 +90,126 @@ class JsonDecoder(Decoder):
 
     def reference(self, bodies: pa.Array, rows: Sequence[int]) -> Iterator[DecodedRows]:
         """See `Decoder`."""
-        kinds: list[Kind] = [self._declared.kind]
-        groups: list[list[tuple[int, object]]] = [[]]
+        groups = [_Group(self._declared.kind)]
         for row, body in zip(rows, bodies.to_pylist(), strict=True):
             try:
-                value = msgspec.json.decode(body.removeprefix(b"\xef\xbb\xbf"))
-                value, kind = _normal(value if isinstance(value, dict) else {"value": value}, 0)
-            except (ValueError, RecursionError, msgspec.DecodeError) as error:
+                value, kind = self._read(body)
+            except (ValueError, RecursionError) as error:
                 yield bad_row(row, error, "the value is no JSON")
                 continue
-            number = _join_group(kinds, kind)
-            if number is None:
-                yield bad_row(row, "too many keys or types", "the value does not fit the columns")
-                continue
-            if number == len(groups):
-                groups.append([])
-            groups[number].append((row, value))
-        for kind, group in zip(kinds, groups, strict=True):
-            yield from converted(group, partial(self._array, _arrow_type(kind)))
+            group = next((group for group in groups if group.grow_to(kind)), None)
+            if group is None:
+                if len(groups) == _MAX_OPEN_GROUPS:
+                    yield from self._converted(groups.pop(0))
+                groups.append(group := _Group(kind))
+            group.items.append((row, value))
+        for group in groups:
+            yield from self._converted(group)
 
-    def _array(self, kind: pa.DataType, items: list[Any]) -> pa.Array:
-        return _refined(pa.array(items, kind), self._declared.meanings)
+    def _read(self, body: bytes) -> tuple[Any, Kind]:
+        """An object with its kind. If it has too many fields, its largest parts move to SURPLUS."""
+        parsed = _parsed(body.removeprefix(b"\xef\xbb\xbf"))
+        document = parsed if isinstance(parsed, dict) else {"value": parsed}
+        value, kind = _normal(document, self._declared.kind, 0)
+        room = _most_fields(body)
+        if len(body) <= room or _count(kind) <= room:
+            return value, kind
+        surplus = {}
+        for name in sorted(kind, key=lambda name: _count(kind[name])):
+            room -= 1 + _count(kind[name])
+            if room <= 0:
+                surplus[name] = document[name]
+                del value[name], kind[name]
+        return value | {SURPLUS: json_text(surplus)}, kind | {SURPLUS: str}
+
+    def _converted(self, group: _Group) -> Iterator[DecodedRows]:
+        kind = _arrow_type(group.kind)
+        return converted(group.items, lambda items: _refined(pa.array(items, kind), self._declared.meanings))
 
 
-def _join_group(kinds: list[Kind], kind: Kind) -> int | None:
-    """The number of the first group that takes a value of this kind, or None beyond the limits."""
-    for number, known in enumerate(kinds):
+class _Group:
+    """Numbered values whose types do not conflict."""
+
+    def __init__(self, kind: Kind) -> None:
+        self.kind = kind
+        self.items: list[tuple[int, object]] = []
+
+    def grow_to(self, kind: Kind) -> bool:
+        """Make room for a value of this kind, and return whether that was possible."""
         try:
-            merged = _merged(known, kind)
+            merged = _merged(self.kind, kind)
         except _ConflictError:
-            continue
-        if merged is known or _count(merged) <= MAX_FIELDS:
-            kinds[number] = merged
-            return number
-    if len(kinds) == _MAX_GROUPS or _count(kind) > MAX_FIELDS:
-        return None
-    kinds.append(kind)
-    return len(kinds) - 1
+            return False
+        if merged is not self.kind and _count(merged) > _MAX_GROUP_FIELDS:
+            return False
+        self.kind = merged
+        return True
+
+
+def _most_fields(body: bytes) -> int:
+    """The limit of fields, which is lower for a single value with more than MAX_OBJECTS objects."""
+    return _MAX_GROUP_FIELDS * MAX_OBJECTS // max(MAX_OBJECTS, body.count(b"{"))
+
+
+def json_text(value: object) -> str:
+    """Compact JSON. Unlike msgspec, this keeps NaN and Infinity, which DuckDB reads."""
+    return json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+
+
+def _parsed(body: bytes) -> Any:
+    """Also accepts Python's NaN and Infinity. Half of a surrogate pair becomes U+FFFD, as in a browser."""
+    try:
+        return msgspec.json.decode(body)
+    except msgspec.DecodeError:
+        text = json_text(json.loads(body.decode()))
+        return json.loads(text.encode("utf-16", "surrogatepass").decode("utf-16", "replace"))
 
 
 class _Wide:
     """The kind of an integer that a float would round."""
 
 
-def _normal(value: Any, depth: int) -> tuple[Any, Kind]:
+def _normal(value: Any, declared: Kind, depth: int) -> tuple[Any, Kind]:
     """A value with its kind. Huge integers, mixed lists and deep parts become JSON text."""
     kind = type(value)
     if kind is int and not -_EXACT <= value <= _EXACT:
         return (value, _Wide) if -(2**63) <= value < 2**63 else (str(value), str)
+    if declared is float and value in _NOT_FINITE:
+        return float(value), float
     if kind is not dict and kind is not list:
         return value, None if value is None else kind
     if depth >= MAX_DEPTH:
-        return msgspec.json.encode(value).decode(), str
-    if kind is dict:
-        parts = {name: _normal(part, depth + 1) for name, part in value.items()}
-        return {name: it[0] for name, it in parts.items()}, {name: it[1] for name, it in parts.items()}
+        return json_text(value), str
+    try:
+        return _normal_collection(value, declared, depth + 1)
+    except _ConflictError:
+        return json_text(value), str
+
+
+def _normal_collection(value: Any, declared: Kind, depth: int) -> tuple[Any, Kind]:
+    if isinstance(value, list):
+        items, common = _normal_items(value, declared[0] if isinstance(declared, list) else None, depth)
+        return items, [common]
+    if isinstance(declared, MapOf):
+        items = list(value.values())
+        if declared.item is str:
+            items = [item if isinstance(item, str | None) else json_text(item) for item in items]
+        items, common = _normal_items(items, declared.item, depth)
+        return list(zip(value, items, strict=True)), MapOf(common)
+    fields = declared if isinstance(declared, dict) else {}
+    parts, kinds = {}, {}
+    for name, part in value.items():
+        parts[name], kinds[name] = _normal(part, fields.get(name), depth)
+    return parts, kinds
+
+
+def _normal_items(values: list[Any], declared: Kind, depth: int) -> tuple[list[Any], Kind]:
     items, common = [], None
-    for part in value:
-        item, item_kind = _normal(part, depth + 1)
+    for value in values:
+        item, kind = _normal(value, declared, depth)
         items.append(item)
-        try:
-            common = _merged(common, item_kind)
-        except _ConflictError:
-            return msgspec.json.encode(value).decode(), str
-    return items, [common]
+        common = _merged(common, kind)
+    return items, common
 
 
 def _merged(known: Kind, new: Kind) -> Kind:
@@ -163,6 +228,9 @@ def _merged(known: Kind, new: Kind) -> Kind:
     if isinstance(known, list) and isinstance(new, list):
         item = _merged(known[0], new[0])
         return known if item is known[0] else [item]
+    if isinstance(known, MapOf) and isinstance(new, MapOf):
+        item = _merged(known.item, new.item)
+        return known if item is known.item else MapOf(item)
     for wider in (float, _Wide):
         if (known, new) in ((int, wider), (wider, int)):
             return wider
@@ -172,7 +240,7 @@ def _merged(known: Kind, new: Kind) -> Kind:
 def _count(kind: Kind) -> int:
     if isinstance(kind, dict):
         return sum(1 + _count(part) for part in kind.values())
-    return 1 + _count(kind[0]) if isinstance(kind, list) else 0
+    return 1 + _count(kind[0]) if isinstance(kind, (list, MapOf)) else 0
 
 
 def _arrow_type(kind: Kind) -> pa.DataType:
@@ -180,6 +248,8 @@ def _arrow_type(kind: Kind) -> pa.DataType:
         return pa.struct([(name, _arrow_type(part)) for name, part in kind.items()])
     if isinstance(kind, list):
         return pa.list_(_arrow_type(kind[0]))
+    if isinstance(kind, MapOf):
+        return pa.map_(pa.string(), _arrow_type(kind.item))
     return pa.int64() if kind is _Wide else _ARROW[kind]
 
 
@@ -192,20 +262,22 @@ def _refined(values: pa.Array, meanings: Any) -> pa.Array:
         return struct_of(parts, values)
     if isinstance(meanings, list) and pa.types.is_list(values.type):
         return with_items(values, lambda items: _refined(items, meanings[0]))
+    if isinstance(meanings, list) and pa.types.is_map(values.type):
+        return with_entries(values, lambda keys: keys, lambda items: _refined(items, meanings[0]))
     if callable(meanings):
-        return meanings(values)
+        return leniently(meanings, values)
     conversions = {pa.string(): TEXTS_AS_TIMES, pa.int64(): NUMBERS_AS_TIMES}.get(values.type, {})
-    return conversions[meanings](values) if isinstance(meanings, str) and meanings in conversions else values
+    is_time = isinstance(meanings, str) and meanings in conversions
+    return leniently(conversions[meanings], values) if is_time else values
 
 
 def declared_by(text: str, referenced: Mapping[str, str]) -> Declared:
-    """The types that a JSON Schema names. Raises ValueError for a huge schema."""
+    """The types that a JSON Schema names, for as many fields as a table can have."""
     budget = FieldBudget()
 
     def walk(node: Any, document: Any, outer: tuple[int, ...]) -> Declared:
         if not isinstance(node, dict) or id(node) in outer or len(outer) >= MAX_DEPTH:
             return Declared()
-        budget.spend()
         outer = (*outer, id(node))
         if isinstance(reference := node.get("$ref"), str):
             name, _, pointer = reference.partition("#")
@@ -217,9 +289,18 @@ def declared_by(text: str, referenced: Mapping[str, str]) -> Declared:
         if isinstance(options, list) and "properties" not in node:
             present = [it for it in options if not (isinstance(it, dict) and it.get("type") == "null")]
             return walk(present[0], document, outer) if len(present) == 1 else Declared()
-        if isinstance(properties := node.get("properties"), dict):
-            parts = {name: walk(part, document, outer) for name, part in properties.items()}
-            return declared_object(parts)
+        budget.spend()
+        if isinstance(properties := node.get("properties"), dict) and properties:
+            return declared_object(
+                {
+                    name: walk(part, document, outer)
+                    for name, part in properties.items()
+                    if not budget.is_spent
+                }
+            )
+        if entries := _map_entries(node):
+            item = walk(entries[0], document, outer) if len(entries) == 1 else Declared()
+            return Declared(MapOf(item.kind or str), [item.meanings])
         types = node.get("type")
         names = [str(it) for it in (types if isinstance(types, list) else [types]) if it != "null"]
         if names == ["array"]:
@@ -232,6 +313,13 @@ def declared_by(text: str, referenced: Mapping[str, str]) -> Declared:
     documents = {name: msgspec.json.decode(other) for name, other in referenced.items()}
     root = msgspec.json.decode(text.removeprefix("\ufeff"))
     return walk(root, root, ())
+
+
+def _map_entries(node: Mapping[str, Any]) -> list[Any]:
+    """The schemas of the values whose keys an object's schema leaves open."""
+    patterns = node.get("patternProperties")
+    entries = list(patterns.values()) if isinstance(patterns, dict) else []
+    return [entry for entry in (*entries, node.get("additionalProperties", False)) if entry is not False]
 
 
 def declared_object(parts: Mapping[str, Declared]) -> Declared:

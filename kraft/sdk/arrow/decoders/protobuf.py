@@ -17,10 +17,12 @@ from google.protobuf import descriptor_pb2, descriptor_pool, json_format, messag
 from google.protobuf.descriptor import FieldDescriptor as Field
 
 from kraft.sdk.arrow.decoders.decoder import SchemaDecoder
+from kraft.sdk.arrow.decoders.misfits import leniently
 from kraft.sdk.arrow.decoders.shapes import (
     MAX_DEPTH,
     MOMENT,
     FieldBudget,
+    Hints,
     Shape,
     fields_of,
     list_shape,
@@ -48,7 +50,7 @@ _WRAPPERS: Final = "google/protobuf/wrappers.proto"
 
 
 class ProtobufDecoder(SchemaDecoder):
-    """Decodes one type of message. Raises ValueError for a type that has no columns."""
+    """Decodes one type of message."""
 
     def __init__(self, descriptor: Any) -> None:
         self._parse = message_factory.GetMessageClass(descriptor).FromString
@@ -86,7 +88,8 @@ class ProtobufDecoder(SchemaDecoder):
         def read(value: Any, name: str) -> Any:
             return None if name in optional and not value.HasField(name) else getattr(value, name)
 
-        return struct_shape({field.name: self._field(field, outer) for field in message.fields}, read)
+        shapes = {field.name: self._field(field, outer) for field in message.fields}
+        return struct_shape(shapes, read, {field.name: _hints(field) for field in message.fields})
 
     def _field(self, field: Any, outer: tuple[str, ...]) -> Shape:
         self._budget.spend()
@@ -107,14 +110,28 @@ class ProtobufDecoder(SchemaDecoder):
             return Shape(pa.binary())
         if (message := field.message_type) is None:
             return _SCALARS[field.cpp_type]
-        if message.full_name in outer or len(outer) >= MAX_DEPTH or message.file.name == _FREE_FORM:
+        has_no_columns = self._budget.is_spent or not message.fields or message.file.name == _FREE_FORM
+        if has_no_columns or message.full_name in outer or len(outer) >= MAX_DEPTH:
             return _AS_JSON
         shape = self._fields(message, (*outer, message.full_name))
         if message.full_name == "google.protobuf.Timestamp":
-            return shape._replace(finish=lambda structs: _moments(shape.finish(structs)))
+            return shape._replace(finish=lambda structs: leniently(_moments, shape.finish(structs)))
         if message.file.name == _WRAPPERS:
             return shape._replace(finish=lambda structs: fields_of(shape.finish(structs))["value"])
         return shape._replace(is_fast=shape.is_fast and field.type != Field.TYPE_GROUP)
+
+
+def _hints(field: Any) -> Hints:
+    """A field that keeps its number and its type is the same field, whatever its name."""
+    message = field.containing_type.full_name
+    aliases = (f"{message} field {field.number} type {field.type}",)
+    if field.has_presence:
+        return Hints(aliases)
+    if _is_repeated(field):
+        is_map = field.message_type is not None and field.message_type.GetOptions().map_entry
+        return Hints(aliases, message, {} if is_map else [])
+    default = field.default_value if field.enum_type is None else field.enum_type.values[0].name
+    return Hints(aliases, message, default)
 
 
 def _is_repeated(field: Any) -> bool:

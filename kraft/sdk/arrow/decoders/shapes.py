@@ -5,15 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 
+import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
 MAX_DEPTH: Final = 16
 """Levels of nesting. Deeper values become JSON text."""
-MAX_FIELDS: Final = 500
+MAX_FIELDS: Final = 1000
 """Fields of one table, at all levels together."""
 MOMENT: Final = pa.timestamp("us", "UTC")
 LOCAL_TIME: Final = pa.timestamp("us")
+_END_OF_DAY: Final = 86_400_000_000
+_HINTS: Final = b"kraft.hints"
 
 
 def same(value: Any) -> Any:
@@ -42,18 +45,39 @@ class FieldBudget:
         self._left = MAX_FIELDS
 
     def spend(self) -> None:
-        """Count a field. Raises ValueError beyond the limit."""
+        """Count a field."""
         self._left -= 1
-        if self._left < 0:
-            raise ValueError(f"the schema has more than {MAX_FIELDS} fields")
+
+    @property
+    def is_spent(self) -> bool:
+        """Whether a table has no room for further fields, so that nested types need not be expanded."""
+        return self._left < 0
 
 
-def struct_of(columns: Mapping[str, pa.Array], like: pa.Array) -> pa.Array:
-    """A struct array that is null where `like` is null."""
+class Hints(msgspec.Struct, frozen=True):
+    """What a schema says about a field across its versions. See the same names of a column's `Origin`."""
+
+    aliases: tuple[str, ...] = ()
+    required_by: str = ""
+    default: Any = None
+
+
+def hints_of(field: pa.Field) -> Hints:
+    """The hints that a field of decoded structs carries."""
+    return msgspec.json.decode((field.metadata or {}).get(_HINTS, b"{}"), type=Hints)
+
+
+def struct_of(
+    columns: Mapping[str, pa.Array], like: pa.Array, metadata: Mapping[str, Any] | None = None
+) -> pa.Array:
+    """A struct array that is null where `like` is null. `metadata` has that of each field."""
     if not columns:
         return pa.array([{} if it else None for it in like.is_valid().to_pylist()], pa.struct([]))
     mask = like.is_null() if like.null_count else None
-    return pa.StructArray.from_arrays(list(columns.values()), list(columns), mask=mask)
+    fields = [
+        pa.field(name, part.type, metadata=(metadata or {}).get(name)) for name, part in columns.items()
+    ]
+    return pa.StructArray.from_arrays(list(columns.values()), fields=fields, mask=mask)
 
 
 def fields_of(structs: pa.Array) -> dict[str, pa.Array]:
@@ -83,12 +107,17 @@ def with_entries(
     return pa.MapArray.from_arrays(offsets, change_keys(keys), change_values(values), mask=maps.is_null())
 
 
-def struct_shape(fields: Mapping[str, Shape], read: Callable[[Any, str], Any]) -> Shape:
+def struct_shape(
+    fields: Mapping[str, Shape], read: Callable[[Any, str], Any], hints: Mapping[str, Hints] | None = None
+) -> Shape:
     """A record. `read` takes a field's value from a decoded record."""
+    metadata = {name: {_HINTS: msgspec.json.encode(hint)} for name, hint in (hints or {}).items()}
 
     def finish(structs: pa.Array) -> pa.Array:
         parts = fields_of(structs)
-        return struct_of({name: shape.finish(parts[name]) for name, shape in fields.items()}, structs)
+        return struct_of(
+            {name: shape.finish(parts[name]) for name, shape in fields.items()}, structs, metadata
+        )
 
     return Shape(
         pa.struct([(name, shape.stored) for name, shape in fields.items()]),
@@ -131,9 +160,12 @@ def _moments(unit: str, kind: pa.DataType) -> Callable[[pa.Array], pa.Array]:
 
 def _times_of_day(unit: str) -> Callable[[pa.Array], pa.Array]:
     def finish(numbers: pa.Array) -> pa.Array:
-        times = _microseconds(numbers, unit).cast(pa.time64("us"))
+        microseconds = _microseconds(numbers, unit)
+        is_end_of_day = pc.equal(microseconds, _END_OF_DAY)  # valid in SQL, but not in Arrow
+        times = pc.if_else(is_end_of_day, 0, microseconds).cast(pa.time64("us"))
         times.validate(full=True)
-        return times.cast(pa.string())  # Spark cannot read Iceberg's type `time`
+        texts = times.cast(pa.string())  # Spark cannot read Iceberg's type `time`
+        return pc.if_else(is_end_of_day, "24:00:00.000000", texts)
 
     return finish
 
@@ -143,7 +175,9 @@ def _dates(days: pa.Array) -> pa.Array:
 
 
 def _parsed_moments(texts: pa.Array) -> pa.Array:
-    return pc.replace_substring_regex(pc.ascii_upper(texts), r"(\.\d{6})\d+", r"\1").cast(MOMENT)
+    """A time without a zone is taken as UTC."""
+    in_microseconds = pc.replace_substring_regex(pc.ascii_upper(texts), r"(\.\d{6})\d+", r"\1")
+    return pc.replace_substring_regex(in_microseconds, r"([T ][\d:.]+)$", r"\1Z").cast(MOMENT)
 
 
 NUMBERS_AS_TIMES: Final[Mapping[str, Callable[[pa.Array], pa.Array]]] = {
@@ -165,7 +199,7 @@ NUMBERS_AS_TIMES: Final[Mapping[str, Callable[[pa.Array], pa.Array]]] = {
     "io.debezium.time.NanoTimestamp": _moments("ns", LOCAL_TIME),
     "org.apache.kafka.connect.data.Date": _dates,
     "org.apache.kafka.connect.data.Time": _times_of_day("ms"),
-    "org.apache.kafka.connect.data.Timestamp": _moments("ms", MOMENT),
+    "org.apache.kafka.connect.data.Timestamp": _moments("ms", LOCAL_TIME),
 }
 """Conversions of integers, by Avro's logical type or by Kafka Connect's name of a type."""
 TEXTS_AS_TIMES: Final[Mapping[str, Callable[[pa.Array], pa.Array]]] = {

@@ -1,0 +1,297 @@
+"""Writes the SQL that shows each field of the records as one column, however a table has stored the field.
+
+The stored columns depend on the order of the records and on the commits. The view's types depend only on
+which values a field has: numbers of several types become the widest of them, other mixed scalars become
+text, and a mixture with objects or lists becomes JSON. Lists, maps and structs are joined part by part.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import re
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
+
+import pyarrow as pa
+
+from kraft.iceberg.columns import OWN_COLUMNS, Columns, placeholders_meaning
+from kraft.sdk.arrow.decoders.shapes import MOMENT, same
+
+_EXACT_IN_DOUBLE: Final = 2**53
+_DIGITS_OF_LONG: Final = 19
+_MOST_DIGITS: Final = 38
+_WITNESSES: Final = 3
+
+
+def quoted(name: str) -> str:
+    """A name in SQL."""
+    return '"' + name.replace('"', '""') + '"'
+
+
+def literal(text: str) -> str:
+    """A text in SQL."""
+    return "'" + text.replace("'", "''") + "'"
+
+
+def is_number(kind: pa.DataType) -> bool:
+    """Whether a column has numbers."""
+    return bool(pa.types.is_integer(kind) or pa.types.is_floating(kind) or pa.types.is_decimal(kind))
+
+
+class _Value(NamedTuple):
+    """An expression with its type. The expression for the whole row is empty."""
+
+    sql: str
+    kind: pa.DataType
+    field: str = ""
+    for_row: Callable[[str], str] = same
+    """Turns a condition on this value, which may lie within lists, into a condition on the row."""
+
+    def part(self, name: str) -> str:
+        return f"struct_extract({self.sql}, {literal(name)})" if self.sql else f"stored.{quoted(name)}"
+
+    def unless_null(self, sql: str) -> str:
+        return f"CASE WHEN {self.sql} IS NOT NULL THEN {sql} END"
+
+
+class View:
+    """One topic as one query sees it. `has_row` tests a condition on the relation `stored`."""
+
+    def __init__(
+        self,
+        columns: Columns,
+        query: str,
+        has_row: Callable[[str], bool],
+        *,
+        parses_times: bool,
+        has_numeric_booleans: bool,
+    ) -> None:
+        self.warnings: list[str] = []
+        self._columns = columns
+        self._query = query.casefold()
+        self._has_row = has_row
+        self._parses_times = parses_times
+        self._has_numeric_booleans = has_numeric_booleans
+        self._variables = (f"item{number}" for number in itertools.count())
+
+    def select_list(self) -> str:
+        """The view's columns, as expressions over `stored`."""
+        row = _Value("", pa.struct(self._columns.of_values()))
+        own = {name: row.part(name) for name in OWN_COLUMNS}
+        for column in row.kind:
+            if self._columns.origin(column).is_rest:
+                own[column.name] = f"{row.part(column.name)}::JSON"
+        shown = self._fields(row, list(own)) | own
+        return ", ".join(f"{sql} AS {quoted(name)}" for name, sql in shown.items())
+
+    def _mentions(self, name: str) -> bool:
+        name = name.casefold()
+        return name in self._query and bool(re.search(rf"(?<!\w){re.escape(name)}(?!\w)", self._query))
+
+    def _warn(self, field: str, text: str) -> None:
+        """Warn only of the fields that the query names."""
+        if field and self._mentions(field):
+            self.warnings.append(text)
+
+    def _fields(self, struct: _Value, reserved: Sequence[str] = ()) -> dict[str, str]:
+        """The expression for each field. Stored names and former names are added if the query uses them."""
+        families, taken = self._families(struct), {name.casefold() for name in reserved}
+        field_names = {field.casefold() for field in families}
+        shown, optional = {}, {}
+        for field, family in families.items():
+            name = field
+            if not field or field.casefold() in taken:
+                name = family[0].name
+                while name.casefold() in taken | field_names:
+                    name += "_"
+                self._warn(
+                    field, f"the field {field} is the column {name}, since SQL has another of its name"
+                )
+            taken.add(name.casefold())
+            shown[name] = self._field(struct, family)
+            for column in family:
+                optional[column.name] = struct.part(column.name)
+                optional |= dict.fromkeys(self._columns.origin(column).aliases, shown[name])
+        for name, sql in optional.items():
+            if name and name.casefold() not in taken and self._mentions(name):
+                taken.add(name.casefold())
+                shown[name] = sql
+        return shown
+
+    def _families(self, struct: _Value) -> dict[str, list[pa.Field]]:
+        """The columns of each field. The rows decide about a column whose origin is a guess.
+
+        One field never fills two columns of a row. So if some row has both `price` and `price_string`, these
+        are two fields. A row with only `price_string` can mean either, and the query gets a warning.
+        """
+        families: dict[str, list[pa.Field]] = {}
+        for field, (first, *others) in self._columns.by_field(struct.kind).items():
+            families.setdefault(field, []).append(first)
+            for column in others:
+                owner = field
+                if self._columns.origin(column).is_guessed:
+                    beside = f"{struct.part(column.name)} IS NOT NULL AND {struct.part(first.name)}"
+                    is_ever_alone = self._has_row(struct.for_row(f"{beside} IS NULL"))
+                    if not is_ever_alone or self._has_row(struct.for_row(f"{beside} IS NOT NULL")):
+                        owner = column.name
+                    if is_ever_alone:
+                        verb = "includes" if owner == field else "does not include"
+                        reason = "an older release made that column without recording its field"
+                        self._warn(field, f"{field} {verb} the values of {column.name}; {reason}")
+                families.setdefault(owner, []).append(column)
+        return families
+
+    def _stored(self, struct: _Value, column: pa.Field) -> _Value:
+        origin = self._columns.origin(column)
+        kind = placeholders_meaning(column.type) if origin.is_placeholder else column.type
+        return _Value(struct.part(column.name), kind, origin.field, struct.for_row)
+
+    def _field(self, struct: _Value, family: Sequence[pa.Field]) -> str:
+        values = [self._stored(struct, column) for column in family]
+        if len(family) > 1:
+            return f"coalesce({', '.join(self._in_one_type(values))})"
+        origin, (sql,) = self._columns.origin(family[0]), self._in_one_type(values)
+        if origin.time_type and self._parses_times:
+            return f"{sql}::{origin.time_type}"
+        return sql if origin.default is None else self._with_default(sql, struct, family[0])
+
+    def _with_default(self, sql: str, struct: _Value, column: pa.Field) -> str:
+        """A required field is null only in rows whose schema lacks the field.
+
+        Such a row gets the default if it is another version of the same type of record, and not a tombstone
+        or another type. Any other required field of that type is a witness of this.
+        """
+        origin = self._columns.origin(column)
+        witnesses = (
+            f"{struct.part(other.name)} IS NOT NULL"
+            for other in struct.kind
+            if other.name != column.name and self._columns.origin(other).required_by == origin.required_by
+        )
+        is_same_type = " OR ".join(itertools.islice(witnesses, _WITNESSES))
+        if not is_same_type or pa.types.is_struct(column.type):
+            return sql
+        default = f"cast_to_type({literal(json.dumps(origin.default))}::JSON ->> '$', {sql})"
+        return f"coalesce({sql}, CASE WHEN {is_same_type} THEN {default} END)"
+
+    def _in_one_type(self, values: Sequence[_Value]) -> list[str]:
+        """An expression for each value, all of the same type."""
+        typed = [value for value in values if not pa.types.is_null(value.kind)]
+        kinds = [value.kind for value in typed]
+        if not typed:
+            return ["NULL::VARCHAR"] * len(values)
+        if all(map(pa.types.is_list, kinds)) or all(map(pa.types.is_map, kinds)):
+            converted = self._collections(typed, self._in_one_type)
+        elif all(map(pa.types.is_struct, kinds)) and len([kind for kind in kinds if kind.num_fields]) == 1:
+            converted = self._structs(typed)
+        elif any(map(pa.types.is_nested, kinds)):
+            converted = self._as_json(typed)
+        else:
+            converted = self._scalars(typed)
+        return ["NULL" if pa.types.is_null(value.kind) else converted.pop(0) for value in values]
+
+    def _collections(
+        self, values: Sequence[_Value], convert: Callable[[Sequence[_Value]], list[str]]
+    ) -> list[str]:
+        """Lists or maps with converted items."""
+        variable, is_map = next(self._variables), pa.types.is_map(values[0].kind)
+
+        def item_of(value: _Value) -> _Value:
+            items = f"map_values({value.sql})" if is_map else value.sql
+            return _Value(
+                variable,
+                value.kind.item_type if is_map else value.kind.value_type,
+                value.field,
+                lambda test: value.for_row(f"len(list_filter({items}, lambda {variable}: {test})) > 0"),
+            )
+
+        def rebuilt(value: _Value, item: str) -> str:
+            if item == variable and len(values) == 1:
+                return value.sql
+            if not is_map:
+                return f"list_transform({value.sql}, lambda {variable}: {item})"
+            has_one_key_type = all(other.kind.key_type == value.kind.key_type for other in values)
+            keys = f"map_keys({value.sql})" + ("" if has_one_key_type else "::VARCHAR[]")
+            return f"map({keys}, list_transform(map_values({value.sql}), lambda {variable}: {item}))"
+
+        return list(map(rebuilt, values, convert([item_of(value) for value in values])))
+
+    def _structs(self, values: Sequence[_Value]) -> list[str]:
+        """One of the values is a struct with fields, and the others are placeholders for `{}`."""
+        (filled,) = (value for value in values if value.kind.num_fields)
+        fields = self._fields(filled)
+        is_as_stored = fields == {column.name: filled.part(column.name) for column in filled.kind}
+
+        def packed(value: _Value) -> str:
+            parts = (
+                f"{quoted(name)} := {sql if value is filled else 'NULL'}" for name, sql in fields.items()
+            )
+            return value.unless_null(f"struct_pack({', '.join(parts)})")
+
+        return [value.sql if value is filled and is_as_stored else packed(value) for value in values]
+
+    def _scalars(self, values: Sequence[_Value]) -> list[str]:
+        kinds = {value.kind for value in values}
+        if len(kinds) == 1:
+            return [value.sql for value in values]
+        if self._has_numeric_booleans and any(map(is_number, kinds)):  # MySQL's BOOLEAN is a TINYINT
+            kinds.discard(pa.bool_())
+        common = _common_type(kinds)
+        if common is None:
+            return [_as_text(value) for value in values]
+        for value in values:
+            is_huge = f"{value.sql} NOT BETWEEN -{_EXACT_IN_DOUBLE} AND {_EXACT_IN_DOUBLE}"
+            if common == "DOUBLE" and value.kind == pa.int64() and self._has_row(value.for_row(is_huge)):
+                self.warnings.append(f"{value.field} has fractions, so its integers beyond 2^53 are rounded")
+        return [f"{value.sql}::{common}" for value in values]
+
+    def _as_json(self, values: Sequence[_Value]) -> list[str]:
+        return [self._json(value) for value in values]
+
+    def _json(self, value: _Value) -> str:
+        sql, kind = value.sql, value.kind
+        if pa.types.is_struct(kind):
+            entries = []
+            for field, family in self._families(value).items():
+                parts = self._as_json([self._stored(value, column) for column in family])
+                entries.append(f"{literal(field)}, coalesce({', '.join(parts)})")
+            # The patch drops the nulls, which mostly stand for the fields of other records.
+            return value.unless_null(f"json_merge_patch('{{}}', json_object({', '.join(entries)}))")
+        if pa.types.is_nested(kind):
+            return f"to_json({self._collections([value], self._as_json)[0]})"
+        if kind == pa.string():  # the decoders store mixed lists and very deep objects as JSON text
+            return f"if({sql}[1] IN ('[', '{{') AND json_valid({sql}), {sql}::JSON, to_json({sql}))"
+        return (
+            f"if({_is_whole(sql)}, to_json({sql}::BIGINT), to_json({sql}))"
+            if kind == pa.float64()
+            else f"to_json({sql})"
+        )
+
+
+def _common_type(kinds: set[pa.DataType]) -> str | None:
+    """The SQL type for several types of numbers or of times. None if only text holds all of their values."""
+    if all(map(pa.types.is_temporal, kinds)):
+        return "TIMESTAMPTZ" if MOMENT in kinds else "TIMESTAMP"
+    if not all(map(is_number, kinds)):
+        return None
+    if any(map(pa.types.is_floating, kinds)):
+        return "DOUBLE"
+    decimals = set(filter(pa.types.is_decimal, kinds))
+    if not decimals:
+        return "BIGINT"
+    scale = max(kind.scale for kind in decimals)
+    whole_digits = max(kind.precision - kind.scale if kind in decimals else _DIGITS_OF_LONG for kind in kinds)
+    return f"DECIMAL({min(_MOST_DIGITS, whole_digits + scale)}, {scale})"  # too long a number fails the query
+
+
+def _is_whole(sql: str) -> str:
+    """JSON's `10` is stored as a double if a fraction was near it, and must not turn into `10.0` for that."""
+    return f"{sql} = trunc({sql}) AND abs({sql}) <= {_EXACT_IN_DOUBLE}"
+
+
+def _as_text(value: _Value) -> str:
+    if value.kind == pa.float64():
+        return f"if({_is_whole(value.sql)}, {value.sql}::BIGINT::VARCHAR, {value.sql}::VARCHAR)"
+    if value.kind == pa.binary():
+        return f"coalesce(try(decode({value.sql})), {value.sql}::VARCHAR)"
+    return f"{value.sql}::VARCHAR"
