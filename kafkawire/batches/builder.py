@@ -16,8 +16,9 @@ from kafkawire.batches.header import (
     NO_SEQUENCE,
     TRANSACTIONAL,
 )
-from kafkawire.codec.varints import zigzag
+from kafkawire.codec.varints import zigzag as zigzag  # noqa: PLC0414 - a released name of this module
 from kafkawire.compression import Compression, compress
+from kafkawire.kernels.encoding import encode_records
 
 UP_TO_CRC = Struct(">qiibI")
 """Base offset, length, leader epoch, magic, CRC."""
@@ -51,7 +52,7 @@ def build_batch(
     if not records:
         raise ValueError("a batch holds one record at least")
     base_timestamp = records[0][0]
-    section, max_timestamp = _encode_records(records)
+    section, max_timestamp = encode_records(records if isinstance(records, list) else list(records))
     attributes = int(compression)
     if transactional:
         attributes |= TRANSACTIONAL
@@ -75,55 +76,3 @@ def build_batch(
     length = UP_TO_CRC.size - LOG_OVERHEAD + len(covered) + len(payload)
     crc = crc32c(payload, crc32c(covered))
     return UP_TO_CRC.pack(base_offset, length, leader_epoch, MAGIC, crc) + covered + payload
-
-
-class _Varints(dict[int, bytes]):
-    """Encodes lengths and offset deltas, and caches encodings of up to two bytes."""
-
-    def __missing__(self, number: int) -> bytes:
-        encoded = zigzag(number)
-        if len(encoded) <= 2:
-            self[number] = encoded
-        return encoded
-
-
-_VARINTS = _Varints()
-_NULL = zigzag(-1)
-_NO_HEADERS = zigzag(0)
-
-
-def _encode_records(records: Sequence[NewRecord]) -> tuple[bytes, int]:
-    """The records section and its highest timestamp. Adjacent records reuse equal encoded fields."""
-    varints = _VARINTS
-    base_timestamp = max_timestamp = last_timestamp = records[0][0]
-    stamp = bytes(2)  # attributes and timestamp delta
-    last_headers: Headers = ()
-    encoded_headers = _NO_HEADERS
-    parts: list[bytes] = []
-    for delta, record in enumerate(records):
-        if len(record) == 3:
-            timestamp, key, value = record
-            tail = _NO_HEADERS
-        else:
-            timestamp, key, value, headers = record
-            if headers != last_headers:
-                last_headers, encoded_headers = headers, _encode_headers(headers)
-            tail = encoded_headers
-        if timestamp != last_timestamp:
-            last_timestamp, max_timestamp = timestamp, max(max_timestamp, timestamp)
-            stamp = b"\x00" + zigzag(timestamp - base_timestamp)
-        if value is None:
-            value, length = b"", _NULL
-        else:
-            length = varints[len(value)]
-        head = stamp + varints[delta] + (_NULL if key is None else varints[len(key)] + key) + length
-        parts += (varints[len(head) + len(value) + len(tail)], head, value, tail)
-    return b"".join(parts), max_timestamp
-
-
-def _encode_headers(headers: Headers) -> bytes:
-    parts = [zigzag(len(headers))]
-    for name, content in headers:
-        encoded = name.encode()
-        parts += (zigzag(len(encoded)), encoded, _NULL if content is None else zigzag(len(content)) + content)
-    return b"".join(parts)

@@ -3,6 +3,8 @@
 Records with the same field lengths form a table with a fixed stride. A strided slice then checks one byte of
 all records at once, and `struct` cuts out a field of all records. A batch of such records has a few runs,
 because the varints of the offset and the timestamp grow.
+
+Only an installation without compiled kernels takes this shortcut.
 """
 
 from __future__ import annotations

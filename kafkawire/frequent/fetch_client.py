@@ -31,6 +31,8 @@ class Received(NamedTuple):
     """Undecoded records: a view that is valid as long as its frame."""
 
     view: memoryview
+    position: int | None = None
+    """The start of the view in the frame's payload."""
 
     @property
     def size(self) -> int:
@@ -149,7 +151,8 @@ def _read_partition(version: int, topic: TopicRef, reader: FieldReader) -> Fetch
         partition, error_code, high_watermark, stable = reader.fields(_RESULT_4)
     aborted = _read_aborted(reader)
     preferred = reader.int32() if version >= 11 else -1
-    records = reader.nullable_bytes()
+    records = reader.nullable_bytes() or memoryview(b"")
+    received = Received(records, reader.position - len(records))
     tags = reader.tags()
     diverging, leader = tags.get(0), tags.get(1)
     return FetchResult(
@@ -161,7 +164,7 @@ def _read_partition(version: int, topic: TopicRef, reader: FieldReader) -> Fetch
         log_start,
         aborted,
         preferred,
-        Received(memoryview(b"") if records is None else records),
+        received,
         None if leader is None else (leader.int32(), leader.int32()),
         None if diverging is None else (diverging.int32(), diverging.int64()),
     )

@@ -6,20 +6,23 @@ import asyncio
 from typing import Any
 
 import pytest
+from aiokafka.record.default_records import DefaultRecordBatch
 from crc32c import crc32c
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 import kraft
 from kafkawire.apis import ApiKey
-from kafkawire.batches.columns import read_columns
 from kafkawire.batches.header import LOG_APPEND_TIME
 from kafkawire.batches.reader import parse_records
 from kafkawire.batches.uniform_runs import uniform_runs
+from kafkawire.compression import Compression
 from kafkawire.errors import KafkaError
 from kafkawire.records import BATCH_OVERHEAD, build_batch, read_header
 from kraft.client.cluster import ClusterClient
 from kraft.client.consumer import Consumer, ConsumerOptions, TopicPartition
+from kraft.client.consuming.decoding import Packed, unpack
+from tests.kernel_builds import builds_of
 
 FIELDS = st.sampled_from([None, *(b"\x81" * size for size in (0, 1, 2, 63, 64, 600, 8192))])
 HEADERS = st.sampled_from([[], [], [("a", b"b"), ("c", None)]])
@@ -30,8 +33,13 @@ RUNS = st.lists(
 )
 
 
-def batch_of(runs: list[Any]) -> bytes:
-    return build_batch(
+@pytest.fixture(scope="module", params=builds_of("kafkawire.batches.columns"))
+def read_columns(request: pytest.FixtureRequest) -> Any:
+    return builds_of("kafkawire.batches.columns")[request.param].read_columns
+
+
+def batch_of(runs: list[Any], build: Any = build_batch) -> bytes:
+    return build(
         [
             (10**6 + n * step, key, value and bytes([n]) + value[1:], headers)
             for count, step, key, value, headers in runs
@@ -42,15 +50,46 @@ def batch_of(runs: list[Any]) -> bytes:
 
 
 @given(runs=RUNS, change=st.sampled_from([{}, {"attributes": LOG_APPEND_TIME}, {"last_offset_delta": 999}]))
-def test_columns_equal_the_records(runs: list[Any], change: dict[str, int]) -> None:
+def test_columns_equal_the_records(read_columns: Any, runs: list[Any], change: dict[str, int]) -> None:
     data = batch_of(runs)
     header, payload = read_header(data)._replace(**change), data[BATCH_OVERHEAD:]
     expected = [(*each[:4], tuple(each.headers)) for each in parse_records(payload, header)]
     assert list(zip(*read_columns(memoryview(payload), header), strict=True)) == expected
+    in_place = memoryview(data + data)[BATCH_OVERHEAD : len(data)]
+    assert list(zip(*read_columns(in_place, header, BATCH_OVERHEAD), strict=True)) == expected
+
+
+@given(runs=RUNS)
+@example(runs=[(1, 0, bytearray(b"k"), None, [("é", memoryview(b"v"))])])
+@example(runs=[(250, 1, None, b"v", [])] * 33)  # offsets of three bytes
+def test_both_builds_write_and_read_as_aiokafka_reads(runs: list[Any]) -> None:
+    (data,) = {batch_of(runs, each.build_batch) for each in builds_of("kafkawire.batches.builder").values()}
+    theirs = [(r.offset, r.timestamp, r.key, r.value, tuple(r.headers)) for r in DefaultRecordBatch(data)]
+    assert [row[2] for row in theirs] == [key for count, _, key, _, _ in runs for _ in range(count)]
+    for build in builds_of("kafkawire.batches.columns").values():
+        assert list(zip(*build.read_columns(data[BATCH_OVERHEAD:], read_header(data)), strict=True)) == theirs
+
+
+def test_the_bytes_after_a_truncated_batch_do_not_complete_it(read_columns: Any) -> None:
+    data = batch_of([(2, 300, b"k", bytes(64), [("a", b"b")])])
+    for end in range(BATCH_OVERHEAD, len(data)):
+        with pytest.raises(KafkaError):
+            read_columns(memoryview(data)[BATCH_OVERHEAD:end], read_header(data), BATCH_OVERHEAD)
+
+
+def test_large_batches_are_found_in_their_response() -> None:
+    values = [bytes([n]) * 70_000 for n in range(6)]
+    codecs = [Compression.NONE, Compression.NONE, Compression.LZ4] * 2
+    batches = [build_batch([(0, None, values[n])], base_offset=n, compression=codecs[n]) for n in range(6)]
+    packed, read = Packed(memoryview(b"".join([b"head", *batches]))[4:], None, 4), []
+    while packed is not None:
+        decoded, _, packed = unpack(packed, len(read), 1, committed_only=False, lazy=True)
+        read += [record.value for record in decoded.records]
+    assert read == values
 
 
 @pytest.mark.parametrize("runs", [[(17, 1, b"k", b"v", [])], [(2, 300, None, bytes(64), [("a", b"b")])]])
-def test_each_flipped_bit_is_judged_alike(runs: list[Any]) -> None:
+def test_each_flipped_bit_is_judged_alike(read_columns: Any, runs: list[Any]) -> None:
     data = batch_of(runs)
     header = read_header(data)
     for bit in range(8 * (len(data) - BATCH_OVERHEAD)):

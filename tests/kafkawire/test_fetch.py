@@ -288,6 +288,9 @@ def test_response_is_byte_for_byte_that_of_kio(
         error_code, session_id = 0, 0
     expected = [result_in_version(version, result) for result in results]
     read = decode_fetch_response(version, memoryview(frame)[4:])
+    for index, result in enumerate(read.results):
+        assert frame[4:].startswith(result.records.view, result.records.position)
+        read.results[index] = result._replace(records=Received(result.records.view))
     sent_endpoints = endpoints if version >= 16 else []
     assert read == FetchResponse(throttle_ms, error_code, session_id, expected, sent_endpoints)
 

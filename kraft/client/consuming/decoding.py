@@ -63,6 +63,8 @@ class Packed(NamedTuple):
 
     data: memoryview
     aborted: Sequence[tuple[int, int]] | None
+    position: int | None = None
+    """If known, the start of `data` within the object that it views."""
 
 
 def decode(
@@ -99,6 +101,7 @@ def unpack(
     """Split batches until `limit` bytes are decompressed. Also returns those bytes, and the other batches."""
     data, aborted = as_record_batches(packed.data, limit), packed.aborted
     converted = 0 if data.obj is packed.data.obj else len(data)
+    origin = None if converted else packed.position
     first_offset, count, size, rest = position, 0, 0, None
     begins = deque(sorted(aborted or (), key=lambda each: each[1])) if committed_only else deque()
     dropped: set[int] = set()
@@ -106,7 +109,8 @@ def unpack(
     epochs: list[tuple[int, int]] = []
     for start, header in headers(data):
         if size and size >= limit:
-            rest = Packed(data[start:], [*((each, -1) for each in sorted(dropped)), *begins])
+            still_aborted = [*((each, -1) for each in sorted(dropped)), *begins]
+            rest = Packed(data[start:], still_aborted, None if origin is None else origin + start)
             break
         while begins and begins[0][1] <= header.last_offset:
             dropped.add(begins.popleft()[0])
@@ -116,8 +120,9 @@ def unpack(
         elif header.next_offset > position and not (
             header.is_transactional and header.producer_id in dropped
         ):
+            payload_at = None if origin is None or header.compression else origin + start + BATCH_OVERHEAD
             try:
-                batch = FetchedBatch(header, _payload(data, start, header), count)
+                batch = FetchedBatch(header, _payload(data, start, header), count, payload_at)
                 if not lazy:
                     batch.columns()
             except KafkaError as error:

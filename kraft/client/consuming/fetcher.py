@@ -377,7 +377,9 @@ class Fetcher:
         assert isinstance(result.records, Received)
         if not result.records.size:
             return
-        tracked.packed, self._has_packed = Packed(result.records.view, result.aborted), True
+        # A connection copies each response to `bytes` of its own, so the position counts from their start.
+        tracked.packed = Packed(result.records.view, result.aborted, result.records.position)
+        self._has_packed = True
 
     def _unpack(self) -> None:
         """Decode the batches of each partition that has no decompressed records waiting.

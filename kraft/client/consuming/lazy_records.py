@@ -15,11 +15,13 @@ from kafkawire.records import BatchHeader, DecodedRecord
 class FetchedBatch:
     """A decompressed batch with a valid checksum. `first` numbers its first record within the response."""
 
-    __slots__ = ("_columns", "first", "header", "offsets", "payload")
+    __slots__ = ("_columns", "first", "header", "offsets", "payload", "position")
 
-    def __init__(self, header: BatchHeader, payload: Buffer, first: int) -> None:
+    def __init__(self, header: BatchHeader, payload: Buffer, first: int, position: int | None = None) -> None:
         self.header = header
         self.payload = payload
+        self.position = position
+        """If known, the start of a payload that is a view, within the object that it views."""
         self.first = first
         self._columns: Columns | None = None
         self.offsets: Sequence[int] = range(header.base_offset, header.next_offset)
@@ -29,7 +31,7 @@ class FetchedBatch:
     def columns(self) -> Columns:
         """Decode the batch once; raises KafkaError(INVALID_RECORD)."""
         if self._columns is None:
-            self._columns = read_columns(self.payload, self.header)
+            self._columns = read_columns(self.payload, self.header, self.position)
         return self._columns
 
 

@@ -75,7 +75,7 @@ class PartitionBuffer(msgspec.Struct):
     def detach(self) -> None:
         """Copy `packed` out of a much larger response, which would otherwise stay in memory."""
         if self.packed is not None and 2 * len(data := self.packed.data) < memoryview(data.obj).nbytes:
-            self.packed = self.packed._replace(data=memoryview(bytes(data)))
+            self.packed = self.packed._replace(data=memoryview(bytes(data)), position=0)
 
     def add(self, decoded: Decoded, high_watermark: int, inflated: int = 0) -> None:
         """Buffer the records that follow `ahead`."""

@@ -1,7 +1,7 @@
 """Cuts record batches into Arrow arrays, without a Python object for each key or value.
 
-1. One loop follows the records' lengths, and notes where each record starts.
-2. Arrow's kernels then decode each varint of all records at once.
+1. A record kernel follows the records' lengths, and notes where each record starts.
+2. Arrow's functions then decode each varint of all records at once.
 3. Keys and values are copied out of the batches by their positions.
 
 Batches that fail a check are left to the ordinary decoder, which names the fault.
@@ -11,28 +11,21 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Iterable, Sequence
-from itertools import chain, repeat
+from itertools import chain
 from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from kafkawire.batches.columns import Columns
-from kafkawire.codec.varints import read_varint
 from kafkawire.errors import KafkaError
+from kafkawire.kernels.decoding import record_starts
 from kraft.client.consuming.lazy_records import FetchedBatch, batch_error
 
 Span = tuple[FetchedBatch, range]
 """A batch, and the indexes of its wanted records."""
 
-_FAR = 1 << 40
-"""A step beyond the end of any batch, for a negative length."""
-_SHORT_STEP = tuple(_FAR if byte & 1 else 1 + (byte >> 1) for byte in range(128))
-"""The size of a record whose length takes one byte, by that byte."""
-_LOW_STEP = tuple(_FAR if byte & 1 else 2 + ((byte & 127) >> 1) for byte in range(256))
-"""The first byte's share of the size of a record whose length takes two bytes."""
-
-# A kernel would convert a Python number at each call.
+# Arrow would convert a Python number at each call.
 _ZERO, _ONE, _TWO = (pa.scalar(number, pa.int64()) for number in range(3))
 _NO_INDEX = pa.scalar(None, pa.int64())
 _NO_BITS, _LOW_BITS = (pa.scalar(bits, pa.uint8()) for bits in (0, 127))
@@ -113,20 +106,10 @@ def _in_bulk(spans: Sequence[Span]) -> RawColumns:
 def _starts(payload: bytes, spans: Sequence[Span]) -> array[int]:
     """The position of each wanted record in the joined payloads."""
     starts, end = array("q"), 0
-    short_step, low_step = _SHORT_STEP, _LOW_STEP
     for batch, wanted in spans:
-        at, end = end, end + len(batch.payload)
-        found: list[int] = []
-        for _ in repeat(None, wanted.stop):
-            found.append(at)
-            if (low := payload[at]) < 128:
-                at += short_step[low]
-            elif (high := payload[at + 1]) < 128:
-                at += low_step[low] + high * 64
-            else:
-                size, at = read_varint(payload, at)
-                at += size if size > 0 else _FAR
-        if at > end or (at < end and wanted.stop == len(batch.offsets)):
+        found = record_starts(payload, end, wanted.stop)
+        reached, end = found.pop(), end + len(batch.payload)
+        if reached > end or (reached < end and wanted.stop == len(batch.offsets)):
             raise _IrregularError
         starts.fromlist(found[wanted.start :] if wanted.start else found)
     return starts
