@@ -2,13 +2,14 @@
 
 A thread writes behind the log end, where no reader looks. The log's owner counts the batches only after the
 write has succeeded. Until then the log end, the indexes, the producers' state and the leader epochs are as
-before, and all other appends are answered with `Busy`. So each check that preceded the write, such as that of
-a producer's sequence number, still holds when the batches are counted.
+before, and other appends are answered with `Busy`, unless they join a `WriteChain`. So each check that
+preceded the write, such as that of a producer's sequence number, still holds when the batches are counted.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
+from functools import partial
 
 import msgspec
 
@@ -41,13 +42,29 @@ class QueuedAppend:
     without an error: the failure or the deletion of the log ends the wait, but cannot stop the thread.
     """
 
-    def __init__(self, content: LogContent, appending: Generator[Job, None, LogAppendInfo], kind: ChangeKind):
+    def __init__(self, content: LogContent) -> None:
         self._content = content
         self._outcome: LogAppendInfo | KafkaError | StorageError | None = None
-        self._end_before = content.end_offset
         self.on_appended: Callable[[], None] | None = None
-        """Called as soon as the append has ended, if it has added records: before any other append."""
-        self.busy = content.changes.submit(self._keeping_outcome(appending), kind, self._ended) or _over()
+        """Called as soon as the append has ended, if it has added records: before a later append counts."""
+        self.busy = Busy()
+
+    def end(self, outcome: LogAppendInfo | StorageError | None) -> None:
+        """End an append that is a part of a larger change. None means that the change was dropped."""
+        self._outcome = outcome
+        try:
+            if self.on_appended is not None and isinstance(outcome, LogAppendInfo):
+                self.on_appended()
+        finally:
+            self.busy.end()
+
+    def submit(self, appending: Generator[Job, None, LogAppendInfo], kind: ChangeKind) -> None:
+        """Run the append as a change of its own."""
+        ended = partial(self._ended, self._content.end_offset)
+        if (busy := self._content.changes.submit(self._keeping_outcome(appending), kind, ended)) is None:
+            self.busy.end()
+        else:
+            self.busy = busy
 
     def _keeping_outcome(self, appending: Generator[Job, None, LogAppendInfo]) -> Change:
         try:
@@ -59,8 +76,8 @@ class QueuedAppend:
             if self._content.changes.is_served:
                 raise  # the caller may have stopped waiting, so the runner must report the failed disk
 
-    def _ended(self) -> None:
-        if self.on_appended is not None and self._content.end_offset > self._end_before:
+    def _ended(self, end_before: int) -> None:
+        if self.on_appended is not None and self._content.end_offset > end_before:
             self.on_appended()
 
     def result(self) -> LogAppendInfo:
@@ -75,31 +92,33 @@ class QueuedAppend:
         raise outcome
 
 
-def _over() -> Busy:
-    busy = Busy()
-    busy.end()
-    return busy
-
-
 def queue_append(
     content: LogContent, appending: Generator[Job, None, LogAppendInfo], kind: ChangeKind
 ) -> LogAppendInfo | QueuedAppend:
     """Queue an append. In a log that no shell serves, the append has ended when this function returns."""
     content.save_state_if_due()
-    queued = QueuedAppend(content, appending, kind)
+    queued = QueuedAppend(content)
+    queued.submit(appending, kind)
     return queued.result() if queued.busy.is_over else queued
 
 
 def writing_in_thread(
-    content: LogContent, data: Buffer, batches: int, verify: Callable[[], None]
+    content: LogContent, parts: Sequence[Buffer], verify: Callable[[], None] | None = None
 ) -> Generator[Job, None, Segment]:
-    """As `LogContent.write`, in a thread that first calls `verify`. Raises KafkaError, StorageError."""
+    """Write behind the log end, in a thread that first calls `verify`. Raises KafkaError, StorageError.
+
+    The caller then passes each part to `LogContent.note_write`, and counts its batches.
+    """
     segment = content.segments.active
     write_at, position = segment.file.appender(), segment.size
 
     def verify_and_write() -> None:
-        verify()
-        write_at(position, data)
+        if verify is not None:
+            verify()
+        end = position
+        for part in parts:
+            write_at(end, part)
+            end += len(part)
 
     try:
         yield from content.changes.in_thread(verify_and_write)
@@ -108,5 +127,4 @@ def writing_in_thread(
         raise
     if segment is not content.segments.active or segment.size != position:
         violated("nothing moves the log end during a write", log=content.directory, position=position)
-    content.note_write(data, batches)
     return segment

@@ -73,7 +73,8 @@ def _writing_large_run(
     epoch_starts: Sequence[EpochStart],
     new_from: int,
 ) -> Generator[Job, None, LogAppendInfo]:
-    segment = yield from writing_in_thread(content, data, len(run), partial(verify_batches, data, unverified))
+    segment = yield from writing_in_thread(content, [data], partial(verify_batches, data, unverified))
+    content.note_write(data, len(run))
     _count(content, segment, run, epoch_starts, new_from)
     return _result(content, run[0])
 
@@ -107,14 +108,11 @@ def _copying(
         if len(data) < content.large_append_bytes or content.end_offset < content.local_start:
             segment = content.write(data, len(run))
         else:
-            segment = yield from writing_in_thread(content, data, len(run), _is_verified)
+            segment = yield from writing_in_thread(content, [data])
+            content.note_write(data, len(run))
         _count(content, segment, run, epoch_starts, new_from)
         start = stop
     return _result(content, batches[0])
-
-
-def _is_verified() -> None:
-    """Stands for the verification of batches that are verified already."""
 
 
 def _must_roll(content: LogContent, size: int, last: StampedBatch) -> bool:

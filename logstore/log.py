@@ -290,7 +290,7 @@ class Log:
         `records` is one whole batch, stamped in place if writable, else copied. The answers are:
 
         - LogAppendInfo: the batch is in the log. A duplicate gets the result of the original append.
-        - QueuedAppend: a thread writes this large batch of a client.
+        - QueuedAppend: a thread writes this large batch of a client, perhaps behind other such batches.
         - LongPreparation: a client's batch needs lengthy work first. Append the outcome of that work as
           `Origin.PREPARED`, unless the configuration has changed.
         - Busy: append the batch again later, for example after a roll.
@@ -307,7 +307,9 @@ class Log:
         except KafkaError as error:
             raise no_batch(records, error) from None
         if self.changes.blocks_appends and (busy := self.busy_for_appends()) is not None:
-            return busy
+            chain = content.write_chain
+            if chain is None or origin not in _FROM_CLIENTS or not chain.admits(header, leader_epoch, now_ms):
+                return busy
         content.now_ms = now_ms
         if origin in _FROM_CLIENTS:
             return append_for_client(content, records, header, leader_epoch, now_ms, origin)

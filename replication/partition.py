@@ -208,8 +208,8 @@ class LocalReplica:
 
         The end of a reassignment raises the epoch, often while a thread writes a batch. If the leader stepped
         down meanwhile, it would refuse batches that stay in its log, and a producer without idempotence would
-        send them again. Waiting is as safe as late metadata, and the busy log takes no further batch in the
-        old epoch. The leader of a read-only topic steps down: its new epoch may begin with a truncation.
+        send them again. Waiting is as safe as late metadata, and ends with the log's `WriteChain`.
+        The leader of a read-only topic steps down: its new epoch may begin with a truncation.
         """
         is_leader = isinstance(self.role, LeaderRole)
         return is_leader and self.log.changes.blocks_appends and not self.settings.takes_copies

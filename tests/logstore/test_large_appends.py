@@ -1,15 +1,16 @@
-"""A thread verifies and writes large batches. The log counts them afterwards, and is busy meanwhile."""
+"""A thread writes large batches. The log counts them afterwards, and is busy meanwhile."""
 
 from __future__ import annotations
 
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.records import ControlType, build_batch, build_control_batch, stamp
+from kafkawire.records import ControlType, build_batch, build_control_batch, headers, stamp
 from logstore.changes import run_job
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.invariants import ViolatedInvariantError
 from logstore.log import Busy, Log, LogAppendInfo, Origin, QueuedAppend
+from logstore.write_chain import MAX_CHAINED
 from tests.served_logs import finish_changes, queued_jobs, serve, when_ready
 
 LARGE = 500
@@ -71,14 +72,16 @@ def test_a_large_batch_counts_only_after_its_write(log: Log, memory, role: str) 
 
 @both_roles
 def test_no_append_overtakes_a_large_one(log: Log, role: str) -> None:
-    queued = append_large(log, role)
+    append_large(log, role)
+    busy = log.busy()
+    assert isinstance(busy, Busy)
     marker = build_control_batch(
         ControlType.ABORT, timestamp=1, producer_id=7, producer_epoch=0, coordinator_epoch=0
     )
-    assert log.append_as_leader(batch(10), 0, 1) is queued.busy
-    assert log.append_as_leader(marker, 0, 1, origin=Origin.COORDINATOR) is queued.busy
-    assert log.append_as_follower(copied(0, size=10)) is queued.busy
-    assert log.truncate_to(0) is log.reset_to(5) is queued.busy
+    assert log.append_as_leader(batch(10), 0, 1) is busy
+    assert log.append_as_leader(marker, 0, 1, origin=Origin.COORDINATOR) is busy
+    assert log.append_as_follower(copied(0, size=10)) is busy
+    assert log.truncate_to(0) is log.reset_to(5) is busy
 
 
 @pytest.mark.parametrize(
@@ -115,9 +118,8 @@ def test_a_corrupt_batch_is_refused_for_its_checksum_before_its_sequence(log: Lo
     assert refusal.value.code is ErrorCode.CORRUPT_MESSAGE
 
 
-@both_roles
-def test_the_thread_writes_no_corrupt_batch(log: Log, memory, role: str) -> None:
-    queued = append_large(log, role, corrupt)
+def test_the_thread_copies_no_corrupt_batch(log: Log, memory) -> None:
+    queued = append_large(log, "follower", corrupt)
     queued.on_appended = pytest.fail
     finish_changes(log)
     with pytest.raises(KafkaError) as refusal:
@@ -170,3 +172,81 @@ def test_a_moving_log_writes_large_batches_at_once(log: Log) -> None:
     assert isinstance(log.append_as_leader(batch(), 0, 1), LogAppendInfo)
     log.is_moving = False
     append_large(log, "leader")
+
+
+# -- batches that queue behind a running write ----------------------------------------------------
+
+
+@pytest.fixture
+def begun(open_log) -> Log:
+    """A log with room for many batches, in which the producer has written its sequence 0."""
+    log = serve(open_log(segment_bytes=100_000), LARGE)
+    log.append_as_leader(batch(10, sequence=0), 0, 1)
+    return log
+
+
+def test_batches_that_arrive_during_a_write_share_the_next_job(begun: Log) -> None:
+    queued, jobs = [begun.append_as_leader(batch(sequence=1), 0, 1)], queued_jobs(begun)
+    running = next(jobs)
+    queued += [begun.append_as_leader(batch(sequence=each), 0, 1) for each in (2, None, 3)]
+    run_job(running)
+    running = next(jobs)
+    assert ([each.busy.is_over for each in queued], begun.end_offset) == ([True, False, False, False], 2)
+    run_job(running)
+    assert list(jobs) == []
+    assert [each.result().first_offset for each in queued] == [1, 2, 3, 4]
+    stored = begun.read(0, 9999, up_to=5)
+    assert stored.verify()
+    assert [header.base_offset for _, header in headers(stored.bytes())] == [0, 1, 2, 3, 4]
+    assert begun.append_as_leader(batch(sequence=2), 0, 1).duplicate
+
+
+@pytest.mark.parametrize(
+    ("records", "epoch"),
+    [(batch(sequence=1), 0), (batch(sequence=3), 0), (batch(10), 0), (batch(99_500), 0), (batch(), 1)],
+    ids=["retry", "gap", "small", "needs a roll", "new epoch"],
+)
+def test_only_a_plain_successor_queues_behind_a_write(begun: Log, records: bytearray, epoch: int) -> None:
+    begun.append_as_leader(batch(sequence=1), 0, 1)
+    assert begun.append_as_leader(records, epoch, 1) is begun.busy()
+
+
+def test_queued_batches_are_limited_and_overtake_nobody_who_waits(begun: Log) -> None:
+    for _ in range(MAX_CHAINED):
+        append_large(begun, "leader")
+    assert isinstance(begun.append_as_leader(batch(), 0, 1), Busy)
+    finish_changes(begun)
+    append_large(begun, "leader")
+    begun.append_as_leader(batch(10), 0, 1).waiters[lambda: None] = None
+    assert isinstance(begun.append_as_leader(batch(), 0, 1), Busy)
+
+
+def test_a_corrupt_batch_does_not_harm_the_queued_batches(begun: Log) -> None:
+    first = append_large(begun, "leader")
+    with pytest.raises(KafkaError) as refusal:
+        append_large(begun, "leader", corrupt)
+    assert refusal.value.code is ErrorCode.CORRUPT_MESSAGE
+    second = append_large(begun, "leader")
+    finish_changes(begun)
+    assert (first.result().first_offset, second.result().first_offset) == (1, 2)
+
+
+def test_a_failed_write_refuses_the_batches_behind_it(begun: Log, memory) -> None:
+    size, memory.capacity = memory.open(SEGMENT).size(), memory.used + 3 * LARGE // 2
+    queued, jobs = [append_large(begun, "leader"), append_large(begun, "leader")], queued_jobs(begun)
+    run_job(next(jobs))
+    queued.append(append_large(begun, "leader"))
+    assert list(jobs) == []
+    for each in queued:
+        with pytest.raises(StorageFullError):
+            each.result()
+    assert memory.open(SEGMENT).size() == size
+    assert begun.append_as_leader(batch(10), 0, 1).first_offset == 1
+
+
+def test_the_failure_of_the_log_ends_all_queued_batches(begun: Log) -> None:
+    queued = [append_large(begun, "leader"), append_large(begun, "leader")]
+    begun.fail("the disk is gone")
+    for each in queued:
+        with pytest.raises(StorageError):
+            each.result()

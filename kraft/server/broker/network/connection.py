@@ -195,7 +195,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     def _process_leftovers(self) -> None:
         """Finish the acks=0 requests of a client that has left, then release their memory."""
         if not self.closed_by_broker:
-            if self._flow.pauses:
+            if self._flow.pauses or self._frames.in_writing:
                 return
             if self._frames.dispatch_leftover(partial(self._dispatch, self)):
                 self.process_soon()
@@ -208,6 +208,8 @@ class ClientConnection(asyncio.BufferedProtocol):
     def get_buffer(self, sizehint: int) -> memoryview:
         if self._frames.is_lent:
             self.keep_frame()
+        elif self._frames.in_writing:
+            self._frames.avoid_writes()
         return self._frames.get_buffer(sizehint)
 
     def buffer_updated(self, nbytes: int) -> None:
@@ -282,6 +284,15 @@ class ClientConnection(asyncio.BufferedProtocol):
         """Turn `lend_frame` into `keep_frame`, because a thread may read the bytes after the response."""
         if self._frames.is_lent:
             self.keep_frame()
+
+    def begin_write(self) -> memoryview | None:
+        """Go on with further Produce requests while a thread writes this request. See `RequestBuffer`."""
+        return self._frames.begin_write()
+
+    def end_write(self, buffer: memoryview, *, has_succeeded: bool) -> None:
+        """End a `begin_write`, and start the requests that have waited for that."""
+        self._frames.end_write(buffer, has_succeeded=has_succeeded)
+        self._process_later()
 
     def pause(self, reason: Pause) -> None:
         """Neither read nor start requests until `resume`. Responses are still written."""
@@ -479,6 +490,8 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _next_must_wait(self) -> bool:
         """Whether no request may start now: a hold or pause, too many responses, or a busy socket."""
+        if self._frames.in_writing and self._frames.waits_for_writes:
+            return True
         return (
             not self._flow.may_start
             or len(self._waiting) >= self._limits.max_in_flight

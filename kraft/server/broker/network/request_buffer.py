@@ -3,11 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
+from typing import Final, Protocol, cast
 
+from kafkawire.apis import ApiKey
 from kafkawire.frames import FrameError, FrameReader
 from kafkawire.produce import expects_no_response
 from kraft.server.broker.network.request_memory import ArrivingRequest, RequestMemory
+
+MAX_WRITES: Final = 4
+"""The requests of one connection whose batches may wait for their write at a time."""
+LARGEST_SHARED: Final = 2 * 1024 * 1024
+"""Bytes of the largest buffer that a connection may have several of."""
+_PRODUCE: Final = ApiKey.PRODUCE.value.to_bytes(2)
 
 
 class BufferOwner(Protocol):
@@ -40,6 +47,12 @@ class RequestBuffer(FrameReader):
         """Whether a request in progress still lies in the current buffer (see `lend_frame`)."""
         self.lacks_memory = False
         """Whether reading has to stop."""
+        self.in_writing: list[memoryview] = []
+        """The buffer of each request whose batch a thread writes (see `begin_write`)."""
+        self._spares: list[memoryview] = []
+        """Earlier buffers of the present size. Each can be used again once it is not `in_writing`."""
+        self._spare_bytes = 0
+        """The accounted size of both lists."""
 
     @property
     def needs_accounting(self) -> bool:
@@ -63,7 +76,7 @@ class RequestBuffer(FrameReader):
         """
         if self._owner is None:
             return
-        if is_held and self.buffered <= self._usual < self._capacity:
+        if is_held and not self.in_writing and self.buffered <= self._usual < self._capacity:
             # A fetch may wait for minutes. Later requests must not occupy a large buffer meanwhile.
             super().keep()
             self._account()
@@ -89,7 +102,11 @@ class RequestBuffer(FrameReader):
         size = self._capacity + self._kept
         if size != self.taken:
             self.taken = size
-            self._memory.set(self, size - self._first_capacity)
+            self._memory.set(self, self._share(size))
+
+    def _share(self, taken: int) -> int:
+        """The bytes that count against the memory of all connections."""
+        return taken + self._spare_bytes - self._first_capacity
 
     def may_grow(self, capacity: int) -> bool:
         """A larger buffer only saves reads. Requests that must wait anyway can stay in the socket."""
@@ -104,7 +121,7 @@ class RequestBuffer(FrameReader):
 
     def _reserve(self, capacity: int) -> bool:
         size = capacity + self._kept
-        if not self._memory.take(self, size - self._first_capacity):
+        if not self._memory.take(self, self._share(size)):
             return False
         self.taken = size
         return True
@@ -116,7 +133,7 @@ class RequestBuffer(FrameReader):
         if memory is not self._memory:
             self._memory.leave(self)
             self._memory = memory
-            memory.set(self, self.taken - self._first_capacity)
+            memory.set(self, self._share(self.taken))
 
     def keep(self) -> None:
         self.is_lent = False
@@ -161,6 +178,7 @@ class RequestBuffer(FrameReader):
 
     def give_back(self) -> None:
         """See `Receiver`."""
+        self._drop_spares()
         if self._fits_first_buffer():
             super().give_back()
             self._account()
@@ -179,3 +197,57 @@ class RequestBuffer(FrameReader):
         """Release the memory of a closed connection."""
         self._owner = None
         self._memory.leave(self)
+
+    # -- requests whose batches a thread writes ---------------------------------------------------
+
+    def begin_write(self) -> memoryview | None:
+        """Keep the current frame valid while further frames arrive. Pass the result to `end_write`.
+
+        Returns None instead if a further buffer would take too much memory.
+        """
+        if len(self._buffer) > LARGEST_SHARED or not self._memory.is_plentiful:
+            return None
+        self.in_writing.append(self._view)
+        self._account_spares()
+        return self._view
+
+    def end_write(self, buffer: memoryview, *, has_succeeded: bool) -> None:
+        """Release a frame. After a failure its thread may still read the buffer, which is then given up."""
+        del self.in_writing[[id(each) for each in self.in_writing].index(id(buffer))]
+        if not has_succeeded and buffer is self._view:
+            self._replace(self._capacity)
+        if not has_succeeded or not self._memory.is_plentiful:
+            self._spares.clear()
+        self._account_spares()
+
+    @property
+    def waits_for_writes(self) -> bool:
+        """Whether the next request waits for a write. All but Produce must find the batches in the log."""
+        api_key = self._view[self._read + 4 : self._read + 6]
+        return len(self.in_writing) >= MAX_WRITES or (self.has_frame and api_key != _PRODUCE)
+
+    def avoid_writes(self) -> None:
+        """Before a read, leave a buffer that a thread uses. A new one would cost as much as its write."""
+        used, left = {id(each) for each in self.in_writing}, self._view
+        if id(left) not in used:
+            return
+        free = next((index for index, each in enumerate(self._spares) if id(each) not in used), None)
+        buffer = bytearray(len(left)) if free is None else cast("bytearray", self._spares.pop(free).obj)
+        self._switch_to(buffer)
+        self._spares.append(left)
+        self._account_spares()
+
+    def _replace(self, capacity: int) -> None:
+        super()._replace(capacity)
+        self._drop_spares()
+
+    def _drop_spares(self) -> None:
+        if self._spares:
+            self._spares.clear()
+            self._account_spares()
+
+    def _account_spares(self) -> None:
+        size = sum({id(each): len(each) for each in self._spares + self.in_writing}.values())
+        if size != self._spare_bytes and self._owner is not None:
+            self._spare_bytes = size
+            self._memory.set(self, self._share(self.taken))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from kafkawire.aliases import Buffer
@@ -64,6 +65,24 @@ class BatchInWriting:
         self.role = replica.role
         self.queued = queued
         self.codec = codec
+        self._on_end: Callable[[], None] | None = None
+
+    def watch(self, on_end: Callable[[], None]) -> None:
+        """Call `on_end` at the moment at which the batch has a `result`, before any further append."""
+        self._on_end = on_end
+        self.queued.busy.waiters[self._end] = None
+        self.replica.watchers[self] = None
+
+    def notify(self, partition: LocalReplica) -> None:
+        """See `Watcher`. A disk may hang, and the client must learn at once that another broker leads."""
+        if not partition.has_led_since(self.role):
+            self._end()
+
+    def _end(self) -> None:
+        on_end, self._on_end = self._on_end, None
+        if on_end is not None:
+            self.replica.watchers.pop(self, None)
+            on_end()
 
     def result(self) -> LogAppendInfo:
         """The result of the write, or of the end of the leadership. Raises KafkaError, StorageError."""
@@ -242,9 +261,16 @@ class BatchAppender:
             if isinstance(answer, BatchInWriting):
                 part = ready  # the metrics count the stored bytes
             unfinished = answer
-        return await self._await_write(request, produce, part, unfinished, uncommitted)
+        if unfinished.replica.role is unfinished.role:
+            await until_ready(unfinished.queued.busy, unfinished.replica)
+        result = self.written(request, produce, part, unfinished, uncommitted)
+        if result.error_code:
+            # Only a success proves that the thread has ended. A write may still hang in a log that has
+            # failed, and would then store whatever the connection has received into the buffer since.
+            request.connection.keep_lent_frame()
+        return result
 
-    async def _await_write(
+    def written(
         self,
         request: Request,
         produce: ProduceRequest,
@@ -252,19 +278,16 @@ class BatchAppender:
         batch: BatchInWriting,
         uncommitted: Uncommitted,
     ) -> ProduceResult:
-        replica = batch.replica
-        if replica.role is batch.role:
-            await until_ready(batch.queued.busy, replica)
+        """The result of a large batch, after the end of its write or of the leadership."""
         try:
             appended = batch.result()
-        except (KafkaError, StorageError) as error:
-            # Only a success proves that the thread has ended. A write may still hang in a log that has
-            # failed, and would then store whatever the connection has received into the buffer since.
-            request.connection.keep_lent_frame()
-            if isinstance(error, KafkaError):
-                return self._refuse(request, produce, part, error)
+        except KafkaError as error:
+            return self._refuse(request, produce, part, error)
+        except StorageFullError as error:
             return self._unwritten(request, produce, part, error)
-        return self._accept(request, produce, part, batch.codec, replica, appended, uncommitted)
+        except StorageError:  # the log's runner reports the failed disk
+            return self.failed(part.topic, part.partition, ErrorCode.KAFKA_STORAGE_ERROR, None)
+        return self._accept(request, produce, part, batch.codec, batch.replica, appended, uncommitted)
 
     def unverified(self, request: Request, part: ProducePartition, code: ErrorCode) -> ProduceResult:
         """Refuse a batch whose transaction the coordinator did not confirm."""

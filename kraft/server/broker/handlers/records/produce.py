@@ -12,6 +12,9 @@ general path if the request needs the coordinator, has many partitions, or has a
 in steps or written by a thread. The connection's next request waits for that task, so a producer's batches
 stay in order. On both paths `BatchAppender.append` checks the client's right to write, leadership and
 sequence.
+
+A large batch on the fast path has its place in the log as soon as the log has queued it. The connection's
+next Produce requests therefore start at once, and their batches can share the next trip to a thread.
 """
 
 from __future__ import annotations
@@ -42,6 +45,7 @@ from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.awaited_produce import AwaitedProduce
 from kraft.server.broker.handlers.records.batch_appender import (
     BatchAppender,
+    BatchInWriting,
     Uncommitted,
     Unfinished,
     is_wanted,
@@ -127,6 +131,12 @@ class ProduceHandler:
             self._context.stalls.measured(began, now)
         if isinstance(result, ProduceResult):
             return self._respond(request, produce, [result], uncommitted, now)
+        if isinstance(result, BatchInWriting) and (buffer := request.connection.begin_write()) is not None:
+            slot = request.connection.defer(hold=False)
+            result.watch(
+                partial(self._respond_after_write, _Progress(request, produce), result, buffer, slot)
+            )
+            return None
         # A task must wait for the write of a large batch or for a roll, or must decode the batch.
         self._in_task(request, partial(self._finish, _Progress(request, produce, unfinished=result)))
         return None
@@ -152,6 +162,25 @@ class ProduceHandler:
             return self.encode(listener, header.api_version, header.correlation_id, results)
         _close_if_failed(connection, results)
         return None
+
+    def _respond_after_write(
+        self, progress: _Progress, batch: BatchInWriting, buffer: memoryview, slot: ResponseSlot
+    ) -> None:
+        """Respond to a request of one large batch, behind which its connection has gone on."""
+        request, produce = progress.request, progress.produce
+        try:
+            result = self._appender.written(
+                request, produce, produce.partitions[0], batch, progress.uncommitted
+            )
+            progress.results.append(result)
+            request.connection.end_write(buffer, has_succeeded=not result.error_code)
+            if produce.acks:
+                self._respond_to_short(progress, slot)
+            else:
+                _close_if_failed(request.connection, progress.results)
+                slot.send(())
+        except Exception as error:  # noqa: BLE001 - the root of a deferred request
+            close_after(request.connection, error)
 
     # -- the general path -------------------------------------------------------------------------
 
