@@ -22,8 +22,6 @@ from kraft.sdk.arrow.decoders.misfits import leniently
 from kraft.sdk.arrow.decoders.shapes import (
     MAX_DEPTH,
     MAX_FIELDS,
-    NUMBERS_AS_TIMES,
-    TEXTS_AS_TIMES,
     FieldBudget,
     Hints,
     Shape,
@@ -32,6 +30,7 @@ from kraft.sdk.arrow.decoders.shapes import (
     same,
     struct_shape,
 )
+from kraft.sdk.arrow.decoders.times import NUMBERS_AS_TIMES, TEXTS_AS_TIMES
 from kraft.sdk.arrow.untyped import as_text
 
 _PLAIN: Final = {

@@ -18,14 +18,13 @@ from kraft.sdk.arrow.decoders.misfits import SURPLUS, leniently
 from kraft.sdk.arrow.decoders.shapes import (
     MAX_DEPTH,
     MAX_FIELDS,
-    NUMBERS_AS_TIMES,
-    TEXTS_AS_TIMES,
     FieldBudget,
     fields_of,
     struct_of,
     with_entries,
     with_items,
 )
+from kraft.sdk.arrow.decoders.times import NUMBERS_AS_TIMES, TEXTS_AS_TIMES
 from kraft.sdk.arrow.json_objects import parse_objects
 from kraft.sdk.arrow.untyped import leaves, may_be_rounded
 

@@ -15,7 +15,6 @@ MAX_FIELDS: Final = 1000
 """Fields of one table, at all levels together."""
 MOMENT: Final = pa.timestamp("us", "UTC")
 LOCAL_TIME: Final = pa.timestamp("us")
-_END_OF_DAY: Final = 86_400_000_000
 _HINTS: Final = b"kraft.hints"
 
 
@@ -145,66 +144,3 @@ def map_shape(key: Shape, value: Shape) -> Shape:
         lambda entries: [(name, value.item(entries[name])) for name in entries],
         value.is_fast,
     )
-
-
-def _microseconds(numbers: pa.Array, unit: str) -> pa.Array:
-    numbers = numbers.cast(pa.int64())
-    if unit == "ns":
-        return pc.divide(numbers, 1000)
-    return pc.multiply_checked(numbers, 1000) if unit == "ms" else numbers
-
-
-def _moments(unit: str, kind: pa.DataType) -> Callable[[pa.Array], pa.Array]:
-    return lambda numbers: _microseconds(numbers, unit).cast(kind)
-
-
-def _times_of_day(unit: str) -> Callable[[pa.Array], pa.Array]:
-    def finish(numbers: pa.Array) -> pa.Array:
-        microseconds = _microseconds(numbers, unit)
-        is_end_of_day = pc.equal(microseconds, _END_OF_DAY)  # valid in SQL, but not in Arrow
-        times = pc.if_else(is_end_of_day, 0, microseconds).cast(pa.time64("us"))
-        times.validate(full=True)
-        texts = times.cast(pa.string())  # Spark cannot read Iceberg's type `time`
-        return pc.if_else(is_end_of_day, "24:00:00.000000", texts)
-
-    return finish
-
-
-def _dates(days: pa.Array) -> pa.Array:
-    return days.cast(pa.int32()).cast(pa.date32())
-
-
-def _parsed_moments(texts: pa.Array) -> pa.Array:
-    """A time without a zone is taken as UTC."""
-    in_microseconds = pc.replace_substring_regex(pc.ascii_upper(texts), r"(\.\d{6})\d+", r"\1")
-    return pc.replace_substring_regex(in_microseconds, r"([T ][\d:.]+)$", r"\1Z").cast(MOMENT)
-
-
-NUMBERS_AS_TIMES: Final[Mapping[str, Callable[[pa.Array], pa.Array]]] = {
-    "date": _dates,
-    "time-millis": _times_of_day("ms"),
-    "time-micros": _times_of_day("us"),
-    "timestamp-millis": _moments("ms", MOMENT),
-    "timestamp-micros": _moments("us", MOMENT),
-    "timestamp-nanos": _moments("ns", MOMENT),
-    "local-timestamp-millis": _moments("ms", LOCAL_TIME),
-    "local-timestamp-micros": _moments("us", LOCAL_TIME),
-    "local-timestamp-nanos": _moments("ns", LOCAL_TIME),
-    "io.debezium.time.Date": _dates,
-    "io.debezium.time.Time": _times_of_day("ms"),
-    "io.debezium.time.MicroTime": _times_of_day("us"),
-    "io.debezium.time.NanoTime": _times_of_day("ns"),
-    "io.debezium.time.Timestamp": _moments("ms", LOCAL_TIME),
-    "io.debezium.time.MicroTimestamp": _moments("us", LOCAL_TIME),
-    "io.debezium.time.NanoTimestamp": _moments("ns", LOCAL_TIME),
-    "org.apache.kafka.connect.data.Date": _dates,
-    "org.apache.kafka.connect.data.Time": _times_of_day("ms"),
-    "org.apache.kafka.connect.data.Timestamp": _moments("ms", LOCAL_TIME),
-}
-"""Conversions of integers, by Avro's logical type or by Kafka Connect's name of a type."""
-TEXTS_AS_TIMES: Final[Mapping[str, Callable[[pa.Array], pa.Array]]] = {
-    "date": lambda texts: texts.cast(pa.date32()),
-    "date-time": _parsed_moments,
-    "io.debezium.time.ZonedTimestamp": _parsed_moments,
-}
-"""Conversions of texts, by JSON Schema's format or by Kafka Connect's name of a type."""
