@@ -10,6 +10,8 @@
     data_files  writes and reads Parquet files: appends, removals and merges
     fitting     fits rows into a draft's columns, and changes the types of stored columns
     draft       the next version
+    upserts     one row for each key
+    debezium    opens change events; `connect_json` decodes those that carry their own schema
     statistics  the bounds and counts of a file's columns
     upkeep      decides what to merge, expire and delete
     writer      the rounds of one table

@@ -1,92 +1,180 @@
-"""Opens Debezium's envelopes: the field `after` becomes the row, and a deletion removes the key's row."""
+"""Opens Debezium's change events: `after` becomes the row, and deletions and TRUNCATE remove rows.
+
+A value that is no envelope is taken as the row itself, which is the output of `ExtractNewRecordState`.
+"""
 
 from __future__ import annotations
 
 import base64
-from collections import defaultdict
 from collections.abc import Iterator
+from contextlib import suppress
+from decimal import MAX_PREC, Context, Decimal
 from functools import partial
-from typing import Any
+from typing import Any, Final, NamedTuple
 
-import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from kraft.iceberg.connect_json import Payloads
+from kraft.iceberg.upserts.source import NO_KEY, NO_SCHEMA, Layout
 from kraft.sdk.arrow.decoders.avro import decimal_shape
 from kraft.sdk.arrow.decoders.decoder import DecodedRows
-from kraft.sdk.arrow.decoders.json_values import Declared, JsonDecoder, declared_object
-from kraft.sdk.arrow.decoders.shapes import MAX_DEPTH, fields_of
+from kraft.sdk.arrow.decoders.misfits import leniently
+from kraft.sdk.arrow.decoders.shapes import MOMENT, fields_of, struct_of, with_items
 from kraft.sdk.arrow.raw_columns import row_numbers
 
-_KINDS = {"boolean": bool, "string": str, "bytes": str, "float": float, "double": float}
-_KINDS |= dict.fromkeys(("int8", "int16", "int32", "int64"), int)
+CAPTURED: Final = "_captured_at"
+"""The column with an envelope's `ts_us`, the time at which the connector has processed the change."""
+_OLD_KEY: Final = "__debezium.oldkey"
+_DELETED: Final = "__deleted"
+_NUMERIC: Final = pa.decimal128(38, 18)
+_QUOTIENT: Final = pa.decimal128(38, 24)
+"""The types for NUMERIC without a scale. PostgreSQL's divisions often give 20 or 24 decimal places."""
 
 
-class _WithSchema(msgspec.Struct, forbid_unknown_fields=True):
-    """The default output of Kafka Connect's JsonConverter."""
+class Events(NamedTuple):
+    """What a group of change events says besides its rows."""
 
-    schema: msgspec.Raw
-    payload: msgspec.Raw
-
-
-def open_envelopes(envelopes: pa.Array, keys: pa.Array) -> Iterator[DecodedRows]:
-    """The new rows, the deletions, which have neither values nor an error, and the other records."""
-    fields, count = fields_of(envelopes), len(envelopes)
-    after, operations = fields.get("after"), fields.get("op")
-    if operations is None or operations.type != pa.string():
-        operations = pa.nulls(count, pa.string())
-    if after is None or not pa.types.is_struct(after.type):
-        after = pa.nulls(count)
-    is_row = pc.and_(pc.is_in(operations, pa.array(["c", "r", "u"])), after.is_valid())
-    is_deletion = pc.and_(pc.is_in(operations, pa.array(["d"])), keys.is_valid())
-    numbers, reason = row_numbers(count), "the value is no insert, update or deletion by key of Debezium"
-    parts = (
-        DecodedRows(numbers.filter(is_row), after.filter(is_row)),
-        DecodedRows(numbers.filter(is_deletion)),
-        DecodedRows(numbers.filter(pc.invert(pc.or_(is_row, is_deletion))), error=reason),
-    )
-    return (part for part in parts if len(part.rows))
+    captured: pa.Array
+    is_truncation: bool = False
+    layout: Layout | None = None
+    warning: str | None = None
 
 
-def decode_connect_json(bodies: pa.Array) -> Iterator[DecodedRows]:
-    """Decode JSON whose values may each carry a schema of Kafka Connect."""
-    groups: defaultdict[bytes, dict[int, bytes]] = defaultdict(dict)
-    for row, body in enumerate(bodies.to_pylist()):
-        try:
-            wrapped = msgspec.json.decode(body, type=_WithSchema)
-            groups[bytes(wrapped.schema)][row] = bytes(wrapped.payload)
-        except (ValueError, RecursionError, msgspec.DecodeError):
-            groups[b"null"][row] = body
-    for schema, payloads in groups.items():
-        try:
-            declared = _declared(msgspec.json.decode(schema), 0)
-        except (ValueError, LookupError, OverflowError, TypeError, AttributeError, RecursionError):
-            declared = Declared()  # the values give the types
-        rows = pa.array(list(payloads), pa.int64())
-        for part in JsonDecoder(declared).decode(pa.array(payloads.values(), pa.binary()), is_careful=True):
-            yield part._replace(rows=rows.take(part.rows))
+def open_events(
+    values: pa.Array, keys: pa.Array, json: Payloads | None
+) -> Iterator[tuple[DecodedRows, Events]]:
+    """Group decoded values by their effect. Deletions and truncations have neither values nor an error.
 
+    `json` is the origin of the values, unless their schema is from the registry.
+    """
+    fields, numbers = fields_of(values), row_numbers(len(values))
+    is_envelope = "op" in fields and bool(fields.keys() & {"before", "after"})
 
-def _declared(schema: Any, depth: int) -> Declared:
-    if depth >= MAX_DEPTH:
-        return Declared()
-    if schema["type"] == "struct":
-        return declared_object(
-            {str(field["field"]): _declared(field, depth + 1) for field in schema["fields"]}
+    def field(name: str, kind: pa.DataType) -> pa.Array:
+        return fields[name] if name in fields and fields[name].type == kind else pa.nulls(len(values), kind)
+
+    if is_envelope:
+        after, operations = fields.get("after"), field("op", pa.string())
+        captured = field("ts_us", pa.int64()).cast(MOMENT)
+    else:
+        is_deleted = pc.coalesce(
+            pc.equal(field(_DELETED, pa.string()), "true"), field(_DELETED, pa.bool_()), False
         )
-    if schema["type"] == "array":
-        item = _declared(schema["items"], depth + 1)
-        return Declared([item.kind], [item.meanings])
-    if schema.get("name") == "org.apache.kafka.connect.data.Decimal":
-        given = schema["parameters"]
-        shape = decimal_shape(int(given.get("connect.decimal.precision", 38)), int(given["scale"]))
-        return Declared(None, partial(_decimals, shape))
-    return Declared(_KINDS.get(schema["type"]), str(schema.get("name")))
+        after, operations, captured = values, pc.if_else(is_deleted, "d", "c"), pa.nulls(len(values), MOMENT)
+    if after is None or not pa.types.is_struct(after.type):
+        after = pa.nulls(len(values))
+
+    def is_any(*names: str) -> pa.Array:
+        return pc.is_in(operations, pa.array(names))
+
+    effects = {
+        "keyless": pc.and_(is_any("u", "d"), keys.is_null()),
+        "row": pc.and_(is_any("c", "r", "u"), after.is_valid()),
+        "deletion": is_any("d"),
+        "truncation": is_any("t"),
+    }
+    chosen = pc.case_when(struct_of(effects, numbers), *effects, "unknown")
+    for effect in chosen.unique().to_pylist():
+        rows = numbers.filter(pc.equal(chosen, effect))
+        events = Events(captured.take(rows), is_truncation=effect == "truncation")
+        if effect == "row":
+            layout = _layout(after.type, json, is_envelope=is_envelope)
+            may_repeat_rows = not is_envelope and keys.take(rows).null_count
+            warning = NO_SCHEMA if layout is None else NO_KEY if may_repeat_rows else None
+            yield (
+                DecodedRows(rows, _row(after.take(rows), events.captured)),
+                events._replace(layout=layout, warning=warning),
+            )
+        elif effect == "keyless":
+            yield (
+                DecodedRows(rows, error="the update or deletion has no key"),
+                events._replace(warning=NO_KEY),
+            )
+        elif effect == "unknown":
+            yield DecodedRows(rows, error="the value is not an insert, update, deletion or TRUNCATE"), events
+        else:
+            yield DecodedRows(rows), events
 
 
-def _decimals(shape: Any, values: pa.Array) -> pa.Array:
-    if values.type != pa.string():  # nulls, or decimal.format=NUMERIC
-        return values
-    return pa.array(
-        [text and shape.plain(base64.b64decode(text)) for text in values.to_pylist()], shape.stored
+def _layout(row: pa.DataType, json: Payloads | None, *, is_envelope: bool) -> Layout | None:
+    """The source's columns, or None without a schema. With the registry, any column may have a default."""
+    names = tuple(field.name for field in row)
+    if json is None:
+        return Layout(names, names)
+    if json.schema is None:
+        return None
+    fields = _struct_fields(json.schema)
+    if is_envelope:
+        fields = _struct_fields(fields.get("after", {}))
+    filled = (name for name, field in fields.items() if "default" in field or field.get("optional") is False)
+    return Layout(names, tuple(filled))
+
+
+def _struct_fields(schema: Any) -> dict[str, Any]:
+    return (
+        {str(field["field"]): field for field in schema["fields"]} if schema.get("type") == "struct" else {}
     )
+
+
+def _row(after: pa.Array, captured: pa.Array) -> pa.Array:
+    columns = {name: _with_numerics(values) for name, values in fields_of(after).items() if name != _DELETED}
+    if captured.null_count < len(captured):
+        columns.setdefault(CAPTURED, captured)
+    return struct_of(columns, after)
+
+
+def numeric_texts(values: pa.Array) -> pa.Array:
+    """The digits of a VariableScaleDecimal, recognized by its fields in any format. Other values stay."""
+    if not pa.types.is_struct(values.type) or [field.name for field in values.type] != ["scale", "value"]:
+        return values
+
+    def digits(scale: int, value: bytes | str) -> str:
+        unscaled = base64.b64decode(value, validate=True) if isinstance(value, str) else value
+        return str(decimal_shape(-1, scale).plain(unscaled))
+
+    def convert(structs: pa.Array) -> pa.Array:
+        return pa.array([number and digits(**number) for number in structs.to_pylist()], pa.string())
+
+    return leniently(convert, values)
+
+
+def _with_numerics(values: pa.Array) -> pa.Array:
+    if pa.types.is_list(values.type):
+        return with_items(values, _with_numerics)
+    texts = numeric_texts(values)
+    if texts is values or not pa.types.is_string(texts.type):
+        return texts
+    for kind in (_NUMERIC, _QUOTIENT):
+        with suppress(pa.ArrowInvalid):
+            return _exactly(kind, texts)
+    return leniently(partial(_exactly, _NUMERIC), texts)
+
+
+def _exactly(kind: pa.DataType, texts: pa.Array) -> pa.Array:
+    """Raises ArrowInvalid if a digit would be lost."""
+    numbers = [text and Decimal(text).normalize(Context(prec=MAX_PREC)) for text in texts.to_pylist()]
+    for number in filter(None, numbers):
+        if number.adjusted() >= kind.precision - kind.scale or number.as_tuple().exponent < -kind.scale:
+            raise pa.ArrowInvalid(f"a number does not fit {kind}")
+    return pa.array(numbers, kind)
+
+
+def capture_times(rows: pa.RecordBatch) -> pa.Array:
+    """The column CAPTURED in microseconds. Rows of older releases and of older connectors have none."""
+    if CAPTURED in rows.schema.names and rows[CAPTURED].type == MOMENT:
+        return rows[CAPTURED].cast(pa.int64())
+    return pa.nulls(len(rows), pa.int64())
+
+
+def event_times(rows: pa.RecordBatch) -> pa.Array:
+    """The times that order rows of different partitions, in microseconds."""
+    return pc.coalesce(capture_times(rows), rows["_timestamp"].cast(pa.int64()), 0)
+
+
+def old_keys(headers: pa.Array) -> pa.Array:
+    """For each record, the key that its row had before an update of the primary key, or null."""
+    names, values = headers.flatten().flatten()
+    is_old_key = pc.equal(names, _OLD_KEY)
+    owners = pc.list_parent_indices(headers).filter(is_old_key)
+    return values.filter(is_old_key).take(pc.index_in(row_numbers(len(headers)), owners))

@@ -117,6 +117,10 @@ class TopicRows:
         if not await reader.read(self.draft, self.settings, ends, sys.maxsize):
             raise TableError(f"the records of {self.topic} do not arrive")
         await asyncio.to_thread(self.draft.finish)
+        if "file_row_number" in map(str.casefold, self.draft.columns.schema.names):
+            # Such a field hides DuckDB's column with the positions, which `select` needs for deleted rows.
+            for path in list(self.draft.deletes):
+                await asyncio.to_thread(self.draft.stored.rewrite, [path], self.draft.columns)
 
     def select(self, database: duckdb.DuckDBPyConnection, file_system: TableFileSystem) -> str:
         """A query for the live rows, with the columns of `draft.columns.schema`."""

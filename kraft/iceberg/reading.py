@@ -128,7 +128,7 @@ class TopicReader:
         draft.progress = msgspec.structs.replace(draft.progress, has_upserts=settings.has_upserts)
 
     async def read(self, draft: Draft, settings: TableSettings, ends: Mapping[int, int], limit: int) -> bool:
-        """Read up to the ends, or until the draft has `limit` bytes. Returns whether the ends are reached."""
+        """Read up to the ends, or until `draft.is_full(limit)`. Returns whether the ends are reached."""
         unread = {it: end for it, end in ends.items() if draft.progress.of(it).offset < end}
         size = max(64 << 10, min(1 << 20, _FETCH_BYTES // max(1, len(unread))))
         options = FetchOptions(
@@ -145,7 +145,7 @@ class TopicReader:
         self.decoder.begin_round()
         try:
             deadline = now() + PATIENCE
-            while unread and draft.taken_bytes < limit and now() < deadline:
+            while unread and not draft.is_full(limit) and now() < deadline:
                 fetched, reached = fetcher.take(), fetcher.exact_positions
                 if any(fetcher.take_reset(key) is not None for key in reached):
                     raise TableError(f"records of {self._topic} were removed during a round")
@@ -172,10 +172,11 @@ class TopicReader:
 
     async def add(self, draft: Draft, settings: TableSettings, partition: int, records: LazyRecords) -> None:
         """Decode records, and append their rows."""
+        keys = self.decoder.key_decoder(settings)
 
         def append(chunk: Chunk | Rows) -> None:
             for rows in [chunk] if isinstance(chunk, Rows) else self.decoder.rows(chunk, settings):
-                draft.append(rows)
+                draft.append(rows, keys)
 
         for spans in _in_chunks(records):
             if any(batch.header.is_transactional for batch, _ in spans):

@@ -13,7 +13,9 @@ import pyarrow.compute as pc
 from kafkawire.errors import KafkaError
 from kafkawire.private.iceberg import TableSettings
 from kraft.iceberg.columns import OWN_COLUMNS
-from kraft.iceberg.debezium import decode_connect_json, open_envelopes
+from kraft.iceberg.connect_json import Payloads, by_schema
+from kraft.iceberg.debezium import Events, open_events
+from kraft.iceberg.upserts.identity import KeyDecoder
 from kraft.schemas.prefix import PREFIX_BYTES, VALUE_ID_HEADER, HeaderFramed, SchemaKey, schema_key_of
 from kraft.sdk.arrow.decoders.decoder import DecodedRows, Decoder, SchemaDecoder
 from kraft.sdk.arrow.decoders.json_values import JsonDecoder
@@ -38,6 +40,7 @@ class Rows(NamedTuple):
     is_deletion: bool = False
     is_plain_json: bool = False
     """Whether no schema has declared the types of the values."""
+    events: Events | None = None
 
 
 class _FailedRows(NamedTuple):
@@ -128,20 +131,31 @@ class RowDecoder:
     """The decoders of one topic. With `is_careful`, only the reference decoders run."""
 
     def __init__(self, topic: str, registry: RegistryApi, *, is_careful: bool = False) -> None:
+        self._topic = topic
         self._subject = f"{topic}-value"
         self._registry = registry
         self.is_careful = is_careful
         self._decoders: dict[bytes, Decoder | MessageChooser | str] = {}
         """By prefix. The entry of an unusable schema is the reason."""
+        self._keys: KeyDecoder | None = None
         self.missing: set[bytes] = set()
         """The prefixes whose schemas the registry has lacked in this round."""
 
     def begin_round(self) -> None:
         """Forget what may have changed: missing schemas, and a subject's latest version."""
         self.missing.clear()
+        self._keys = None
         self._decoders.pop(b"", None)
         if len(self._decoders) > _MAX_DECODERS:
             self._decoders.clear()
+
+    def key_decoder(self, settings: TableSettings) -> KeyDecoder | None:
+        """This round's decoder of keys, or None if keys are compared as bytes."""
+        if settings.opens_envelopes and self._keys is None:
+            self._keys = KeyDecoder(
+                self._topic, self._registry, asyncio.get_running_loop(), is_careful=self.is_careful
+            )
+        return self._keys
 
     async def prepare(self, chunk: Chunk, settings: TableSettings) -> None:
         """Fetch the chunk's schemas. Raises RegistryError if the registry does not answer."""
@@ -191,46 +205,53 @@ class RowDecoder:
         for prefix in prefixes:
             if prefix in self._decoders:
                 chosen = numbers.filter(pc.equal(chunk.prefixes, pa.scalar(prefix, pa.binary())))
-                for part in self._decode(prefix, chunk.bodies.take(chosen), settings):
-                    yield from self._completed(chunk, part._replace(rows=chosen.take(part.rows)), settings)
+                for parts, json in self._decode(prefix, chunk.bodies.take(chosen), settings):
+                    for part in _with_failures_joined(parts):
+                        yield from _completed(
+                            chunk, part._replace(rows=chosen.take(part.rows)), settings, json
+                        )
 
     def _decode(
         self, prefix: bytes, bodies: pa.Array, settings: TableSettings
-    ) -> Iterator[DecodedRows | _FailedRows]:
+    ) -> Iterator[tuple[Iterable[DecodedRows], Payloads | None]]:
+        """The decoded values of each schema, with their origin if they are Kafka Connect's JSON."""
         decoder = self._decoders[prefix]
-        parts: Iterable[DecodedRows]
         if isinstance(decoder, str):
-            parts = [DecodedRows(row_numbers(len(bodies)), error=decoder)]
+            yield [DecodedRows(row_numbers(len(bodies)), error=decoder)], None
         elif isinstance(decoder, MessageChooser):
-            parts = decoder.decode(bodies, has_indexes=bool(prefix), is_careful=self.is_careful)
+            yield decoder.decode(bodies, has_indexes=bool(prefix), is_careful=self.is_careful), None
         elif settings.opens_envelopes and not prefix and isinstance(decoder, JsonDecoder):
-            parts = decode_connect_json(bodies)
+            yield from ((json.decode(is_careful=self.is_careful), json) for json in by_schema(bodies))
         else:
-            parts = decoder.decode(bodies, is_careful=self.is_careful)
-        bad: list[tuple[int, str]] = []
-        for part in parts:  # one by one, since all parts together may take much memory
-            if part.error is None:
-                yield part
-            else:
-                bad += ((row, part.error) for row in part.rows.to_pylist())
-        if bad:
-            rows, errors = zip(*sorted(bad), strict=True)
-            yield _FailedRows(pa.array(rows, pa.int64()), pa.array(errors, pa.string()))
+            yield decoder.decode(bodies, is_careful=self.is_careful), None
 
-    def _completed(
-        self, chunk: Chunk, part: DecodedRows | _FailedRows, settings: TableSettings
-    ) -> Iterator[Rows]:
-        rows = chunk.select(part.rows)
-        if isinstance(part, _FailedRows):
-            rows.own["_error"] = part.errors
-            yield rows
-        elif not settings.opens_envelopes:
-            has_schema = settings.uses_latest_schema or chunk.prefixes[part.rows[0].as_py()] != _NO_PREFIX
-            yield rows._replace(values=part.values, is_plain_json=not has_schema)
+
+def _with_failures_joined(parts: Iterable[DecodedRows]) -> Iterator[DecodedRows | _FailedRows]:
+    bad: list[tuple[int, str]] = []
+    for part in parts:  # one by one, since all parts together may take much memory
+        if part.error is None:
+            yield part
         else:
-            for change in open_envelopes(part.values, rows.own["_key"]):
-                changed = chunk.select(part.rows.take(change.rows))
-                if change.error is not None:
-                    changed.own["_error"] = pa.repeat(change.error, len(change.rows))
-                is_deletion = change.values is None and change.error is None
-                yield changed._replace(values=change.values, is_deletion=is_deletion)
+            bad += ((row, part.error) for row in part.rows.to_pylist())
+    if bad:
+        rows, errors = zip(*sorted(bad), strict=True)
+        yield _FailedRows(pa.array(rows, pa.int64()), pa.array(errors, pa.string()))
+
+
+def _completed(
+    chunk: Chunk, part: DecodedRows | _FailedRows, settings: TableSettings, json: Payloads | None
+) -> Iterator[Rows]:
+    rows = chunk.select(part.rows)
+    if isinstance(part, _FailedRows):
+        rows.own["_error"] = part.errors
+        yield rows
+    elif not settings.opens_envelopes:
+        has_schema = settings.uses_latest_schema or chunk.prefixes[part.rows[0].as_py()] != _NO_PREFIX
+        yield rows._replace(values=part.values, is_plain_json=not has_schema)
+    else:
+        for change, events in open_events(part.values, rows.own["_key"], json):
+            changed = chunk.select(part.rows.take(change.rows))
+            if change.error is not None:
+                changed.own["_error"] = pa.repeat(change.error, len(change.rows))
+            is_deletion = change.values is None and change.error is None
+            yield changed._replace(values=change.values, is_deletion=is_deletion, events=events)

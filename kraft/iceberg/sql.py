@@ -109,7 +109,8 @@ class Query:
                 has_numeric_booleans=rows.settings.opens_envelopes,
             )
             self._create_view(parts, f"SELECT {view.select_list()} FROM {stored}")
-            warnings = dict.fromkeys([*view.warnings, *self._incomplete_rows(rows, stored)])
+            of_source = rows.draft.source.warnings(rows.draft.columns.schema.names)
+            warnings = dict.fromkeys([*of_source, *view.warnings, *self._incomplete_rows(rows, stored)])
             self.warnings += (f"{rows.topic}: {warning}" for warning in warnings)
         return self._database.execute(self._text).to_arrow_table()
 

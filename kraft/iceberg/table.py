@@ -27,6 +27,7 @@ from kraft.iceberg.arrow_types import from_iceberg, to_iceberg
 from kraft.iceberg.columns import Columns
 from kraft.iceberg.files import Files, read_whole, store_new
 from kraft.iceberg.statistics import KINDS
+from kraft.iceberg.upserts.source import Source
 
 PATH_ID: Final = 2147483546
 POSITION_ID: Final = 2147483545
@@ -54,6 +55,7 @@ class Progress(msgspec.Struct, frozen=True):
     has_upserts: bool = False
     bad_records: int = 0
     has_transactions: bool = False
+    source: Source = Source()
 
     def of(self, partition: int) -> Position:
         """The position of a partition, which may be new."""
@@ -101,7 +103,8 @@ class Table(NamedTuple):
 
     def warnings(self) -> list[str]:
         """The lines that tell the table's readers how its rows may mislead them."""
-        return self.columns().advice()
+        columns = self.columns()
+        return [*self.progress.source.warnings(columns.schema.names), *columns.advice()]
 
     def entries(self) -> Iterator[ManifestEntry]:
         """The live data files and delete files."""

@@ -1,0 +1,430 @@
+"""Tables of Debezium's events equal their sources, or say why not. All run in memory."""
+
+import asyncio
+import base64
+import io
+import json
+import random
+from datetime import UTC, date, datetime
+from decimal import Decimal
+
+import fastavro
+import pyarrow as pa
+import pytest
+from msgspec.structs import replace
+
+from kafkawire.batches.builder import build_batch
+from kafkawire.batches.header import BATCH_OVERHEAD, read_header
+from kafkawire.private.iceberg import TableSettings
+from kraft.client.consuming.lazy_records import FetchedBatch, LazyRecords
+from kraft.iceberg.draft import Draft
+from kraft.iceberg.files import MissingFileError
+from kraft.iceberg.reading import TopicReader
+from kraft.iceberg.rows import RowDecoder
+from kraft.iceberg.table import Position, new_table, write_version
+from kraft.iceberg.upserts import source, versions
+from kraft.iceberg.upserts.unchanged import PLACEHOLDER
+from kraft.sdk.schemas.api import RegistryApi
+from tests.iceberg.test_upkeep import MemoryFiles
+
+
+def struct(columns, **more):
+    fields = [
+        {"field": name, **({"type": kind} if isinstance(kind, str) else kind)}
+        for name, kind in columns.items()
+    ]
+    return {"type": "struct", "fields": fields, **more}
+
+
+def named(kind, name):
+    return {"type": kind, "name": name if name.startswith("org.") else f"io.debezium.{name}"}
+
+
+def decimal(precision, scale):
+    parameters = {"scale": str(scale), "connect.decimal.precision": str(precision)}
+    return named("bytes", "org.apache.kafka.connect.data.Decimal") | {"parameters": parameters}
+
+
+def encoded(data):
+    return base64.b64encode(data if isinstance(data, bytes) else data.to_bytes(30, signed=True)).decode()
+
+
+NUMERIC = struct({"scale": "int32", "value": "bytes"}, name="io.debezium.data.VariableScaleDecimal")
+
+
+class Captured:
+    """A source table's events, which wait in their partitions until a commit takes them."""
+
+    def __init__(self, partitions=1, **columns):
+        self.columns, self.key = {"id": "int32", **columns}, ["id"]
+        self.settings = TableSettings(has_upserts=True, opens_envelopes=True)
+        self.files, self.table, self.time = MemoryFiles(), new_table("folder"), 10**15
+        self.waiting = [[] for _ in range(partitions)]
+        self.schemas = []
+        self.reader = TopicReader(None, "topic", b"", RowDecoder("topic", RegistryApi(self)))
+
+    async def exchange(self, method, path, body):
+        number = int(path.partition("?")[0].rpartition("/")[2])
+        return 200, json.dumps({"schema": json.dumps(self.schemas[number - 1])}).encode()
+
+    def avro(self, schema, value):
+        self.schemas.append(schema)
+        fastavro.schemaless_writer(stream := io.BytesIO(), schema, value)
+        return len(self.schemas).to_bytes(5) + stream.getvalue()
+
+    def send(self, key, value, to=0, headers=()):
+        """The record's timestamp is later than the capture of the next events, as in Kafka Connect."""
+        key, value = (json.dumps(part).encode() if isinstance(part, dict) else part for part in (key, value))
+        self.waiting[to].append((self.time // 1000 + 500, key, value, headers))
+
+    def change(self, op, to=0, old_id=None, **row):
+        self.time += 10
+        key = None
+        if row and self.key:
+            schema = struct({name: self.columns[name] for name in self.key})
+            key = {"schema": schema, "payload": {name: row[name] for name in self.key}}
+        schema = struct({"after": struct(self.columns), "op": "string", "ts_us": "int64"})
+        payload = {"after": row if op in "cru" else None, "op": op, "ts_us": self.time}
+        headers = () if old_id is None else [("__debezium.oldkey", b'{"id":%d}' % old_id)]
+        self.send(key, {"schema": schema, "payload": payload}, to, headers)
+        if op == "d":
+            self.send(key, None, to)
+
+    async def drafted(self, *partitions):
+        draft = Draft(self.files, self.table)
+        draft.progress = replace(draft.progress, has_upserts=True)
+        self.reader.decoder.begin_round()
+        for partition, waiting in enumerate(self.waiting):
+            offset = draft.progress.of(partition).offset
+            if waiting and (partition in partitions or not partitions):
+                data = build_batch(waiting, base_offset=offset)
+                batch = FetchedBatch(read_header(data), data[BATCH_OVERHEAD:], 0)
+                await self.reader.add(draft, self.settings, partition, LazyRecords.from_offset([batch], 0))
+                offset += len(waiting)
+                waiting.clear()
+            draft.progress = draft.progress.at(partition, Position(offset))
+        return draft
+
+    async def commit(self, *partitions):
+        change = await asyncio.to_thread((await self.drafted(*partitions)).finish)
+        self.table = write_version(self.files, self.table, change, [], 0)
+
+    async def arrow(self):
+        if any(self.waiting):
+            await self.commit()
+        draft = Draft(self.files, self.table)
+        draft.stored.rewrite(list(draft.data), draft.columns)
+        parts = [draft.stored.open(path).read() for path in draft.data]
+        return parts[0] if parts else draft.columns.schema.empty_table()
+
+    async def rows(self, *names):
+        return sorted(
+            (tuple(row[name] for name in names) for row in (await self.arrow()).to_pylist()), key=repr
+        )
+
+    @property
+    def warnings(self):
+        return self.table.progress.source.warnings()
+
+
+@pytest.mark.parametrize(
+    "seed", [*range(3), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(3, 40))]
+)
+async def test_random_changes_in_any_partitions_give_the_rows_of_the_source(seed):
+    """With odd seeds, partitions also lag behind each other, and updates are complete."""
+    chance, table, model = random.Random(seed), Captured(3, a="string", b="string"), {}
+    lags = bool(seed % 2)
+    for step in range(150):
+        key, other, to = chance.randrange(12), chance.randrange(12), chance.randrange(3)
+        table.columns["id"] = "int32" if step < 70 else "int64"
+        changed = dict.fromkeys(chance.sample("ab", chance.randrange(3)), f"text {step}")
+        sent = (model.get(key, {}) if lags else dict.fromkeys("ab", PLACEHOLDER)) | changed
+        if chance.random() < 0.015:
+            table.change("t", to)
+            model.clear()
+        elif key not in model:
+            model[key] = {"a": f"a {step}", "b": f"b {step}"}
+            table.change("c", to, id=key, **model[key])
+        elif chance.random() < 0.6:
+            model[key] |= changed
+            table.change("u", to, id=key, **sent)
+        else:
+            table.change("d", to, id=key)
+            row = model.pop(key) | changed
+            if other not in model and other != key:
+                model[other] = row
+                table.change("c", chance.randrange(3), old_id=key, id=other, **sent)
+        if lags and chance.random() < 0.05:
+            await table.commit(to)
+        if step % 50 == 49:
+            expected = [(key, row["a"], row["b"], None) for key, row in model.items()]
+            assert await table.rows("id", "a", "b", "_error") == sorted(expected, key=repr)
+    assert not table.warnings
+
+
+@pytest.mark.parametrize(
+    ("kind", "key"),
+    [
+        ("int64", 10),
+        ("string", "10"),
+        (decimal(9, 2), encoded(1000)),
+        (NUMERIC, {"scale": 1, "value": encoded(100)}),
+    ],
+)
+async def test_a_key_of_another_type_is_the_same_key(kind, key):
+    table = Captured(n="int32")
+    table.change("r", id=10, n=1)
+    table.change("r", id=1, n=2)
+    await table.commit()
+    table.columns["id"] = kind
+    table.change("u", id=key, n=3)
+    assert await table.rows("n") == [(2,), (3,)]
+
+
+async def test_the_columns_of_a_key_do_not_run_together():
+    table = Captured(id="string", part="string")
+    table.key = ["id", "part"]
+    for first, second in (("a", "bc"), ("ab", "c"), ("a:1:b", "c"), ("a", "b:1:c"), ("a", None), ("b", None)):
+        table.change("c", id=first, part=second)
+    assert len(await table.rows()) == 6
+
+
+async def test_avro_keys_are_decoded_with_their_own_schemas():
+    def record(name, **fields):
+        return {"type": "record", "name": name, "fields": [{"name": k, "type": v} for k, v in fields.items()]}
+
+    table, price = Captured(), record("VariableScaleDecimal", scale="int", value="bytes")
+    for kind, body, cents in (("int", "long text", b"\1"), ("long", PLACEHOLDER, b"\2")):
+        envelope = record(
+            "Envelope", after=["null", record("Value", body="string", price=price)], op="string"
+        )
+        event = {"after": {"body": body, "price": {"scale": 2, "value": cents}}, "op": "u"}
+        table.send(table.avro(record("Key", id=kind), {"id": 7}), table.avro(envelope, event))
+        await table.commit()
+    assert await table.rows("body", "price") == [("long text", Decimal("0.02"))]
+
+
+async def test_rows_that_were_compared_by_bytes_lose_their_doubles_at_the_next_commit():
+    table = Captured(n="int32")
+    table.settings = replace(table.settings, opens_envelopes=False)
+    for kind, key, n in (("int32", 1, 1), ("int32", 2, 2), ("int64", 1, 3)):
+        table.send({"schema": struct({"id": kind}), "payload": {"id": key}}, {"id": key, "n": n})
+    assert len(await table.rows()) == 3
+    table.settings = replace(table.settings, opens_envelopes=True)
+    table.change("c", id=3, n=4)
+    assert await table.rows("id", "n") == [(1, 3), (2, 2), (3, 4)]
+
+
+async def test_each_form_of_the_placeholder_keeps_the_value():
+    texts = {"type": "array", "items": {"type": "string"}}
+    forms = {
+        "blob": ("bytes", encoded(b"data"), encoded(PLACEHOLDER.encode())),
+        "texts": (texts, ["a", "b"], [PLACEHOLDER]),
+        "uuids": (texts, ["a"], ["b68a35a7-17ad-35b3-af2a-ae46edb4545a"]),
+        "numbers": (texts | {"items": {"type": "int32"}}, [1], list(PLACEHOLDER.encode())),
+        "hstore": ("string", "{}", f'{{"{PLACEHOLDER}":"{PLACEHOLDER}"}}'),
+        "map": (
+            {"type": "map", "keys": {"type": "string"}, "values": {"type": "string"}},
+            {"a": "b"},
+            {PLACEHOLDER: PLACEHOLDER},
+        ),
+    }
+    table = Captured(**{name: form[0] for name, form in forms.items()})
+    table.change("c", id=1, **{name: form[1] for name, form in forms.items()})
+    before = await table.rows(*forms, "_error")
+    table.change("u", id=1, **{name: form[2] for name, form in forms.items()})
+    assert await table.rows(*forms, "_error") == before
+
+
+async def test_a_placeholder_is_an_error_until_the_earlier_row_arrives():
+    table = Captured(2, body="string", n="int32")
+    table.change("c", 0, id=1, body="text", n=1)
+    delayed = table.waiting[0].pop()
+    table.change("u", 1, id=1, body=PLACEHOLDER, n=2)
+    ((error,),) = await table.rows("_error")
+    assert "REPLICA IDENTITY FULL" in error
+    assert table.warnings == [source.LACKING]
+    table.waiting[0].append(delayed)
+    assert await table.rows("body", "n", "_error") == [("text", 2, None)]
+    assert not table.warnings
+
+
+@pytest.mark.parametrize("first", [0, 1])
+async def test_a_changed_key_keeps_its_large_values_or_is_reported(first):
+    table = Captured(2, body="string")
+    table.change("c", id=1, body="text")
+    await table.commit()
+    table.change("d", 0, id=1)
+    table.change("c", 1, old_id=1, id=2, body=PLACEHOLDER)
+    await table.commit(first)
+    expected = ([(2, "text")], []) if first else ([(2, PLACEHOLDER)], [source.LACKING])
+    assert (await table.rows("id", "body"), table.warnings) == expected
+
+
+async def test_a_value_that_was_taken_from_an_outdated_row_is_reported():
+    table = Captured(2, body="string")
+    table.change("c", 0, id=1, body="first")
+    await table.commit()
+    table.change("u", 0, id=1, body="second")
+    table.change("u", 1, id=1, body=PLACEHOLDER)
+    await table.commit(1)
+    await table.commit(0)
+    assert table.warnings == [source.UNORDERED]
+
+
+async def test_a_row_that_is_older_than_a_forgotten_deletion_is_reported(monkeypatch):
+    monkeypatch.setattr(versions, "MAX_DELETIONS", 1)
+    table = Captured(2)
+    for key in (1, 2):
+        table.change("c", 0, id=key)
+        table.change("d", 1, id=key)
+    await table.commit(1)
+    assert await table.rows("id") == [(1,)]
+    assert table.warnings == [source.UNORDERED]
+    assert not table.table.progress.source.aged(table.time + source.DELETIONS_MICROSECONDS).deletions.file
+
+
+@pytest.mark.parametrize("op", ["t", "u"])
+async def test_changes_at_one_time_in_two_partitions_are_reported(op):
+    table = Captured(2)
+    table.change("c", 0, id=1)
+    table.time -= 10
+    table.change(op, 1, **({} if op == "t" else {"id": 1}))
+    await table.commit()
+    assert table.warnings == [source.UNORDERED]
+
+
+async def test_changes_without_events_are_reported_until_all_rows_are_replaced():
+    table = Captured(old="int32")
+    table.change("c", id=1, old=1)
+    table.columns |= {"harmless": "int32"}
+    table.change("c", id=2, old=1)
+    await table.commit()
+    assert not table.warnings
+    table.columns = {"id": "int32", "harmless": "int32", "new": {"type": "int32", "default": 5}}
+    table.change("r", id=1, new=5)
+    await table.commit()
+    assert "default for new" in table.warnings[0]
+    assert "renamed old" in table.warnings[1]
+    table.change("r", id=2, new=5)
+    await table.commit()
+    assert not table.warnings
+    table.key = ["id", "new"]
+    table.change("u", id=2, new=5)
+    await table.commit()
+    assert "key has changed" in table.warnings[0]
+
+
+async def test_settings_that_cannot_work_are_reported():
+    table = Captured()
+    table.key = []
+    table.change("c", id=1)
+    table.change("u", id=1)
+    table.send({"id": 2}, {"op": "c", "after": {"id": 2}})
+    assert await table.rows("id") == [(1,), (2,), (None,)]
+    assert table.table.warnings() == [source.NO_KEY, source.NO_SCHEMA]
+
+
+async def test_unwrapped_records_are_rows():
+    table, schema = Captured(), struct({"price": decimal(5, 2), "__deleted": "string"})
+    for key, deleted in ((1, "false"), (2, "false"), (3, "false"), (2, "true")):
+        table.send({"id": key}, {"schema": schema, "payload": {"price": encoded(key), "__deleted": deleted}})
+    table.send({"id": 3}, None)
+    assert await table.rows("price") == [(Decimal("0.01"),)]
+
+
+async def test_a_compacted_topic_reports_a_key_in_two_partitions():
+    table = Captured(2)
+    table.settings = TableSettings(has_upserts=True)
+    table.send(b"key", {"n": 1}, 0)
+    await table.commit()
+    table.send(b"key", None, 1)
+    assert await table.rows("n") == [(1,)]
+    assert table.warnings == [source.SPREAD_KEYS]
+
+
+async def test_a_missing_file_fails_the_commit():
+    table = Captured()
+    table.change("c", id=1)
+    await table.commit()
+    table.files.clear()
+    table.change("u", id=1)
+    with pytest.raises(MissingFileError):
+        await table.commit()
+
+
+async def test_rounds_grow_with_the_table_so_that_a_first_load_is_linear():
+    table = Captured()
+    for count, is_full in ((2, True), (5, False), (21, True)):
+        for _ in range(count):
+            table.change("c", id=table.time % 10**6)
+        draft = await table.drafted()
+        assert draft.is_full(1) == is_full
+        table.table = write_version(table.files, table.table, draft.finish(), [], 0)
+
+
+SECOND = datetime(1970, 1, 1, 0, 0, 1, tzinfo=UTC)
+LOCAL_SECOND = SECOND.replace(tzinfo=None)
+TYPES = [
+    ("int8", -128, -128),
+    (named("int32", "time.Year"), 2155, 2155),
+    (named("string", "data.EnumSet"), "a,b", "a,b"),
+    ("double", "Infinity", float("inf")),
+    ("bytes", "AP8=", b"\0\xff"),
+    (named("bytes", "data.Bits"), "BQ==", b"\5"),
+    (decimal(20, 0), encoded(2**64 - 1), 2**64 - 1),
+    (decimal(65, 30), encoded(1), "1E-30"),
+    (decimal(10, 2), 12.5, Decimal("12.50")),
+    (NUMERIC, {"scale": 3, "value": "MDk="}, Decimal("12.345")),
+    (NUMERIC, {"scale": 20, "value": encoded(10**20 // 3)}, Decimal("0." + "3" * 20)),
+    ({"type": "array", "items": NUMERIC}, [{"scale": -2, "value": encoded(-1)}, None], [-100, None]),
+    (named("int64", "time.MicroTime"), 86_400_000_000, "24:00:00.000000"),
+    (named("int64", "time.MicroTime"), -3_020_399_000_000, "-838:59:59.000000"),
+    (named("int64", "time.NanoTime"), 1000, "00:00:00.000001"),
+    (named("int32", "org.apache.kafka.connect.data.Time"), 1, "00:00:00.001000"),
+    (named("int64", "time.MicroDuration"), 273_906_500_000, "76:05:06.500000"),
+    (named("string", "time.Interval"), "P1Y2M3DT4H5M6.78S", "P1Y2M3DT4H5M6.78S"),
+    (named("string", "time.IsoDate"), "2017-09-15Z", date(2017, 9, 15)),
+    (named("string", "time.IsoTime"), "04:05:11.789Z", "04:05:11.789"),
+    (named("string", "time.IsoTimestamp"), "1970-01-01T00:00:01Z", LOCAL_SECOND),
+    (named("string", "time.ZonedTimestamp"), "1970-01-01T00:00:01Z", SECOND),
+    (named("int64", "time.NanoTimestamp"), 10**9, LOCAL_SECOND),
+    (named("int64", "org.apache.kafka.connect.data.Timestamp"), 1000, LOCAL_SECOND),
+    (struct({"year": "int32"}, name="io.debezium.time.StructuredDate"), {"year": 0}, {"year": 0}),
+    ({"type": "map", "keys": {"type": "string"}, "values": {"type": "string"}}, {"a": None}, [("a", None)]),
+    ({"type": "map", "keys": {"type": "int16"}, "values": {"type": "double"}}, [[1, 0.5]], [[1, 0.5]]),
+    (named("array", "data.FloatVector") | {"items": {"type": "float"}}, [1, 0.5], [1, 0.5]),
+    (struct({"wkb": "bytes", "srid": "int32"}), {"wkb": "AQ==", "srid": 4326}, {"wkb": b"\1", "srid": 4326}),
+]
+
+
+async def test_the_documented_types_arrive_as_their_values():
+    names = [f"c{number}" for number in range(len(TYPES))]
+    kinds, sent, expected = zip(*TYPES, strict=True)
+    table = Captured(**dict(zip(names, kinds, strict=True)))
+    table.change("c", id=1, **dict(zip(names, sent, strict=True)))
+    table.change("c", id=2)
+    assert await table.rows("id", *names, "_error") == [(1, *expected, None), (2, *[None] * len(names), None)]
+
+
+async def test_infinite_times_are_duckdbs_infinities():
+    sent = {
+        "Timestamp": (9223372036825200000, -9223372036832400000),
+        "MicroTimestamp": (9223372036825200000, -9223372036832400000),
+        "NanoTimestamp": (2**63 - 1, -(2**63)),
+        "ZonedTimestamp": ("infinity", "-infinity"),
+    }
+    table = Captured(
+        **{name: named("string" if "Zoned" in name else "int64", f"time.{name}") for name in sent}
+    )
+    for key in (0, 1):
+        table.change("c", id=key, **{name: pair[key] for name, pair in sent.items()})
+    rows = (await table.arrow()).sort_by("id")
+    assert [rows[name].cast(pa.int64()).to_pylist() for name in sent] == [[2**63 - 1, 1 - 2**63]] * 4
+
+
+async def test_a_number_beyond_all_decimals_keeps_its_digits():
+    table = Captured(n=NUMERIC)
+    table.change("c", id=1, n={"scale": 0, "value": encoded(10**50 + 1)})
+    table.change("c", id=2, n={"scale": 0, "value": encoded(2)})
+    assert await table.rows("id", "n", "_rest") == [(1, None, f'{{"n":"{10**50 + 1}"}}'), (2, 2, None)]
