@@ -3,6 +3,7 @@
 1. Records a CPU second in each format, beside a loop of confluent-kafka's deserializer and PyIceberg.
 2. A producer's p99, with and without a table of its topic.
 3. The writer's peak memory, with ten times the data, and with 100 tables.
+4. The cost of upserts with ten times the keys, in the writer and in `kraft sql`. `--upserts` runs only this.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import json
 import random
 import re
 import statistics
+import subprocess
 import sys
 import time
 from collections.abc import Callable
@@ -40,6 +42,7 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 from kraft.schemas.protobuf.compiling import compile_registered
+from kraft.system import posix
 
 RECORDS = 400_000
 LOOP_RECORDS = 50_000
@@ -222,25 +225,80 @@ async def _latencies(run: _Run) -> None:
     print(f"p99 over p99 without a table: {statistics.median(ratios):.2f} ({spread})")
 
 
-async def _measure(directory: Path) -> None:
+def _fill_keys(bootstrap: str, topic: str, count: int) -> None:
+    """Distinct random keys of 32 bytes, each with two fields. A second call repeats the same keys."""
+    producer, chance = Producer({**clients.quiet(bootstrap), "linger.ms": 50}), random.Random(0)
+    for number in range(count):
+        producer.produce(topic, b'{"id":%d,"status":"paid"}' % number, b"%032x" % chance.getrandbits(128))
+        if number % 50_000 == 49_999:
+            producer.flush()
+    producer.flush()
+
+
+def _query_cost(bootstrap: str, topic: str, count: int) -> str:
+    """The CPU time and the peak memory of a whole `kraft sql` process."""
+    query = f"select count(*) as keys, sum(id) as total from {topic}"
+    command = [str(Path(sys.executable).with_name("kraft")), "sql", query, "-b", bootstrap, "-o", "json"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None
+        assert json.load(process.stdout) == [{"keys": count, "total": count * (count - 1) // 2}]
+        _, _, usage = posix.os.wait4(process.pid, 0)
+    return f"{usage.ru_utime + usage.ru_stime:.1f} CPU seconds, {usage.ru_maxrss / 1024:.0f} MiB"
+
+
+async def _upserts(run: _Run) -> None:
+    async def filled(count: int) -> str:
+        await create_topic(
+            run.target, topic := f"keys{count}", partitions=1, configs={"cleanup.policy": "compact"}
+        )
+        await asyncio.to_thread(_fill_keys, run.bootstrap, topic, count)
+        return topic
+
+    await run.tabled(await filled(1000))  # the writer's start is no part of a load
+    loads_seconds = []
+    for count in (RECORDS, 10 * RECORDS):
+        topic = await filled(count)
+        cost = await asyncio.to_thread(_query_cost, run.bootstrap, topic, count)
+        print(f"{count:,} keys: `kraft sql` without a table takes {cost}", flush=True)
+        before = cpu_of(run.writer)
+        await run.tabled(topic)
+        loaded = cpu_of(run.writer)
+        await asyncio.to_thread(_fill_keys, run.bootstrap, topic, 1)
+        assert (await flush_table(run.target, topic, 300, lambda _: None)).rows == count
+        load, commit = (loaded - before).total, (cpu_of(run.writer) - loaded).total
+        print(
+            f"{count:,} keys: the first load takes {load:.1f} CPU seconds, a commit of one row {commit:.1f}"
+        )
+        run.print_peak(f"after {count:,} keys")
+        loads_seconds.append(load)
+    print(f"ten times the keys cost {loads_seconds[1] / loads_seconds[0]:.1f} times the CPU")
+
+
+async def _appends(run: _Run, directory: Path) -> None:
+    await _latencies(run)
+    registry = SchemaRegistryClient({"url": f"http://127.0.0.1:{run.cluster.plan.nodes[-1].node_port}"})
+    values = await _rates(run, registry, directory)
+    run.print_peak(f"after {RECORDS:,} records in each format")
+    await run.filled("large", values, 10 * RECORDS)
+    await run.tabled("large")
+    run.print_peak(f"after {10 * RECORDS:,} records")
+    for number in range(TABLES):
+        await run.filled(f"many-{number}", values, 10_000)
+    await run.tabled(*(f"many-{number}" for number in range(TABLES)))
+    run.print_peak(f"with {TABLES} further tables")
+
+
+async def _measure(directory: Path, *, only_upserts: bool) -> None:
     plan = plan_cluster(1, 1, directory / "nodes")
     settings = {"object.storage.url": (directory / "bucket").as_uri()}
     async with LocalCluster(plan, settings) as cluster:
         await cluster.start()
         async with Target(plan.bootstrap, timeout=300) as target:
             run = _Run(cluster, target)
-            await _latencies(run)
-            registry = SchemaRegistryClient({"url": f"http://127.0.0.1:{plan.nodes[-1].node_port}"})
-            values = await _rates(run, registry, directory)
-            run.print_peak(f"after {RECORDS:,} records in each format")
-            await run.filled("large", values, 10 * RECORDS)
-            await run.tabled("large")
-            run.print_peak(f"after {10 * RECORDS:,} records")
-            for number in range(TABLES):
-                await run.filled(f"many-{number}", values, 10_000)
-            await run.tabled(*(f"many-{number}" for number in range(TABLES)))
-            run.print_peak(f"with {TABLES} further tables")
+            if not only_upserts:
+                await _appends(run, directory)
+            await _upserts(run)
 
 
 if __name__ == "__main__":
-    asyncio.run(_measure(Path(sys.argv[1])))
+    asyncio.run(_measure(Path(sys.argv[1]), only_upserts="--upserts" in sys.argv))
