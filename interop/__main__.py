@@ -5,7 +5,8 @@ Every client runs the same steps; see interop/README.md. The exit status is 1 if
 - a client of the schema registry fails a step,
 - Connect, Streams, MirrorMaker or Flink loses or repeats a record,
 - the move from Apache Kafka and back loses or repeats a record, or a step of the move fails,
-- a reader of an Iceberg table does not find exactly the committed records, or
+- a reader of an Iceberg table does not find exactly the committed records,
+- a table that Debezium fills differs from its source, or
 - no client could be run, or a named client could not be run.
 """
 
@@ -38,8 +39,8 @@ from kraft.admin.operations.errors import OperationError
 from kraft.launch.children import StartError
 
 _CONSOLE = Console(highlight=False, soft_wrap=True)
-_OWN_RUNS = {move.NAME: move.run_move, iceberg.NAME: iceberg.run_readers}
-_TRIALS = (*PROGRAMS, move.NAME, iceberg.NAME)
+_OWN_RUNS = {move.NAME: move.run_move, iceberg.NAME: iceberg.run_readers, iceberg.CDC: iceberg.run_cdc}
+_TRIALS = (*PROGRAMS, *_OWN_RUNS)
 
 
 def arguments() -> argparse.Namespace:

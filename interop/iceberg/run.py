@@ -1,8 +1,11 @@
-"""`python -m interop iceberg`: four readers must find exactly the committed records."""
+"""`python -m interop iceberg` tries four readers, and `debezium` compares tables with PostgreSQL."""
 
 from __future__ import annotations
 
 import asyncio
+import os
+import random
+import shutil
 import tempfile
 from pathlib import Path
 from typing import Final
@@ -12,12 +15,28 @@ from interop.targets import Unavailable
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 
 NAME: Final = "iceberg"
+CDC: Final = "debezium"
 
 
 def run_readers() -> int:
     """Returns the exit status. Raises Unavailable."""
     with tempfile.TemporaryDirectory(prefix="kraft-interop-") as folder:
         return asyncio.run(_run(Path(folder)))
+
+
+def run_cdc() -> int:
+    """Returns the exit status, and keeps the logs of a failed run. Raises Unavailable."""
+    try:
+        from interop.iceberg.capture import compare_with_postgres
+    except ModuleNotFoundError as error:
+        raise Unavailable(f"{error.name} is not installed. `make interop` installs it.") from None
+    seed = int(os.environ.get("SEED") or random.randrange(10**6))
+    folder = Path(tempfile.mkdtemp(prefix="kraft-interop-"))
+    print(f"Debezium and PostgreSQL with SEED={seed}; the logs are in {folder}", flush=True)
+    if not asyncio.run(compare_with_postgres(folder, random.Random(seed))):
+        return 1
+    shutil.rmtree(folder)
+    return 0
 
 
 async def _run(folder: Path) -> int:

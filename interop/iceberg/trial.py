@@ -86,26 +86,33 @@ class _Load:
                     raise
 
 
-class _Faults:
-    def __init__(self, cluster: LocalCluster, target: Target, bucket: Path) -> None:
+class Faults:
+    """Each fault takes the id of the broker that writes the table of `topic`."""
+
+    def __init__(self, cluster: LocalCluster, target: Target, bucket: Path, topic: str) -> None:
+        self._topic = topic
         self._cluster = cluster
         self._target = target
         self._bucket = bucket
 
     async def _until(self, holds: Callable[[int, int, str | None], bool]) -> tuple[int, int]:
-        """Wait for a state of the table EVENTS: its writer, its rows and its problem."""
+        """Wait for a state of the table: its writer, its offsets and its problem."""
         async with asyncio.timeout(PATIENCE):
             while True:
                 with contextlib.suppress(OperationError):
-                    table = await find_table(self._target, EVENTS)
-                    if table and table.writer is not None and holds(table.writer, table.rows, table.problem):
-                        return table.writer, table.rows
+                    table = await find_table(self._target, self._topic)
+                    if (
+                        table
+                        and table.writer is not None
+                        and holds(table.writer, sum(table.offsets), table.problem)
+                    ):
+                        return table.writer, sum(table.offsets)
                 await asyncio.sleep(0.1)
 
     async def await_commit(self) -> int:
-        """Wait until the table grows, and return its writer's broker."""
+        """Wait until the table has further records, and return its writer's broker."""
         _, before = await self._until(lambda *_: True)
-        return (await self._until(lambda _, rows, problem: rows > before and not problem))[0]
+        return (await self._until(lambda _, offsets, problem: offsets > before and not problem))[0]
 
     async def kill_writer(self, broker_id: int) -> None:
         log = self._cluster.processes[broker_id].log_path.read_text()
@@ -130,7 +137,7 @@ class _Faults:
 
     async def take_store_away(self, _: int) -> None:
         away = self._bucket.rename(self._bucket.with_name("away"))
-        await self._until(lambda _writer, _rows, problem: problem is not None)
+        await self._until(lambda _writer, _offsets, problem: problem is not None)
         away.rename(self._bucket)
 
 
@@ -142,7 +149,7 @@ async def tables_after_faults(cluster: LocalCluster, bucket: Path) -> AsyncItera
         async with Target(cluster.plan.bootstrap, timeout=10) as target:
             for name, configs in ((EVENTS, _TABLE), (LATEST, _TABLE | {"cleanup.policy": "compact"})):
                 await create_topic(target, name, partitions=3, replication_factor=3, configs=configs)
-            load, faults = _Load(cluster.plan.bootstrap), _Faults(cluster, target, bucket)
+            load, faults = _Load(cluster.plan.bootstrap), Faults(cluster, target, bucket, EVENTS)
             loading = asyncio.create_task(asyncio.to_thread(load.run))
             try:
                 steps: tuple[Callable[[int], Awaitable[None]], ...] = (

@@ -1,4 +1,4 @@
-"""A PostgreSQL server of a test's own, on loopback. Such a test has the marker `tools`."""
+"""A PostgreSQL server on loopback, for one trial or test. Such a test has the marker `tools`."""
 
 from __future__ import annotations
 
@@ -10,14 +10,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from interop.targets import Unavailable
 from kraft.launch.children import reserve_port
-from tests.waiting import PATIENCE
 
 
 def _programs() -> Path:
     """The folder of the server's programs, which Debian keeps off the PATH."""
     found = shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
-    assert found, "PostgreSQL is missing. Install Debian's postgresql."
+    if not found:
+        raise Unavailable("PostgreSQL is missing. Install Debian's postgresql.")
     return Path(found).resolve().parent
 
 
@@ -37,7 +38,7 @@ def postgres_server(**settings: object) -> Iterator[int]:
         run("initdb", "--no-sync", "--auth=trust", "--username=postgres", "--encoding=UTF8", "--no-locale")
         with Path(data, "postgresql.conf").open("a") as file:
             file.writelines(f"{name} = '{value}'\n" for name, value in {"fsync": "off", **settings}.items())
-        run("pg_ctl", "start", "--log=log", f"--timeout={PATIENCE:.0f}")
+        run("pg_ctl", "start", "--log=log", "--timeout=120")
         try:
             yield port
         finally:
