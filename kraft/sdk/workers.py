@@ -12,6 +12,7 @@ from functools import partial
 from queue import SimpleQueue
 from typing import TypeVar
 
+from kraft.sdk.django_connections import usable_connections
 from kraft.sdk.errors import UsageError
 from kraft.sdk.forks import as_worker, ending_forked_children
 from kraft.sdk.reading.holders import WAITING_THREAD
@@ -32,7 +33,7 @@ def _plain(result: object) -> object:
 
 
 def _call_as_worker(function: Callable[[T], object], argument: T) -> object:
-    with as_worker(), ending_forked_children():
+    with as_worker(), ending_forked_children(), usable_connections():
         return function(argument)
 
 
@@ -43,10 +44,17 @@ class BlockingJob:
         self._function = function
         self.result: asyncio.Future[object] = asyncio.get_running_loop().create_future()
 
-    def run(self) -> None:
-        """Call the function. Ctrl-C and SystemExit stay on this thread, since they would stop the loop."""
+    def run(self, on_end: Callable[[], None] = lambda: None) -> None:
+        """Call the function. Ctrl-C and SystemExit stay on this thread, since they would stop the loop.
+
+        `on_end` runs before the event loop gets the result, and so before the loop can start the next job.
+        """
         try:
-            self._report(partial(self.result.set_result, _plain(self._function())))
+            try:
+                value = _plain(self._function())
+            finally:
+                on_end()
+            self._report(partial(self.result.set_result, value))
         except BaseException as error:
             passes = isinstance(error, Exception) and not isinstance(error, StopIteration)
             failure = error if passes else JobInterruptedError(f"The function raised {error!r}")
@@ -99,8 +107,7 @@ class WorkerThreads:
     def _work(self) -> None:
         while (job := self._jobs.get()) is not None:
             with suppress(BaseException):  # the job's result has the failure
-                job.run()
-            self._idle.release()
+                job.run(self._idle.release)
         self.stop()
 
     def stop(self) -> None:

@@ -22,6 +22,7 @@ import msgspec
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.group_consumer import Partitions
 from kraft.client.producing.batches import headers_size, record_size
+from kraft.sdk.django_connections import with_usable_connections
 from kraft.sdk.errors import CLOSED, ClientClosedError, HandlerError, HandlerTimeoutError, UsageError
 from kraft.sdk.flows.dead_letters import REASON_BYTES, dead_letter
 from kraft.sdk.flows.durations import Duration, seconds
@@ -250,7 +251,7 @@ class KeyedHandling(RecordFlow[K, V]):
             attempt.span.enter()
         attempt.argument = self._argument(attempt)
         if inspect.isawaitable(result := self._handler(attempt.argument)):
-            result = await result
+            result = await with_usable_connections(result)
         if inspect.isgenerator(result) or inspect.isasyncgen(result):
             raise UsageError(GENERATOR_HANDLER)
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Generic
 import msgspec
 
 from kraft.sdk.closing import cleanup_timeout
+from kraft.sdk.django_connections import with_usable_connections
 from kraft.sdk.errors import HandlerTimeoutError, UsageError
 from kraft.sdk.flows.durations import Duration
 from kraft.sdk.flows.handling import GENERATOR_HANDLER, checked_timeout, error_of
@@ -127,7 +128,7 @@ class TaskHandling(Generic[K, V]):
         else:
             result = await self._call_in_thread(self._threads, attempt)
         if inspect.isawaitable(result):
-            result = await result
+            result = await with_usable_connections(result)
         if inspect.isgenerator(result) or inspect.isasyncgen(result):
             error = UsageError(GENERATOR_HANDLER)
             self._feed.fail(error)
