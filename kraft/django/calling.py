@@ -18,6 +18,9 @@ from kraft.django.models import FAILED, READY, RUNNING, SUCCESSFUL, StoredTask, 
 from kraft.django.results import result_of, stored_error, stored_value
 from kraft.sdk.forks import ending_forked_children
 
+TaskCall = Callable[[StoredTask], None]
+"""Runs a task that is marked as running, and stores its outcome."""
+
 _NEVER = threading.Event()
 """Only the worker's drain timeout ends the wait to store an outcome."""
 
@@ -28,7 +31,7 @@ class TaskCaller:
     def call(self, row: StoredTask) -> None:
         """Run the task. Its exception becomes its outcome."""
         result = result_of(row)
-        signals.task_started.send_robust(type(task_backends[row.backend]), task_result=result)
+        self._announce(signals.task_started, result)
         try:
             value = stored_value(self._invoke(result))
         except BaseException as error:  # noqa: BLE001 - the task's own failure, also `sys.exit`
@@ -51,7 +54,10 @@ class TaskCaller:
         """Store the outcome, unless another attempt has stored its outcome first."""
         unfinished, now = Q(status__in=(READY, RUNNING)) | Q(is_lost=True), timezone.now()
         if self._store(lambda: change_row(row, unfinished, finished_at=now, is_lost=False, **outcome)):
-            signals.task_finished.send_robust(type(task_backends[row.backend]), task_result=result_of(row))
+            self._announce(signals.task_finished, result_of(row))
+
+    def _announce(self, signal: Any, result: Any) -> None:
+        signal.send_robust(type(task_backends[result.backend]), task_result=result)
 
     def _store(self, change: Callable[[], bool]) -> bool:
         return change()
@@ -60,15 +66,15 @@ class TaskCaller:
 class WorkerTaskCaller(TaskCaller):
     """A worker's caller: ends what a task has left open, and outlasts an outage of the database.
 
-    `untimed` surrounds the storing of an outcome, which does not count towards the task's time limit.
+    `timed` applies the time limit to the project's code: to the task, and separately to each signal.
     """
 
-    def __init__(self, untimed: Callable[[], AbstractContextManager[None]] = nullcontext) -> None:
-        self._untimed = untimed
+    def __init__(self, timed: Callable[[], AbstractContextManager[None]] = nullcontext) -> None:
+        self._timed = timed
 
     def _invoke(self, result: Any) -> object:
         try:
-            with ending_forked_children():
+            with self._timed(), ending_forked_children():
                 value = super()._invoke(result)
         except BaseException as error:
             has_open_atomic(error)
@@ -79,7 +85,15 @@ class WorkerTaskCaller(TaskCaller):
             )
         return value
 
+    def _announce(self, signal: Any, result: Any) -> None:
+        with self._timed():
+            super()._announce(signal, result)
+
     def _store(self, change: Callable[[], bool]) -> bool:
         reset_connections()
-        with self._untimed():
-            return patiently(change, _NEVER)
+        return patiently(change, _NEVER)
+
+
+def in_this_thread(_task_path: str) -> AbstractContextManager[TaskCall]:
+    """Prepare the call of a task that the worker has imported, without a time limit."""
+    return nullcontext(WorkerTaskCaller().call)

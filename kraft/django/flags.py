@@ -14,6 +14,7 @@ from django.core.management import CommandError
 from kafkawire.durations import DurationError, duration_seconds
 from kraft.django.options import queue_problem
 from kraft.django.pruning import MOST_DAYS
+from kraft.django.task_process import ProcessLaunch
 
 
 class WorkerOptions(NamedTuple):
@@ -25,7 +26,8 @@ class WorkerOptions(NamedTuple):
     drain_timeout: float
     check_interval: float
     until_end: bool
-    time_limit: float | None
+    processes: ProcessLaunch | None
+    """None without a time limit."""
     max_tasks: int | None
     prune_days: float | None
     log_level: int
@@ -63,8 +65,8 @@ def days(text: str) -> float:
     return _seconds(text) / 86_400
 
 
-def checked_flags(flags: dict[str, Any], of_backend: set[str]) -> WorkerOptions:
-    """Check the flags against the backend's queues; raises CommandError."""
+def checked_flags(flags: dict[str, Any], of_backend: set[str], script: str | None) -> WorkerOptions:
+    """Check the flags against the backend's queues; raises CommandError. `script` is `manage.py`."""
     queues = list(dict.fromkeys(flags["queues"] or sorted(of_backend)))
     if not queues:
         raise CommandError("The backend's QUEUES is empty. Name the queues with --queue.")
@@ -84,6 +86,8 @@ def checked_flags(flags: dict[str, Any], of_backend: set[str]) -> WorkerOptions:
         raise CommandError(
             f"--prune-days {flags['prune_days']} is wrong. Pass a number from 0 to {MOST_DAYS}."
         )
+    log_level = logging.INFO if flags["verbosity"] else logging.WARNING
+    launch = ProcessLaunch(script, not flags.get("skip_checks", True), log_level, flags["time_limit"])
     return WorkerOptions(
         queues=queues,
         order="strict" if flags["strict"] else "in_turn",
@@ -91,8 +95,8 @@ def checked_flags(flags: dict[str, Any], of_backend: set[str]) -> WorkerOptions:
         drain_timeout=flags["drain_timeout"],
         check_interval=flags["check_interval"],
         until_end=flags["until_end"],
-        time_limit=flags["time_limit"],
+        processes=None if flags["time_limit"] is None else launch,
         max_tasks=flags["max_tasks"],
         prune_days=flags["prune_days"],
-        log_level=logging.INFO if flags["verbosity"] else logging.WARNING,
+        log_level=log_level,
     )

@@ -3,77 +3,153 @@
 Each slot of the worker has one process, which runs one task after the other. The process is a new
 interpreter, so it has none of the worker's connections, threads or signal handlers. It leads a process
 group, so the children of a task end with the task.
-
-A new process imports this module before Django is set up. The functions therefore import the models.
+`task_process` is the process's side.
 """
 
 from __future__ import annotations
 
+import logging
+import math
 import multiprocessing
 import os
-import signal
+import tempfile
 import threading
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from multiprocessing.connection import Connection
-from typing import TYPE_CHECKING
+from typing import Any
 
-import django
-
-from kraft.django.console_log import log_to_console
-from kraft.django.database import reset_connections, separate_forked_children
+from kraft.django import task_process
+from kraft.django.calling import TaskCall, WorkerTaskCaller
+from kraft.django.database import reset_connections
 from kraft.django.errors import TaskProcessError, TaskTimeoutError
-from kraft.sdk.forks import as_worker
+from kraft.django.models import StoredTask
+from kraft.django.sessions import DatabaseSession, end_sessions
+from kraft.django.task_process import ProcessLaunch, Report
 from kraft.system import children
-from kraft.system.forks import at_fork
-from kraft.system.parent_exit import die_with_parent
 
-if TYPE_CHECKING:
-    from kraft.django.models import StoredTask
+_log = logging.getLogger(__name__)
 
-_TIMED, _UNTIMED, _DONE = b"timed", b"untimed", b"done"
-"""The messages of a process: the time limit begins, the time limit is suspended, and the process is free."""
 _EXIT_WAIT = 5.0
 """Seconds in which a free process may run its exit handlers."""
-_LONGEST_POLL = 2_000_000.0
+_STACKS_WAIT = 2.0
+"""Seconds after the time limit in which a process should write its stacks and exit by itself."""
+_LONGEST_LIMIT = 2_000_000.0
 """Seconds. The system call takes milliseconds in 31 bits."""
+_LONGEST_STACKS = 40_000
+"""Characters of the threads' stacks in an error, and of the coroutines' stacks."""
+_MOST_SESSIONS = 1000
+"""The newest database sessions of a process that are remembered."""
+
+
+def _seconds_until(moment: float) -> float | None:
+    return None if moment == math.inf else max(0, moment - time.monotonic())
+
+
+class _StacksFile:
+    """The file to which a process writes its threads' stacks at the time limit."""
+
+    def __init__(self) -> None:
+        try:
+            self._descriptor, self.path = tempfile.mkstemp(prefix="kraft-task-")
+        except OSError as error:  # as in a read-only container
+            _log.warning("a timeout will not show where its task hung: %s", error)
+            self._descriptor, self.path = os.open(os.devnull, os.O_RDONLY), os.devnull
+
+    def read(self) -> str:
+        """All stacks but the last, which is that of the main thread."""
+        return os.read(self._descriptor, _LONGEST_STACKS).decode(errors="replace").rsplit("\nThread ", 1)[0]
+
+    def unlink(self) -> None:
+        """Once the process has opened the file, leave nothing behind if the worker is killed."""
+        if self.path != os.devnull:
+            with suppress(OSError):  # the name is gone, or Windows keeps the name of an open file
+                os.unlink(self.path)
+
+    def close(self) -> None:
+        os.close(self._descriptor)
+        self.unlink()
 
 
 class _TaskProcess:
     """The worker's handle of one process."""
 
-    def __init__(self, log_level: int) -> None:
+    def __init__(self, launch: ProcessLaunch) -> None:
+        self._time_limit = launch.time_limit
+        self._sessions: dict[tuple[int, str], DatabaseSession] = {}
+        """The latest session of each thread in each database."""
         self._pipe, far_end = multiprocessing.Pipe()
-        start_method = multiprocessing.get_start_method()
+        self._stacks = _StacksFile()
+        arguments = (far_end, os.getpid(), launch, multiprocessing.get_start_method(), self._stacks.path)
         self._process = multiprocessing.get_context("spawn").Process(
-            target=_main, args=(far_end, os.getpid(), log_level, start_method), name="kraft-task"
+            target=task_process.main, args=arguments, name="kraft-task"
         )
-        self._process.start()
-        far_end.close()
+        try:
+            with far_end:
+                self._process.start()
+        except OSError:
+            self._stacks.close()
+            raise
 
     @property
     def is_alive(self) -> bool:
         return self._process.is_alive()
 
-    def call(self, row: StoredTask, time_limit: float) -> None:
-        """Raises TaskTimeoutError or TaskProcessError, after the end of the process."""
-        timeout = None  # a new process may need any time to load the project
+    def load(self, task_path: str) -> None:
+        """Wait until the process has imported the task. Raises ImportError or TaskProcessError."""
         try:
-            self._pipe.send(row)
-            while self._pipe.poll(timeout):
-                message = self._pipe.recv_bytes()
-                if message == _DONE:
-                    return
-                timeout = min(time_limit, _LONGEST_POLL) if message == _TIMED else None
-        except (EOFError, OSError):
-            self._process.join(_EXIT_WAIT)
-            self.kill()
-            raise TaskProcessError(
-                f"The task's process has ended with status {self._process.exitcode}."
-            ) from None
+            problem = self._ask(task_path)
+        finally:
+            self._stacks.unlink()
+        if problem is not None:
+            raise ImportError(problem)
+
+    def call(self, row: StoredTask) -> None:
+        """Run a task that is marked as running. Raises TaskProcessError if the process dies."""
+        reset_connections()
+        try:
+            self._ask(row)
+        except TaskTimeoutError as error:
+            WorkerTaskCaller().fail(row, error)
+
+    def _ask(self, request: object) -> Any:
+        """Return the answer. Raises TaskTimeoutError or TaskProcessError when the process is gone."""
+        deadline, coroutines = math.inf, ""
+        with suppress(EOFError, OSError):
+            self._pipe.send(request)
+            while self._pipe.poll(_seconds_until(deadline + _STACKS_WAIT)):
+                match self._pipe.recv():
+                    case Report.DEADLINE, moment:
+                        deadline = moment
+                    case Report.SESSION, (thread, session):
+                        self._remember(thread, session)
+                    case Report.AWAITING, text:
+                        coroutines = text[:_LONGEST_STACKS]
+                    case _, answer:
+                        return answer
+        if (threads := self._stacks.read()) or time.monotonic() >= deadline:
+            problem = f"The task has exceeded the time limit of {self._time_limit:g} s, and was killed."
+            error = TaskTimeoutError(problem + self._end())
+            error.add_note(coroutines + threads)
+            raise error
+        self._process.join(_EXIT_WAIT)
+        warning = self._end()
+        raise TaskProcessError(f"The task's process has ended with status {self._process.exitcode}.{warning}")
+
+    def _remember(self, thread: int, session: DatabaseSession) -> None:
+        self._sessions.pop((thread, session.alias), None)
+        self._sessions[thread, session.alias] = session
+        if len(self._sessions) > _MOST_SESSIONS:
+            del self._sessions[next(iter(self._sessions))]
+
+    def _end(self) -> str:
+        """End the process and its database sessions. Returns a warning if a session may remain."""
         self.kill()
-        raise TaskTimeoutError(f"The task has exceeded the time limit of {time_limit:g} s, and was killed.")
+        if not (remaining := ", ".join(map(repr, end_sessions(self._sessions.values())))):
+            return ""
+        _log.warning("the worker cannot end a dead task's session in database %s", remaining)
+        return f" A statement that the task has begun in database {remaining} may still commit."
 
     def kill(self) -> None:
         """End the process with its children."""
@@ -87,33 +163,31 @@ class _TaskProcess:
         self._pipe.close()
 
     def await_exit(self) -> None:
+        """Wait for the end of a free process, and delete its file."""
         self._process.join(_EXIT_WAIT)
         if self.is_alive:
             self.kill()
+        self._stacks.close()
 
 
 class TaskProcesses:
-    """The processes of one worker. Each of the worker's threads may use `call`."""
+    """The processes of one worker. Each of the worker's threads may use `prepared`."""
 
-    def __init__(self, time_limit: float, log_level: int) -> None:
-        self._time_limit = time_limit
-        self._log_level = log_level
+    def __init__(self, launch: ProcessLaunch) -> None:
+        self._launch = launch._replace(time_limit=min(launch.time_limit, _LONGEST_LIMIT))
         self._lock = threading.Lock()
         self._free: list[_TaskProcess] = []
         self._busy: set[_TaskProcess] = set()
         self._starter = ThreadPoolExecutor(1, "kraft-starter")
         """Linux kills a process when the thread that has started the process ends."""
 
-    def call(self, row: StoredTask) -> None:
-        """Run a task that is marked as running. Raises TaskProcessError if the task's process dies."""
-        from kraft.django.calling import WorkerTaskCaller
-
-        reset_connections()
+    @contextmanager
+    def prepared(self, task_path: str) -> Iterator[TaskCall]:
+        """Reserve a process that has imported the task. Raises ImportError or TaskProcessError."""
         process = self._take()
         try:
-            process.call(row, self._time_limit)
-        except TaskTimeoutError as error:
-            WorkerTaskCaller().fail(row, error)
+            process.load(task_path)
+            yield process.call
         finally:
             with self._lock:
                 self._busy.discard(process)
@@ -121,9 +195,13 @@ class TaskProcesses:
 
     def _take(self) -> _TaskProcess:
         with self._lock:
-            self._free = [process for process in self._free if process.is_alive]
+            while self._free and not self._free[-1].is_alive:
+                self._free.pop().await_exit()
             if not self._free:
-                self._free.append(self._starter.submit(_TaskProcess, self._log_level).result())
+                try:
+                    self._free.append(self._starter.submit(_TaskProcess, self._launch).result())
+                except OSError as error:
+                    raise TaskProcessError(f"The task's process has not started: {error}") from error
             process = self._free.pop()
             self._busy.add(process)
             return process
@@ -138,43 +216,3 @@ class TaskProcesses:
             for process in self._free:
                 process.await_exit()
             self._starter.shutdown()
-
-
-def _main(pipe: Connection, worker_pid: int, log_level: int, start_method: str) -> None:
-    """The life of a process. Tasks run on a second thread, where no task can install a signal handler."""
-    children.lead_group()
-    die_with_parent(worker_pid)
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: None)  # systemd signals all processes, but only the worker decides
-    children.keep_from_children(pipe.fileno())
-    at_fork(after_in_child=pipe.close)
-    multiprocessing.set_start_method(start_method, force=True)
-    django.setup()
-    log_to_console(log_level)
-    separate_forked_children()
-    with as_worker():
-        thread = threading.Thread(target=_serve, args=(pipe,), name="kraft-worker")
-        thread.start()
-        thread.join()
-
-
-def _serve(pipe: Connection) -> None:
-    from kraft.django.calling import WorkerTaskCaller
-
-    @contextmanager
-    def untimed() -> Iterator[None]:
-        pipe.send_bytes(_UNTIMED)
-        try:
-            yield
-        finally:
-            pipe.send_bytes(_TIMED)
-
-    caller = WorkerTaskCaller(untimed)
-    with pipe, suppress(EOFError):
-        while True:
-            row = pipe.recv()
-            pipe.send_bytes(_TIMED)
-            reset_connections()
-            caller.call(row)
-            reset_connections()
-            pipe.send_bytes(_DONE)

@@ -33,7 +33,7 @@ def task_at(path: str) -> Any:
         task = import_string(path)
     except ImportError:
         raise
-    except Exception as error:  # a module may raise anything, such as a SyntaxError after an edit
+    except (Exception, SystemExit) as error:  # a module may raise anything, such as a SyntaxError
         raise ImportError(f"The module of {path} has raised {error!r}") from error
     if not isinstance(task, Task):
         raise ImportError(f"{path} is not a task. Put @task before the function.")  # noqa: TRY004

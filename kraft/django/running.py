@@ -6,13 +6,17 @@ import logging
 import threading
 import uuid
 from collections.abc import Callable
+from contextlib import AbstractContextManager, ExitStack
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 from django.db.models import Q
 from django.utils import timezone
 
+from kraft.django.calling import TaskCall
 from kraft.django.database import OUTAGE_ERRORS, patiently, reset_connections
+from kraft.django.errors import TaskProcessError
 from kraft.django.flags import WorkerOptions
 from kraft.django.framework import InvalidTask
 from kraft.django.models import READY, RUNNING, StoredTask, change_row, stored_tasks
@@ -23,6 +27,9 @@ from kraft.sdk.queues.handling import TaskNotBegunError
 from kraft.sdk.queues.tasks import QueueTask
 
 _log = logging.getLogger(__name__)
+
+_Started = Callable[[], None]
+"""The call of a task that has been marked as running."""
 
 
 def may_start(row: StoredTask, ticket: Ticket) -> bool:
@@ -37,8 +44,10 @@ def may_start(row: StoredTask, ticket: Ticket) -> bool:
 class TaskRunner:
     """The handler of a worker's queue. An exception of `run` costs the record an attempt.
 
-    `call` runs a task that is marked as running, and stores its outcome. `destination_of` gives the `sent_to`
-    of a topic. After `max_tasks` starts, the runner calls `on_last_task` and starts no further task.
+    `prepared` takes a task's path, and does whatever may fail or take time before the task's first line. Only
+    then is the task marked as running. `destination_of` gives the `sent_to` of a topic.
+
+    After `max_tasks` starts, the runner calls `on_last_task` and starts no further task.
     """
 
     def __init__(
@@ -46,7 +55,7 @@ class TaskRunner:
         backend: BackendOptions,
         options: WorkerOptions,
         worker_id: str,
-        call: Callable[[StoredTask], None],
+        prepared: Callable[[str], AbstractContextManager[TaskCall]],
         destination_of: Callable[[str], str],
         on_last_task: Callable[[], None],
     ) -> None:
@@ -54,7 +63,7 @@ class TaskRunner:
         self._import_timeout = timedelta(seconds=backend.import_timeout)
         self._shortest_pause = timedelta(seconds=min(options.check_interval, backend.import_timeout))
         self._worker_id = worker_id
-        self._call = call
+        self._prepared = prepared
         self._destination_of = destination_of
         self._on_last_task = on_last_task
         self._starts_left = options.max_tasks
@@ -66,44 +75,48 @@ class TaskRunner:
         """Run the record's task, unless the task has finished. The result is stored before the acceptance."""
         reset_connections()
         try:
-            if (row := self._start_within_limit(record)) is not None:
-                self._call(row)
+            with ExitStack() as held:
+                if (call := self._start_within_limit(record, held)) is not None:
+                    call()
+                elif record.is_lost:
+                    record.release()
         finally:
             reset_connections()
 
-    def _start_within_limit(self, record: QueueTask[Any, Ticket]) -> StoredTask | None:
+    def _start_within_limit(self, record: QueueTask[Any, Ticket], held: ExitStack) -> _Started | None:
         if self._starts_left is None:
-            return self._start_patiently(record)
+            return self._start_patiently(record, held)
         with self._counting:
             if self._starts_left == 0:
                 raise TaskNotBegunError
-            row = self._start_patiently(record)
-            if row is not None:
+            started = self._start_patiently(record, held)
+            if started is not None:
                 self._starts_left -= 1
                 if self._starts_left == 0:
                     self._on_last_task()
-            return row
+            return started
 
-    def _start_patiently(self, record: QueueTask[Any, Ticket]) -> StoredTask | None:
+    def _start_patiently(self, record: QueueTask[Any, Ticket], held: ExitStack) -> _Started | None:
         try:
-            return patiently(lambda: self._start(record), self.is_stopping)
+            return patiently(lambda: self._start(record, held), self.is_stopping)
         except OUTAGE_ERRORS:  # the worker stops
             raise TaskNotBegunError from None
 
-    def _start(self, record: QueueTask[Any, Ticket]) -> StoredTask | None:
+    def _start(self, record: QueueTask[Any, Ticket], held: ExitStack) -> _Started | None:
         ticket, rows = record.value, stored_tasks().filter(pk=record.value.id, backend=self._alias)
         while (row := rows.first()) is not None:
-            if record.is_lost:  # during a wait for the database
-                record.release()
-                return None
             if not may_start(row, ticket):
                 return None
+            held.close()  # the preparation of an earlier try
             try:
                 result_of(row)
-            except (ImportError, InvalidTask) as error:
-                if self._postpone(row, error):
+                call = held.enter_context(self._prepared(row.task_path))
+            except (ImportError, InvalidTask, TaskProcessError) as error:
+                if record.is_lost or self._postpone(row, error):
                     return None
                 continue
+            if record.is_lost:  # during the preparation, or a wait for the database
+                return None
             now = timezone.now()
             if change_row(
                 row,
@@ -120,7 +133,7 @@ class TaskRunner:
                 postponed_at=None,
                 is_lost=False,
             ):
-                return row  # type: ignore[no-any-return]
+                return partial(call, row)
         _log.warning("task %s %s is not in the database of backend %r", ticket.task, ticket.id, self._alias)
         record.reject(f"The task is not in the database of backend {self._alias!r}.")
         return None

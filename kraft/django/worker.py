@@ -18,7 +18,7 @@ from django.utils.crypto import get_random_string
 
 from kafkawire.errors import KafkaError
 from kraft.client.retries import RESTARTS, Backoff
-from kraft.django.calling import WorkerTaskCaller
+from kraft.django.calling import in_this_thread
 from kraft.django.database import OUTAGE_ERRORS, in_database
 from kraft.django.flags import WorkerOptions
 from kraft.django.models import stored_tasks
@@ -48,13 +48,10 @@ class Worker:
         self._options = options
         self._runtime = ClientRuntime(backend.settings)
         self._upkeep = Upkeep(self._runtime, backend, options)
-        self._processes = None
-        call = WorkerTaskCaller().call
-        if options.time_limit is not None:
-            self._processes = TaskProcesses(options.time_limit, options.log_level)
-            call = self._processes.call
+        self._processes = None if options.processes is None else TaskProcesses(options.processes)
+        prepared = in_this_thread if self._processes is None else self._processes.prepared
         destination_of = partial(destination, self._runtime)
-        self._runner = TaskRunner(backend, options, self.id, call, destination_of, self._stop_at_limit)
+        self._runner = TaskRunner(backend, options, self.id, prepared, destination_of, self._stop_at_limit)
         self._starting: asyncio.Task[Queue[Any, Ticket]] | None = None
         self._queue: Queue[Any, Ticket] | None = None
         self._has_signal = False

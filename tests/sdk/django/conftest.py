@@ -18,6 +18,15 @@ def project(kraft_bootstrap: str, tmp_path_factory: pytest.TempPathFactory) -> P
     return project
 
 
+@pytest.fixture(scope="module", params=[(), ("--time-limit=1h",)], ids=["threads", "time-limit"])
+def mode(request: pytest.FixtureRequest, project: Project) -> Iterator[None]:
+    """Runs a test with and without a time limit, which must change nothing else."""
+    project.mode = request.param
+    yield
+    project.mode = ()
+    project.rows.filter(finished_at=None).update(status="FAILED")  # the next mode's workers skip them
+
+
 @pytest.fixture(scope="module")
 def k(project: Project) -> Iterator[kraft.sync.Client]:
     with kraft.sync.connect(project.bootstrap) as client:

@@ -15,7 +15,7 @@ from typing import Any
 
 import django
 from django.conf import settings
-from django.db import connections
+from django.db import connections, transaction
 
 from tests.waiting import PATIENCE, eventually
 
@@ -37,6 +37,8 @@ class Project:
             },
             "TASKS": self.backends(),
         }
+        self.mode: tuple[str, ...] = ()
+        """The flags that each worker gets; see the fixture `mode`."""
         self._workers: list[subprocess.Popen[bytes]] = []
         (folder / "gate").touch()
         settings.configure(**self.settings, LOGGING_CONFIG=None)
@@ -69,13 +71,20 @@ class Project:
             each.wait()
         connections.close_all()
 
+    def enqueue_path(self, path: str, queue: str) -> Any:
+        """Enqueue a task that only the workers can import, and return the query of its row."""
+        with transaction.atomic():
+            row = self.rows.filter(pk=self.tasks.divide.using(queue_name=queue).enqueue(1, by=1).id)
+            row.update(task_path=path, args=[], kwargs={})
+        return row
+
     def worker(self, *flags: str, **settings: object) -> subprocess.Popen[bytes]:
-        variables = {
-            "DJANGO_SETTINGS_MODULE": "tests.sdk.django.settings",
-            "DJANGO_TEST": json.dumps(self.settings | settings),
-        }
+        return self.manage("kraft_worker", "--check-interval=0.2", *self.mode, *flags, **settings)
+
+    def manage(self, *arguments: str, **settings: object) -> subprocess.Popen[bytes]:
+        variables = {"PYTHONPATH": str(ROOT), "DJANGO_TEST": json.dumps(self.settings | settings)}
         with open(self.folder / f"{len(self._workers)}.log", "wb") as log:
-            command = [sys.executable, "-m", "django", "kraft_worker", "--check-interval=0.2", *flags]
+            command = [sys.executable, Path(__file__).with_name("manage.py"), *arguments]
             process = subprocess.Popen(command, cwd=ROOT, env=os.environ | variables, stderr=log)
         self._workers.append(process)
         return process

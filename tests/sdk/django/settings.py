@@ -4,5 +4,6 @@ import json
 import os
 import sys
 
+ROOT_URLCONF = "tests.sdk.django.urls"
 globals().update(json.loads(os.environ["DJANGO_TEST"]))
 sys.path.append(globals()["FOLDER"])  # for the modules that a test writes

@@ -10,11 +10,14 @@ import os
 import re
 import signal
 import sys
+import threading
+from contextvars import ContextVar
 
 import django
 from django.conf import settings
 from django.db import connection, transaction
-from django.dispatch import receiver
+from django.dispatch import Signal, receiver
+from django.utils import timezone, translation
 
 from kraft.django.models import StoredTask
 
@@ -22,6 +25,8 @@ if django.VERSION >= (6, 0):
     from django.tasks import signals, task
 else:
     from django_tasks import signals, task
+
+paid, tenant = Signal(), ContextVar("tenant", default=None)
 
 
 def write(line: str) -> None:
@@ -99,6 +104,30 @@ def hang() -> None:
         fcntl.flock(held, fcntl.LOCK_EX)
         multiprocessing.get_context("fork").Process(target=signal.pause).start()
     re.fullmatch("(a*)*b", "a" * 100)
+
+
+@task
+async def await_for_ever() -> None:
+    await asyncio.Event().wait()
+
+
+@task
+def execute(statement: str) -> None:
+    connection.cursor().execute(statement)
+
+
+@task
+def look_and_change() -> dict[str, object]:
+    found = {
+        "context": [translation.get_language(), timezone.get_current_timezone_name(), tenant.get()],
+        "receivers": len(paid.send(None)),
+        "recursion limit": sys.getrecursionlimit(),
+        "thread": threading.current_thread().name,
+    }
+    translation.activate("de")
+    timezone.activate("Asia/Tokyo")
+    tenant.set("first")
+    return found
 
 
 @task

@@ -36,7 +36,7 @@ TOPIC = f"{NAMESPACE}.default"
 
 
 @pytest.fixture(scope="module", autouse=True)
-def worker(project: Project) -> Iterator[Worker]:
+def worker(project: Project, mode: None) -> Iterator[Worker]:
     """The worker of the queue "default"."""
     yield project.worker("--queue=default", "--concurrency=4")
     project.close()
@@ -60,6 +60,39 @@ def test_a_task_has_a_result_and_three_signals(project: Project) -> None:
     assert project.tasks.divide.get_result(result.id) == result
     expected = [f"{status} KraftBackend None" for status in ("READY", "RUNNING", "SUCCESSFUL")]
     eventually(lambda: project.signals(result), lambda seen: seen == expected)
+
+
+def test_each_task_begins_in_the_fully_loaded_project_with_a_fresh_context(project: Project) -> None:
+    for _ in range(3):
+        assert project.reach(project.tasks.look_and_change.enqueue()).return_value == {
+            "context": ["en-us", "America/Chicago", None],
+            "receivers": 1,
+            "recursion limit": 1234,
+            "thread": "kraft-worker",
+        }
+
+
+@pytest.mark.parametrize("trouble", ["sys.exit(1)", "os._exit(1) if parent_process() else 1 / 0"])
+def test_trouble_before_a_tasks_first_line_costs_no_attempt(project: Project, trouble: str) -> None:
+    """The import fails twice where the task runs, which would use up the attempts."""
+    module = project.folder / f"troubled_{uuid.uuid4().hex}.py"
+    module.write_text(f"""
+import os, sys
+from multiprocessing import parent_process
+from tests.sdk.django.tasks import task
+
+if bool(parent_process()) == {bool(project.mode)}:
+    for mark in (__file__ + ".1", __file__ + ".2"):
+        if not os.path.exists(mark):
+            os.mkdir(mark)
+            {trouble}
+
+@task
+def run(): pass
+""")
+    row = project.enqueue_path(f"{module.stem}.run", "default")
+    eventually(lambda: row.get().finished_at)
+    assert (row.get().status, row.get().attempts) == ("SUCCESSFUL", 1)
 
 
 def test_a_coroutine_gets_its_context(project: Project) -> None:

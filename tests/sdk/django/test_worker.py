@@ -10,9 +10,9 @@ import time
 from collections.abc import Iterator
 from datetime import timedelta
 from itertools import count
+from pathlib import Path
 
 import pytest
-from django.db import transaction
 from django.utils import timezone
 
 import kraft.sync
@@ -22,6 +22,7 @@ from tests.sdk.django.projects import NAMESPACE, ROOT, Project
 from tests.waiting import PATIENCE, eventually
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("django")]
+in_both_modes = pytest.mark.usefixtures("mode")
 
 
 @pytest.fixture(autouse=True)
@@ -32,12 +33,29 @@ def _end_workers(project: Project) -> Iterator[None]:
 
 def test_the_time_limit_kills_a_task_with_its_children(project: Project) -> None:
     hanging = project.tasks.hang.using(queue_name="limited").enqueue()
-    worker = project.worker("--queue=limited", "--time-limit=1", "--max-tasks=1")
+    awaiting = project.tasks.await_for_ever.using(queue_name="limited").enqueue()
+    worker = project.worker("--queue=limited", "--time-limit=2", "--max-tasks=2")
     assert worker.wait(PATIENCE) == 0, project.log(worker)
     assert [error.exception_class for error in project.reach(hanging).errors] == [TaskTimeoutError]
     assert project.signals(hanging)[-1].startswith("FAILED KraftBackend TaskTimeoutError")
+    assert " in hang\n" in hanging.errors[0].traceback
+    assert " in await_for_ever\n" in project.reach(awaiting).errors[0].traceback
     with open(project.folder / "held", "a") as held:
         fcntl.flock(held, fcntl.LOCK_EX)  # waits for the end of the task's child
+
+
+def test_a_slow_import_and_a_script_that_runs_only_once_cost_a_task_nothing(
+    project: Project, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (project.folder / "heavy.py").write_text(
+        "import threading\nthreading.Event().wait(2.5)\n"
+        "from tests.sdk.django.tasks import task\n@task\ndef run(): pass\n"
+    )
+    monkeypatch.setenv("ONLY_ONCE", str(project.folder / "lock"))
+    row = project.enqueue_path("heavy.run", "limited")
+    worker = project.worker("--queue=limited", "--time-limit=2", "--max-tasks=1")
+    assert (worker.wait(PATIENCE), row.get().status) == (0, "SUCCESSFUL"), project.log(worker)
+    assert "manage.py has failed in a task's process" in project.log(worker)
 
 
 def test_a_worker_outlives_the_processes_of_its_tasks(project: Project) -> None:
@@ -52,6 +70,7 @@ def test_a_worker_outlives_the_processes_of_its_tasks(project: Project) -> None:
     assert worker.wait(PATIENCE) == 0
 
 
+@in_both_modes
 def test_a_worker_starts_exactly_max_tasks_and_logs_each_line_once(project: Project) -> None:
     results = [project.tasks.complain.using(queue_name="first").enqueue() for _ in range(5)]
     rows = project.rows.filter(pk__in=[result.id for result in results])
@@ -62,6 +81,7 @@ def test_a_worker_starts_exactly_max_tasks_and_logs_each_line_once(project: Proj
     assert (log.count("of Django's logger"), log.count("of the project's logger")) == (3, 3)
 
 
+@in_both_modes
 def test_a_worker_sends_the_tasks_of_a_former_topic_or_cluster_again(
     project: Project, k: kraft.sync.Client
 ) -> None:
@@ -82,8 +102,9 @@ def test_a_worker_sends_the_tasks_of_a_former_topic_or_cluster_again(
     assert (project.reach(scheduled).status, scheduled.errors) == ("SUCCESSFUL", [])
 
 
-def test_a_worker_waits_for_the_database_and_the_cluster(project: Project) -> None:
-    folder = project.folder / "mounted later"
+@in_both_modes
+def test_a_worker_waits_for_the_database_and_the_cluster(project: Project, tmp_path: Path) -> None:
+    folder = tmp_path / "mounted later"
     database = project.settings["DATABASES"]["default"] | {"NAME": str(folder / "db.sqlite3")}
     backends = project.backends(bootstrap_servers=f"127.0.0.1:{reserve_port()}")
     worker = project.worker("--queue=late", DATABASES={"default": database}, TASKS=backends)
@@ -95,6 +116,7 @@ def test_a_worker_waits_for_the_database_and_the_cluster(project: Project) -> No
     assert "Traceback" not in project.log(worker)
 
 
+@in_both_modes
 def test_a_worker_reloads_changed_code_and_outlasts_a_mistake(project: Project) -> None:
     module, times = project.folder / "edited.py", count(int(time.time()) + 10)
     source = "from tests.sdk.django.tasks import task\n@task\ndef version(): return {}\n"
@@ -105,10 +127,7 @@ def test_a_worker_reloads_changed_code_and_outlasts_a_mistake(project: Project) 
         draft.replace(module)
 
     def version() -> object:
-        with transaction.atomic():
-            result = project.tasks.divide.using(queue_name="reloaded").enqueue(1, by=1)
-            row = project.rows.filter(pk=result.id)
-            row.update(task_path="edited.version", args=[], kwargs={})
+        row = project.enqueue_path("edited.version", "reloaded")
         eventually(lambda: row.get().finished_at)
         return row.get().return_value
 

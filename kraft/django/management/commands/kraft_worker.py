@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from argparse import ArgumentParser
 from typing import Any
 
@@ -15,6 +16,8 @@ from kraft.django.database import separate_forked_children
 from kraft.django.flags import add_flags, checked_flags
 from kraft.django.framework import task_backends
 from kraft.django.reloading import start_again, watch_code
+from kraft.django.sessions import watch_sessions
+from kraft.django.task_process import serve_if_task_process
 from kraft.django.worker import Worker
 from kraft.system import loops
 
@@ -23,6 +26,16 @@ class Command(BaseCommand):  # type: ignore[misc]
     """Checks the flags, and runs a `Worker`."""
 
     help = "Runs tasks until SIGTERM or Ctrl-C. A second signal gives the running tasks back."
+
+    _script: str | None = None
+
+    def run_from_argv(self, argv: list[str]) -> None:
+        """Note the script that has started the worker. A task's process runs that script up to here."""
+        serve_if_task_process()
+        main = sys.modules["__main__"]
+        if argv == sys.argv and main.__spec__ is None:  # otherwise `python -m`
+            self._script = getattr(main, "__file__", None)
+        super().run_from_argv(argv)
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         add_flags(parser)
@@ -36,12 +49,13 @@ class Command(BaseCommand):  # type: ignore[misc]
         backend = task_backends[alias] if alias in task_backends.settings else None
         if not isinstance(backend, KraftBackend):
             raise CommandError(f"TASKS has no KraftBackend with the alias {alias!r}. Pass --backend.")
-        options = checked_flags(flags, backend.queues)
+        options = checked_flags(flags, backend.queues, self._script)
         worker = Worker(backend.checked_options, options)
         if flags["load_only"]:
             return
         log_to_console(options.log_level)
         separate_forked_children()
+        watch_sessions()
         if flags["reload"]:
             watch_code(worker.stop_for_restart)
         try:

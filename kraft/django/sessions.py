@@ -1,0 +1,91 @@
+"""Ends the database sessions of a task whose process is gone.
+
+A database notices a lost client only when it sends a result. Until then the statement goes on, holds its
+locks, and, outside `atomic()`, commits. There are two remedies on PostgreSQL. Each session watches its own
+client, which also works when the worker itself is killed. And a worker that ends a task's process ends that
+process's sessions, before it stores the failure or lets the task run again.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable
+from contextlib import closing, suppress
+from datetime import datetime
+from typing import Any, NamedTuple
+
+from django.db import Error, connections
+from django.db.backends.signals import connection_created
+
+_END_TIMEOUT, _END_POLL = 10.0, 0.01
+"""Seconds in which a session must end, and between the checks."""
+_WATCH_CLIENT = (
+    "select set_config('client_connection_check_interval', '250ms', false) "
+    "where current_setting('client_connection_check_interval', true) = '0'"
+)
+_IDENTIFY = "select pid, backend_start from pg_stat_get_activity(pg_backend_pid())"
+_TERMINATE = "select pg_terminate_backend(pid) from pg_stat_get_activity(%s) where backend_start = %s"
+
+
+class DatabaseSession(NamedTuple):
+    """A session in the database `alias`."""
+
+    alias: str
+    backend: tuple[int, datetime] | None
+    """PostgreSQL's process id, which may be reused, and that process's start. None if unknown."""
+
+
+def watch_sessions(report: Callable[[DatabaseSession], None] | None = None) -> None:
+    """Let each session that this process opens end with the process, and pass the session to `report`."""
+
+    def prepare(connection: Any, **_: object) -> None:
+        if connection.vendor == "postgresql":
+            _first_row(connection, _WATCH_CLIENT)
+        if report is not None and connection.vendor != "sqlite":  # SQLite runs inside the process
+            report(DatabaseSession(connection.alias, _backend_of(connection)))
+
+    connection_created.connect(prepare, weak=False)
+
+
+def _first_row(connection: Any, query: str) -> Any:
+    """Query a new connection, unseen by the project's wrappers and counters. None if the server refuses."""
+    row = None
+    with connection.wrap_database_errors:
+        with suppress(connection.Database.Error), connection.connection.cursor() as cursor:
+            cursor.execute(query)
+            row = cursor.fetchone()
+        connection.connection.commit()  # for AUTOCOMMIT = False
+    return row
+
+
+def _backend_of(connection: Any) -> tuple[int, datetime] | None:
+    if connection.vendor != "postgresql":
+        return None
+    pid, start = _first_row(connection, _IDENTIFY) or (None, None)
+    # A pooler tells the driver an id of its own, and lends the server's process to other clients too.
+    is_exclusive = pid == connection.connection.info.backend_pid
+    return (pid, start) if is_exclusive and pid and start else None
+
+
+def end_sessions(sessions: Iterable[DatabaseSession]) -> list[str]:
+    """End the sessions, and return the aliases of the databases in which a session may remain."""
+    remaining: list[str] = []
+    for session in sessions:
+        if session.alias not in remaining and not _end(session):
+            remaining.append(session.alias)
+    return remaining
+
+
+def _end(session: DatabaseSession) -> bool:
+    if session.backend is None:
+        return False
+    deadline = time.monotonic() + _END_TIMEOUT
+    with suppress(Error), closing(connections.create_connection(session.alias)) as connection:
+        connection.set_autocommit(True)  # a transaction would see the same sessions each time
+        with connection.cursor() as cursor:
+            while time.monotonic() < deadline:
+                cursor.execute(_TERMINATE, session.backend)
+                if cursor.fetchone() is None:
+                    return True
+                time.sleep(_END_POLL)
+    return False

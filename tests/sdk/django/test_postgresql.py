@@ -1,0 +1,102 @@
+"""Whoever ends or retries a call cleans up after it, on a real PostgreSQL."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import psycopg
+import pytest
+
+from tests.postgres import postgres_server
+from tests.sdk.django.projects import Project
+from tests.waiting import PATIENCE, eventually
+
+pytestmark = [pytest.mark.tools, pytest.mark.xdist_group("django")]
+
+SLOW_UPDATE = "update account set cents = 100 returning pg_sleep(3600)"
+
+
+class Site:
+    """The project, with its tasks in PostgreSQL."""
+
+    def __init__(self, project: Project, database: psycopg.Connection) -> None:
+        self.project, self.database = project, database
+
+    def settings(self, **options: str) -> dict[str, Any]:
+        server = {
+            "HOST": "127.0.0.1",
+            "PORT": self.database.info.port,
+            "USER": "postgres",
+            "NAME": "postgres",
+        }
+        database = {"ENGINE": "django.db.backends.postgresql", "OPTIONS": options, **server}
+        return {"DATABASES": {"default": database}, "TASKS": self.project.backends(namespace="django-pg")}
+
+    def manage(self, *arguments: str) -> None:
+        process = self.project.manage(*arguments, **self.settings())
+        assert process.wait(PATIENCE) == 0, self.project.log(process)
+
+    def start_update(self, *flags: str, **options: str) -> Any:
+        self.manage("shell", "-c", f"import tests.sdk.django.tasks as t; t.execute.enqueue({SLOW_UPDATE!r})")
+        return self.project.worker("--queue=default", *flags, **self.settings(**options))
+
+    def rows(self, query: str) -> list[Any]:
+        return self.database.execute(query).fetchall()
+
+    def is_updating(self) -> bool:
+        return bool(self.rows("select pid from pg_stat_activity where wait_event = 'PgSleep'"))
+
+    def error(self) -> str:
+        query = "select errors from kraft_storedtask where status = 'FAILED'"
+        return eventually(lambda: self.rows(query))[0][0][0]["traceback"]
+
+
+@pytest.fixture(scope="module")
+def site(project: Project) -> Iterator[Site]:
+    with (
+        postgres_server() as port,
+        psycopg.connect(
+            host="127.0.0.1", port=port, user="postgres", application_name="test", autocommit=True
+        ) as database,
+    ):
+        site = Site(project, database)
+        site.manage("migrate")
+        database.execute("create table account as select 0 as cents")
+        yield site
+
+
+@pytest.fixture(autouse=True)
+def _clean_up(site: Site) -> Iterator[None]:
+    yield
+    site.project.close()
+    site.database.execute(
+        "select pg_terminate_backend(pid) from pg_stat_activity where wait_event = 'PgSleep'"
+    )
+    site.database.execute("delete from kraft_storedtask")
+
+
+def test_a_statement_has_ended_when_its_task_has_timed_out(site: Site) -> None:
+    site.start_update("--time-limit=3", options="-c client_connection_check_interval=1h")
+    assert "time limit of 3 s, and was killed.\n" in site.error()
+    assert site.rows("select cents from account for update nowait") == [(0,)]
+
+
+def test_a_session_that_the_worker_cannot_end_is_reported(site: Site) -> None:
+    site.database.execute("create role humble; grant all on all tables in schema public to humble")
+    site.start_update("--time-limit=3", assume_role="humble")
+    assert "in database 'default' may still commit" in site.error()
+    eventually(lambda: not site.is_updating())
+
+
+@pytest.mark.usefixtures("mode")
+def test_a_statement_ends_with_its_killed_worker(site: Site) -> None:
+    worker = site.start_update()
+    eventually(site.is_updating)
+    worker.kill()
+    eventually(lambda: not site.is_updating())
+    assert site.rows("select cents from account") == [(0,)]
+
+
+def test_handlers_outlast_dropped_connections(site: Site) -> None:
+    site.manage("shell", "-c", f"import tests.sdk.django.handlers as h; h.main({site.project.bootstrap!r})")
