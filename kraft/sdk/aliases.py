@@ -19,7 +19,7 @@ class StoredNames:
     def __init__(self, schema: object, *, by_alias: bool) -> None:
         self._fields: dict[type, dict[str, tuple[str, str]]] = {}
         """The attribute and the stored key for each key that pydantic writes."""
-        for model in _models(schema):
+        for model in models_in(schema):
             self._fields[model] = fields = {}
             for name, field in model.model_fields.items():
                 written = (by_alias and field.serialization_alias) or name
@@ -47,11 +47,12 @@ class StoredNames:
         return result
 
 
-def _models(schema: object) -> Iterator[Any]:
+def models_in(schema: object) -> Iterator[Any]:
+    """The pydantic models in a core schema, at any depth."""
     if isinstance(schema, dict):
         if schema.get("type") == "model" and hasattr(schema.get("cls"), "model_fields"):
             yield schema["cls"]
-        yield from _models(list(schema.values()))
+        yield from models_in(list(schema.values()))
     elif isinstance(schema, list | tuple):
         for each in schema:
-            yield from _models(each)
+            yield from models_in(each)

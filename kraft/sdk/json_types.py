@@ -17,6 +17,7 @@ from kraft.sdk.aliases import StoredNames
 from kraft.sdk.frame_values import native_value
 from kraft.sdk.record_types import event_classes
 from kraft.sdk.round_trip import RoundTrip, parts_of, wrong_type
+from kraft.sdk.table_models import TableModels
 from kraft.sdk.tagged_unions import JsonFunctions, union_functions
 
 if TYPE_CHECKING:
@@ -107,14 +108,16 @@ def _pydantic_functions(kind: Any) -> JsonFunctions:
     fields = getattr(kind, "model_fields", {}).values()
     by_alias = not any(each.serialization_alias and not each.validation_alias for each in fields)
     names = StoredNames(adapter.core_schema, by_alias=by_alias) or None
+    tables = TableModels(adapter.core_schema)
 
     def decode(data: bytes) -> Any:
         try:
-            return adapter.validate_json(data)
+            return tables.validated(adapter.validate_json(data))
         except ValidationError as error:
             raise pydantic_mistake(error) from None
 
     def encode(value: object) -> bytes:
+        tables.check_loaded(value)
         try:
             data = adapter.dump_json(value, by_alias=by_alias, round_trip=True, warnings="error")
         except ValueError:

@@ -29,6 +29,7 @@ from kraft.sdk.schemas.api import RegistryApi, SchemaReference, StoredSchema
 from kraft.sdk.schemas.avro_resolution import branch_decoder, resolving_decoder
 from kraft.sdk.schemas.avro_schema import avro_schema
 from kraft.sdk.schemas.framing import SchemaFormat, SchemaText, WriterCache
+from kraft.sdk.table_models import TableModels
 
 T = TypeVar("T")
 
@@ -245,14 +246,16 @@ def _pydantic_conversions(kind: Any, native: tuple[type, ...]) -> _Conversions:
 
     adapter = pydantic.TypeAdapter(kind)
     names = StoredNames(adapter.core_schema, by_alias=True) or None
+    tables = TableModels(adapter.core_schema)
 
     def load(plain: object) -> object:
         try:
-            return adapter.validate_python(plain, strict=False)
+            return tables.validated(adapter.validate_python(plain, strict=False))
         except pydantic.ValidationError as error:
             raise pydantic_mistake(error) from None
 
     def dump(value: object) -> object:
+        tables.check_loaded(value)
         plain = adapter.dump_python(value, by_alias=True, round_trip=True, warnings=False)
         if names is not None:
             plain = names.renamed(value, plain)

@@ -1,0 +1,50 @@
+"""Validates the rows of SQLModel's table models.
+
+pydantic leaves a model with its own `__init__` to that method, and the `__init__` of a table model checks
+nothing: a Decimal would arrive as text. Only `model_validate` applies the declared types.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, TypeVar
+
+from kraft.sdk.aliases import models_in
+from kraft.sdk.record_types import stored_name
+from kraft.sdk.round_trip import parts_of
+
+T = TypeVar("T")
+
+
+class TableModels:
+    """The table models in a core `schema`, at any depth."""
+
+    def __init__(self, schema: object) -> None:
+        self._models = tuple(each for each in models_in(schema) if each.model_config.get("table"))
+
+    def validated(self, value: T) -> T:
+        """Give the rows in a decoded value their declared types; raises pydantic's ValidationError."""
+        for row in self._rows(value) if self._models else ():
+            model, fields = type(row), vars(row)
+            given = {
+                stored_name(model, name, name): fields[name] for name in model.model_fields if name in fields
+            }
+            checked = vars(model.model_validate(given, strict=False))
+            fields.update({name: checked[name] for name in model.model_fields})
+        return value
+
+    def check_loaded(self, value: object) -> None:
+        """Raise ValueError for a row with an expired field, which pydantic would leave out."""
+        for row in self._rows(value) if self._models else ():
+            if missing := [name for name in type(row).model_fields if name not in vars(row)]:
+                raise ValueError(
+                    f"`{type(row).__name__}.{missing[0]}` is not loaded or not set. "
+                    "After a commit, call session.refresh() before you send the row"
+                )
+
+    def _rows(self, value: object) -> Iterator[Any]:
+        if isinstance(value, self._models):
+            yield value
+        else:
+            for part in parts_of(value).values():
+                yield from self._rows(part)
