@@ -45,6 +45,22 @@ class RecordMetadata(NamedTuple):
     partition: int
     offset: int
 
+    @property
+    def token(self) -> str:
+        """The text to store for `cancel_delayed`. Unlike an offset, it never names another delayed record."""
+        return f"{self.topic}:{self.partition}:{self.offset}"
+
+
+class DelayedPosition(RecordMetadata):
+    """The position of a delayed record. It unpacks into three fields like any other position."""
+
+    key = b""
+    """The record's unique key in the delay topic. Offsets repeat in a new cluster or a recreated topic."""
+
+    @property
+    def token(self) -> str:
+        return f"{super().token}:{self.key.hex()}"
+
 
 def encode_headers(headers: HeadersLike) -> HeaderList:
     """Copy headers into the producer's form; raises UsageError."""

@@ -295,8 +295,8 @@ class AsyncTopic(TypedTopic[K, V]):
         """
         await self._priorities().deliver_delayed(self.name)
 
-    async def cancel_delayed(self, position: RecordMetadata) -> bool:
-        """Withdraw the record for which `send(after=...)` has returned `position`.
+    async def cancel_delayed(self, position: RecordMetadata | str) -> bool:
+        """Withdraw the record for which `send(after=...)` has returned `position`, or pass its `token`.
 
         True means that the record will not be delivered. False means that the record was due already, or is
         gone from the delay topic.

@@ -171,7 +171,7 @@ class SyncTopic(SyncTypedTopic[K, V]):
         """Deliver the records of `send(after=...)` when they are due, until Ctrl-C or the client's end."""
         self._loop.call(self.twin.deliver_delayed)
 
-    def cancel_delayed(self, position: RecordMetadata) -> bool:
+    def cancel_delayed(self, position: RecordMetadata | str) -> bool:
         """Withdraw a record of `send(after=...)`. True means that the record will not be delivered."""
         return self._loop.call(self.twin.cancel_delayed, position)
 

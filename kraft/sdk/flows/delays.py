@@ -14,7 +14,7 @@ from kraft.sdk.flows.delay_format import delay_topic, with_delay_topics, wrapped
 from kraft.sdk.flows.durations import Duration, seconds
 from kraft.sdk.flows.relay import DelayRelays, relay
 from kraft.sdk.flows.side_topics import SideTopics, size_of
-from kraft.sdk.outgoing import EncodedChunk, EncodedRecord, RecordMetadata, epoch_ms
+from kraft.sdk.outgoing import DelayedPosition, EncodedChunk, EncodedRecord, RecordMetadata, epoch_ms
 from kraft.sdk.runtime import ClientRuntime
 
 if TYPE_CHECKING:
@@ -39,9 +39,14 @@ class DelayedSending:
 
     async def send(self, record: EncodedRecord, after: Duration | datetime) -> RecordMetadata:
         """Store a delayed record outside a transaction."""
-        record = await self.divert(record, after)
-        with self._runtime.part(SideTopics).restoring([record.topic]):
-            return await self._runtime.sender.send(record)
+        stored = await self.divert(record, after)
+        with self._runtime.part(SideTopics).restoring([stored.topic]):
+            written = await self._runtime.sender.send(stored)
+        if stored is record or stored.key is None:
+            return written
+        position = DelayedPosition(*written)
+        position.key = stored.key
+        return position
 
     async def queue_chunk(self, chunk: EncodedChunk, pending: Pending, after: Duration | datetime) -> None:
         """Store a chunk of `send_many`. Each delayed record has headers of its own."""

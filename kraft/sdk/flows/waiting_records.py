@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from collections import OrderedDict
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -24,6 +25,8 @@ _log = logging.getLogger(__name__)
 
 _CHECK_INTERVAL = 0.02
 """Seconds between checks of an offset that moves without a record."""
+
+_TOKEN = re.compile(r"([^:]+):([0-9]{1,10}):(-?[0-9]{1,19})(?::([0-9a-f]{32})?)?")
 
 _MOST_AWAITED = 100_000
 """Due records whose names are remembered. Of a larger backlog, the newest records are awaited."""
@@ -46,12 +49,21 @@ async def _await_stable(runtime: ClientRuntime, ends: Mapping[TopicPartition, in
         await asyncio.sleep(_CHECK_INTERVAL)
 
 
-async def cancel(runtime: ClientRuntime, topic: str, position: RecordMetadata) -> bool:
+def _with_key(handle: RecordMetadata | str) -> tuple[object, str | None]:
+    """Split a position or its token into three fields, and the record's key in hex if that is known."""
+    token = handle.token if isinstance(handle, RecordMetadata) else handle
+    if isinstance(token, str) and (found := _TOKEN.fullmatch(token)):
+        return (found[1], int(found[2]), int(found[3])), found[4]
+    return handle, None
+
+
+async def cancel(runtime: ClientRuntime, topic: str, handle: RecordMetadata | str) -> bool:
     """Write the tombstone of a waiting record. Returns whether the tombstone was readable in time.
 
     A relay reads the delay topic to its end after the due time, and only then delivers.
     """
     runtime.check()
+    position, key = _with_key(handle)
     match position:
         case [str(name), _, _] if split_priority(name.removeprefix(DELAY_PREFIX))[0] == topic:
             topic = name.removeprefix(DELAY_PREFIX)
@@ -63,7 +75,7 @@ async def cancel(runtime: ClientRuntime, topic: str, position: RecordMetadata) -
             pass
         case _:
             advice = f"Pass the result of send(after=...) on topic {topic!r}."
-            raise UsageError(f"{position!r} is not the position of a delayed record. {advice}")
+            raise UsageError(f"{handle!r} is not the position of a delayed record. {advice}")
     limit = runtime.cluster.options.request_timeout
     try:
         with explained():
@@ -73,8 +85,16 @@ async def cancel(runtime: ClientRuntime, topic: str, position: RecordMetadata) -
         return False
     if stored is None or stored.raw_key is None or (found := unwrapped(topic, stored)) is None:
         return False
+    if key is not None and key != stored.raw_key.hex():
+        return False
     if runtime.clock_ms() >= found[0]:  # a tombstone would withdraw the record, although the result is False
         return False
+    if key is None:
+        _log.warning(
+            "%r is cancelled by its offset alone, which names another record if the cluster or the topic "
+            "was replaced; store the position's `token`, and pass that to cancel_delayed",
+            stored,
+        )
     written = await runtime.sender.send(tombstone(topic, stored.raw_key))
     with explained():
         async with asyncio.timeout(limit):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import pickle
 import re
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
@@ -107,3 +108,19 @@ def test_the_sync_twins(bootstrap, name) -> None:
         orders.send_many([2], after=0.01)
         with orders.read() as records:
             assert [next(records).value, next(records).value] == [1, 2]
+
+
+async def test_a_stored_position_never_cancels_a_record_of_a_later_topic(orders, caplog) -> None:
+    old = await orders.send(1, after=3600)
+    await orders.delete()
+    await orders.create(partitions=1)
+    new = await orders.send(2, after=3600)
+    assert tuple(old) == tuple(new)
+    for stored in (old, old.token, pickle.loads(pickle.dumps(old)), (await orders.send(3, after=0)).token):
+        assert not await orders.cancel_delayed(stored)
+    with pytest.raises(kraft.UsageError, match="result of send"):
+        await orders.cancel_delayed(new.token[:-1])
+    assert await orders.cancel_delayed(new.token)
+    assert "offset alone" not in caplog.text
+    assert await orders.cancel_delayed(tuple(new))
+    assert "offset alone" in caplog.text
