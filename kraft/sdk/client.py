@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Generator, Iterable
 from contextlib import AbstractAsyncContextManager
@@ -215,11 +216,12 @@ def connect(
 
     `servers` is "host:port,host:port", a dictionary of confluent-kafka or aiokafka, or the path of a
     properties file. Entering the block raises UnreachableError if no broker responds. Leaving the block
-    closes the client.
+    closes the client. The default address is the variable KRAFT_BOOTSTRAP, or else "localhost:9092".
 
     A `lazy` client needs no block, and may be a module's global. The client connects at its first use, and
     again after a fork, after `close`, and after the end of its event loop.
     """
     lazy = switch_from_text("lazy", lazy)
-    runtime = ClientRuntime(parse_settings(servers, settings), lazy=lazy)
+    fallback = os.environ.get("KRAFT_BOOTSTRAP") or ("localhost:9092" if servers is None else "")
+    runtime = ClientRuntime(parse_settings(servers, settings, default_servers=fallback), lazy=lazy)
     return _LazyClient(runtime) if lazy else Client(runtime)

@@ -104,10 +104,24 @@ class ClientRuntime:
         if self._newest[0]._is_spent:
             with RENEWING:
                 if self._newest[0]._is_spent:
-                    successor = ClientRuntime(self.settings, lazy=True)
+                    successor = ClientRuntime(self._newest[0].settings, lazy=True)
                     successor._succeed(self._newest[0])
                     successor._newest, self._newest[0] = self._newest, successor
         return self._newest[0]
+
+    def redirect(self, settings: ClientSettings) -> None:
+        """Let a lazy client go on with other settings, and forget what it knows about its cluster."""
+        successor = ClientRuntime(settings, lazy=True)
+        successor._enter_new_cluster()
+        with RENEWING:
+            if not self._newest[0].is_open:  # a reader that was made earlier must not reach the old cluster
+                self._newest[0]._closed = True
+            successor._newest, self._newest[0] = self._newest, successor
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the runtime serves an event loop."""
+        return self._loop is not None and not self._is_spent
 
     def _succeed(self, former: ClientRuntime) -> None:
         """The topics of a lazy client keep their schema ids, so this runtime must know their cluster."""

@@ -28,12 +28,15 @@ _TYPES: Mapping[str, object] = ClientSettings.__annotations__
 _DEFAULT_PORT = 9092
 
 
-def parse_settings(source: SettingsSource | None, keywords: Mapping[str, object]) -> ClientSettings:
+def parse_settings(
+    source: SettingsSource | None, keywords: Mapping[str, object], *, default_servers: str = ""
+) -> ClientSettings:
     """Return the given settings under their keywords; `keywords` override `source`. Raises SettingsError."""
     if isinstance(source, os.PathLike):
         source = parse_properties(decode_text(read_setting_file(source)), source)
     given = source if isinstance(source, Mapping) else {"bootstrap_servers": source}
     settings = cast(ClientSettings, _checked(given) | _checked(keywords))
+    settings.setdefault("bootstrap_servers", default_servers)
     settings["bootstrap_servers"] = _servers(settings)
     return settings
 

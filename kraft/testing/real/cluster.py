@@ -5,6 +5,7 @@ from __future__ import annotations
 import atexit
 import itertools
 from collections.abc import Generator
+from contextlib import AbstractContextManager
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Literal, Self, overload
@@ -19,8 +20,10 @@ if TYPE_CHECKING:
     from typing_extensions import TypeForm
 
     from kraft.launch.secure.local_security import LocalSecurity
+    from kraft.sdk.client import AsyncClient
     from kraft.sdk.serializers import ValueType
     from kraft.sdk.typed_topic import K, TypedTopic, V
+    from kraft.sync.client import SyncClient
     from kraft.sync.typed_topic import SyncTypedTopic
 
 _LIBRARIES: Final = ("kraft", "confluent-kafka", "aiokafka", "kafka-python")
@@ -107,6 +110,17 @@ class ProcessCluster:
         `admin` may do everything, `writer` may write every topic, and `reader` may read in any group.
         """
         return _client_settings(self.bootstrap_servers, self._running.supervisor.security, user, library)
+
+    def redirect(
+        self, client: AsyncClient | SyncClient, user: Literal["admin", "writer", "reader"] = "admin"
+    ) -> AbstractContextManager[None]:
+        """Point a lazy client and its topics at this cluster, for a block: `with kafka.redirect(app.k):`.
+
+        The client gets the cluster's address and security settings, and keeps its other settings.
+        """
+        from kraft.testing.real.redirecting import redirected
+
+        return redirected(client, self.settings(user))
 
     @property
     def registry_url(self) -> str:
