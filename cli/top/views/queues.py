@@ -45,9 +45,17 @@ class QueuesView(TableView[QueueDetails]):
             numbers("WORKERS", lambda each: each.workers),
             Column("DEPTH", lambda each: sum_cell(each, each.depth), lambda each: each.depth),
             Column("OLDEST", oldest_cell, lambda each: each.oldest_ms),
-            Column("IN FLIGHT", lambda each: sum_cell(each, each.in_flight), lambda each: each.in_flight),
             Column(
-                "REDELIVERED", lambda each: sum_cell(each, each.redeliveries), lambda each: each.redeliveries
+                "IN FLIGHT",
+                lambda each: sum_cell(each, each.in_flight),
+                lambda each: each.in_flight,
+                optional=True,
+            ),
+            Column(
+                "REDELIVERED",
+                lambda each: sum_cell(each, each.redeliveries),
+                lambda each: each.redeliveries,
+                optional=True,
             ),
             Column(
                 "DEAD", dead_letters_cell, lambda each: each.dead_letters.count if each.dead_letters else None

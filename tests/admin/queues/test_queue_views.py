@@ -149,3 +149,12 @@ async def test_the_console_shows_a_queue_and_replays_its_dead_letters(target, qu
         await gestures.confirm(dialog, "Replay")
         await expect(gestures.figure(page, "Dead letters")).to_have_text("0")
         await figures(target, queue, lambda each: each.depth == 5)
+
+
+async def test_a_narrow_top_keeps_the_name_and_the_dead_letters(target, bootstrap, queue) -> None:
+    from tests.admin.top.seat import top
+
+    async with busy_queue(target, queue), top(bootstrap, "queues", size=(60, 24)) as seat:
+        await seat.press("/")
+        await seat.enter(queue)
+        await seat.sees("DEAD", rf"{queue[:12]}\S* +1 +4 +4h")
