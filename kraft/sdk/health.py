@@ -54,8 +54,8 @@ class Health(msgspec.Struct, frozen=True):
     """The result of `Client.health`, which is true if the client is `ready`.
 
     `problems` are the reasons why the client is not ready. `warnings` name the requests that keep failing,
-    such as those for a partition without a leader; they leave the client ready. `pending_records` are queued
-    or in flight, outside transactions.
+    such as those for a partition without a leader, and missing topics; they leave the client ready.
+    `pending_records` are queued or in flight, outside transactions.
     """
 
     ready: bool
@@ -84,6 +84,8 @@ class Vitals:
         """The open queues, each with a function that gives its health and its problem."""
         self.problems: dict[object, str] = {}
         """Failures of background work, under a key that the owner chooses."""
+        self.warnings: dict[object, str] = {}
+        """Like `problems`, for waits that leave the client ready."""
 
 
 async def check_health(runtime: ClientRuntime, timeout: Duration) -> Health:
@@ -108,10 +110,13 @@ async def check_health(runtime: ClientRuntime, timeout: Duration) -> Health:
     readers += [describe() for describe in vitals.queues.values()]
     problems += [problem for _, problem in readers if problem]
     problems += vitals.problems.values()
+    missing = sorted({topic for each in vitals.consumers for topic in each.topics.missing})
+    waits = [f"a reader waits for topic {topic}, which does not exist" for topic in missing]
+    waits += vitals.warnings.values()
     return Health(
         ready=not problems,
         problems=tuple(problems),
-        warnings=tuple(cluster.events.failing(asyncio.get_running_loop().time())),
+        warnings=(*cluster.events.failing(asyncio.get_running_loop().time()), *waits),
         brokers=_brokers(cluster),
         readers=tuple(reader for reader, _ in readers),
         pending_records=runtime.sender.pending_records if "sender" in vars(runtime) else 0,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kraft.sdk.flows.failure_policy import FailurePolicy
-from kraft.sdk.flows.handling import Attempt, KeyedHandling, decoded_copy
+from kraft.sdk.flows.handling import Attempt, KeyedHandling
 from kraft.sdk.flows.key_queues import KeyedJob
 from kraft.sdk.reading.feed import RecordFeed
 from kraft.sdk.reading.records import ConsumerRecord
@@ -36,5 +36,4 @@ class BatchHandling(KeyedHandling[K, V]):
         return self._queues.gather(job, self._max_records)
 
     def _argument(self, attempt: Attempt[K, V]) -> object:
-        assert isinstance(attempt.subject, list)
-        return list(map(decoded_copy, attempt.subject))
+        return list(attempt.records)

@@ -7,7 +7,6 @@ transaction as the offset that passes its record, so a crash neither loses nor d
 from __future__ import annotations
 
 import asyncio
-import copy
 import inspect
 import logging
 import math
@@ -28,6 +27,7 @@ from kraft.sdk.flows.dead_letters import REASON_BYTES, dead_letter
 from kraft.sdk.flows.durations import Duration, seconds
 from kraft.sdk.flows.failure_policy import FailurePolicy
 from kraft.sdk.flows.flow import RecordFlow
+from kraft.sdk.flows.handled_records import HandledRecord, decoded_copy
 from kraft.sdk.flows.key_queues import KeyedJob, KeyQueues
 from kraft.sdk.flows.side_topics import SideTopics
 from kraft.sdk.flows.writer import encoded_size
@@ -77,6 +77,8 @@ class Attempt(msgspec.Struct, Generic[K, V]):
     job: KeyedJob[ConsumerRecord[K, V]]
     subject: ConsumerRecord[K, V] | list[ConsumerRecord[K, V]]
     deadline: float
+    records: Sequence[HandledRecord[K, V]] = ()
+    """The handler's copies of the subject."""
     argument: Any = None
     """The handler's argument. None if a key or value does not fit its type."""
     span: ProcessSpan | None = None
@@ -196,8 +198,8 @@ class KeyedHandling(RecordFlow[K, V]):
         return job.record
 
     def _argument(self, attempt: Attempt[K, V]) -> object:
-        """Make the handler's argument; raises DeserializationError."""
-        return decoded_copy(attempt.job.record)
+        """Make the handler's argument."""
+        return attempt.records[0]
 
     def _output(self, _: Attempt[K, V]) -> Sequence[EncodedRecord]:
         """End an attempt's sending, and return its records."""
@@ -249,6 +251,8 @@ class KeyedHandling(RecordFlow[K, V]):
     async def _call(self, attempt: Attempt[K, V]) -> None:
         if attempt.span is not None:
             attempt.span.enter()
+        originals = attempt.subject if isinstance(attempt.subject, list) else [attempt.subject]
+        attempt.records = [decoded_copy(each, attempt.job.attempts) for each in originals]
         attempt.argument = self._argument(attempt)
         if inspect.isawaitable(result := self._handler(attempt.argument)):
             result = await with_usable_connections(result)
@@ -264,15 +268,19 @@ class KeyedHandling(RecordFlow[K, V]):
         is_cancelled = self._owner is not None and self._owner.cancelling() > self._cancellations
         if error is None and is_cancelled and task.cancelling():  # the handler has caught its cancellation
             error = asyncio.CancelledError()
+        rejected = [(each, each._rejection) for each in attempt.records if each._rejection is not None]
         if attempt.span is not None:
-            attempt.span.end(error)
+            attempt.span.end(rejected[0][1] if rejected and error is None else error)
         if error is not None and (is_cancelled or isinstance(error, KeyboardInterrupt | SystemExit)):
             self._fail(asyncio.CancelledError())  # the program is ending; the record is not at fault
         elif error is not None and self._runtime.is_closing:  # the handler may have used the client
             self._fail(ClientClosedError(CLOSED))
         elif self._queues.holds(attempt.job):
             try:
-                if error is None:
+                # After an exception, the other records of a batch need another attempt.
+                if rejected and (error is None or len(rejected) == len(attempt.records)):
+                    self._set_aside(attempt, rejected)
+                elif error is None:
                     self._finish_job(attempt.job, output)
                 else:
                     self._settle_failure(attempt, error)
@@ -311,11 +319,24 @@ class KeyedHandling(RecordFlow[K, V]):
                 job.attempts -= 1
             self._queues.halve(job)
         else:
-            _log.warning("%r goes to %s: %r", job.record, policy.dead_letter, error, exc_info=error)
-            group = self._feed.settings["group_id"]
-            self._finish_job(job, [dead_letter(policy.dead_letter, job.record, group, job.attempts, error)])
+            self._set_aside(attempt, [(job.record, error)])
+
+    def _set_aside(
+        self, attempt: Attempt[K, V], failures: Sequence[tuple[ConsumerRecord[K, V], BaseException]]
+    ) -> None:
+        """Finish the attempt's job, with a dead letter for each failed record as its only output."""
+        job, topic, observer, letters = attempt.job, self._policy.dead_letter, self._feed.observer, []
+        for record, error in failures:
+            if topic is None:
+                advice = f"Pass dead_letter= to {self._OPENER}."
+                raise HandlerError(
+                    f"{record!r} was rejected, and is not committed. {advice}", record
+                ) from error
+            _log.warning("%r goes to %s: %r", record, topic, error, exc_info=error)
+            letters.append(dead_letter(topic, record, self._feed.settings["group_id"], job.attempts, error))
             if observer is not None and attempt.span is not None:
-                observer.set_aside(attempt.span, policy.dead_letter, error)
+                observer.set_aside(attempt.span, topic, error)
+        self._finish_job(job, letters)
 
     def _fail(self, error: BaseException) -> None:
         if self._failure is None:
@@ -363,13 +384,6 @@ class KeyedHandling(RecordFlow[K, V]):
                 ):
                     self._changed.clear()
                     await self._changed.wait()
-
-
-def decoded_copy(record: ConsumerRecord[K, V]) -> ConsumerRecord[K, V]:
-    """Give an attempt a value that no handler has changed; raises DeserializationError."""
-    record = copy.copy(record)
-    _ = record.key, record.value
-    return record
 
 
 def error_of(task: asyncio.Task[None]) -> BaseException | None:

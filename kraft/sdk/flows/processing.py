@@ -14,7 +14,7 @@ from kraft.sdk.flows.dead_letters import original_record
 from kraft.sdk.flows.durations import Duration
 from kraft.sdk.flows.failure_policy import FailurePolicy
 from kraft.sdk.flows.flow import RecordFlow
-from kraft.sdk.flows.handling import Attempt, KeyedHandling, checked_timeout, decoded_copy
+from kraft.sdk.flows.handling import Attempt, KeyedHandling, checked_timeout
 from kraft.sdk.flows.relay import relay_beside
 from kraft.sdk.flows.replay_origins import ReplayOrigins
 from kraft.sdk.flows.transactions import AsyncTransaction
@@ -115,8 +115,7 @@ class _TransactionHandling(KeyedHandling[K, V]):
     is_stop_requested: Callable[[], bool]
 
     def _argument(self, attempt: Attempt[K, V]) -> object:
-        record = decoded_copy(attempt.job.record)
-        return _HandledTransaction(self._runtime, self, record, self._capacity, BlockStart())
+        return _HandledTransaction(self._runtime, self, attempt.records[0], self._capacity, BlockStart())
 
     def _output(self, attempt: Attempt[K, V]) -> Sequence[EncodedRecord]:
         transaction: _HandledTransaction[K, V] | None = attempt.argument
@@ -254,6 +253,7 @@ class AsyncProcessor(Generic[K, V]):
         self, run: Callable[[], Awaitable[None]], on_failure: Callable[[Exception], object] | None
     ) -> BackgroundHandler:
         self._check_unused()
+        self._feed.runs_unattended = not self._until_end
         return BackgroundHandler(
             self._runtime, self._feed, self._open_feed, run, self._end_handling, on_failure
         )

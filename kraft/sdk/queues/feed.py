@@ -20,7 +20,14 @@ from kraft.client.sharing.deliveries import Delivery, Outcome
 from kraft.client.sharing.member import ShareMember, ShareOptions
 from kraft.client.sharing.priorities import split_priority
 from kraft.sdk.closing import cleanup_timeout, close_timeout
-from kraft.sdk.errors import DeserializationError, UnreachableError, UsageError, explain, explained
+from kraft.sdk.errors import (
+    DeserializationError,
+    UnknownTopicError,
+    UnreachableError,
+    UsageError,
+    explain,
+    explained,
+)
 from kraft.sdk.flows.failure_policy import doubled
 from kraft.sdk.flows.relay import DelayRelays
 from kraft.sdk.flows.side_topics import SideTopics
@@ -72,6 +79,8 @@ class TaskFeed(Generic[K, V]):
         self.failure: BaseException | None = None
         self.is_driven = False
         """Whether a handler takes the tasks."""
+        self.runs_unattended = False
+        """Whether the feed serves a background handler without an end."""
         self.observer: ReadObserver | None = None
         if runtime.telemetry is not None:
             from kraft.sdk.telemetry.reading import ReadObserver
@@ -112,20 +121,26 @@ class TaskFeed(Generic[K, V]):
         """Set up the group, and join. After a failure, `open` may be called again.
 
         The queue of a lazy client waits for the brokers until `stop`, as an open queue does in an outage.
+        In the background, such a queue also waits for its topics.
         """
         backoff = Backoff(RESTARTS)
         outage = OutageLog(_log, f"queue {self.name} waits for the brokers", f"queue {self.name} is open")
-        while True:
-            try:
-                await self._open(on_client_close)
-            except UnreachableError as error:
-                if not self.runtime.is_lazy or self.is_stopping:
-                    raise
-                outage.failed(error)
-                await backoff.pause()
-            else:
-                outage.succeeded()
-                return
+        warnings = self.runtime.part(Vitals).warnings
+        try:
+            while True:
+                try:
+                    await self._open(on_client_close)
+                    break
+                except (UnreachableError, UnknownTopicError) as error:
+                    may_wait = self.runs_unattended or isinstance(error, UnreachableError)
+                    if not self.runtime.is_lazy or self.is_stopping or not may_wait:
+                        raise
+                    outage.failed(error)
+                    warnings[self] = f"queue {self.name} is not open yet: {error}"
+                    await backoff.pause()
+        finally:
+            warnings.pop(self, None)
+        outage.succeeded()
 
     async def _open(self, on_client_close: Callable[[], Awaitable[None]]) -> None:
         runtime = self.runtime

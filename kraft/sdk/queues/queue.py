@@ -148,6 +148,7 @@ class AsyncQueue(Generic[K, V]):
     def _in_background(
         self, run: Callable[[], Awaitable[None]], on_failure: Callable[[Exception], object] | None
     ) -> BackgroundHandler:
+        self._feed.runs_unattended = not self._until_end
         return BackgroundHandler(self.runtime, self._feed, self.__aenter__, run, self.close, on_failure)
 
     def _check_taking(self) -> None:

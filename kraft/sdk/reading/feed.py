@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 import re
 import time
@@ -39,6 +40,8 @@ if TYPE_CHECKING:
     from kraft.sdk.reading.holders import LoopTracer
     from kraft.sdk.telemetry.operations import ClientTelemetry
     from kraft.sdk.telemetry.reading import ReadObserver
+
+_log = logging.getLogger(__name__)
 
 _TURN = 0.01
 """Seconds for which ready records are handed out before the event loop and the group get a turn."""
@@ -120,7 +123,9 @@ class RecordFeed(Generic[K, V]):
         self.is_driven = False
         """Whether a handler calls `fill`, so that no other task may."""
         self._runtime = runtime
-        self._needs_topics = not isinstance(topics, re.Pattern) and not options.get("wait_for_topics")
+        self.runs_unattended = False
+        """Whether the feed serves a background handler without an end, which waits for missing topics."""
+        self._wait_for_topics = isinstance(topics, re.Pattern) or options.get("wait_for_topics")
         self._longest_poll = min(_LONGEST_POLL, settings["metadata_max_age_ms"] / 1000)
         self._state = _State.NEW
         self._closed = asyncio.Event()
@@ -138,6 +143,10 @@ class RecordFeed(Generic[K, V]):
     def topic_names(self) -> tuple[str, ...]:
         """The topics that the feed reads now."""
         return self.consumer.topics.names
+
+    @property
+    def _needs_topics(self) -> bool:
+        return not (self.runs_unattended if self._wait_for_topics is None else self._wait_for_topics)
 
     @property
     def is_new(self) -> bool:
@@ -178,14 +187,17 @@ class RecordFeed(Generic[K, V]):
         self._runtime.check()
         if self._state is not _State.NEW:
             raise UsageError("A reader can be opened only once. Call read() again.")
-        for name in self.consumer.topics.names if self._needs_topics else ():
-            count = await self._runtime.partition_count(name)
-            if max(self.indexes or (0,)) >= count:
-                raise UnknownTopicError(
-                    f"Topic {name!r} has partitions 0 to {count - 1}. Correct partitions=."
-                )
+        # A regular client raises the errors of opening to its caller. A lazy client has nobody to tell.
+        may_wait = not self._needs_topics and (self._wait_for_topics or self._runtime.is_lazy)
+        for name in () if may_wait else self.topic_names:
+            await self._check_partitions(name)
         with explained():
             await self.consumer.topics.refresh()
+            for name in self.topic_names if may_wait and not self._wait_for_topics else ():
+                if name in self._runtime.cluster.topics:
+                    await self._check_partitions(name)
+                else:
+                    _log.warning("topic %s does not exist, so its handler waits for it", name)
             if isinstance(self.consumer, TopicConsumer):
                 await self.consumer.start()
         self._runtime.check()
@@ -203,6 +215,11 @@ class RecordFeed(Generic[K, V]):
             self.member.start()
         if self._is_closed_early:
             self.stop()
+
+    async def _check_partitions(self, topic: str) -> None:
+        count = await self._runtime.partition_count(topic)
+        if max(self.indexes or (0,)) >= count:
+            raise UnknownTopicError(f"Topic {topic!r} has partitions 0 to {count - 1}. Correct partitions=.")
 
     def limit_waits(self) -> None:
         """Let `close_timeout_ms` bound the commits from now on, because the reader is about to close."""

@@ -46,7 +46,8 @@ class ReadOptions(ProcessOptions, total=False):
     - `partitions` selects partition numbers, without a group.
     - `until_end` ends the iteration after the records that exist when the reader opens. A loop over such a
       reader needs no `with` block.
-    - `wait_for_topics` waits for missing topics instead of raising UnknownTopicError.
+    - `wait_for_topics` waits for missing topics instead of raising UnknownTopicError. By default, only a
+      background handler waits: after its start, and with a lazy client also at its start.
     - `on_assigned` runs before the first record of new partitions, and may seek.
     - `on_revoked` runs before the reader gives up partitions, and may commit.
     - `on_lost` runs instead of `on_revoked` if the group has expelled the reader, or the topic was recreated.

@@ -340,6 +340,7 @@ class TopicReader(Generic[K, V]):
     def _in_background(
         self, run: Callable[[], Awaitable[None]], on_failure: Callable[[Exception], object] | None
     ) -> BackgroundHandler:
+        self._feed.runs_unattended = self._until_end is None
         return BackgroundHandler(self.runtime, self._feed, self.__aenter__, run, self.close, on_failure)
 
     def _finish(self, caller: RecordHolder) -> None:

@@ -16,7 +16,7 @@ from kafkawire.task_errors import dead_letter_error
 from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.sdk.arrow.extra import frame_builder
-from kraft.sdk.errors import DeserializationError
+from kraft.sdk.errors import DeserializationError, UsageError
 from kraft.sdk.reading.decoded import DecodedTopic
 from kraft.sdk.serializers import BYTES
 from kraft.sdk.typed_topic import K, TypedTopic, V
@@ -61,7 +61,7 @@ class ConsumerRecord(msgspec.Struct, Generic[K, V], eq=False):
     def __reduce__(self) -> tuple[Any, ...]:
         source: DecodedTopic[K, V] = DecodedTopic()
         source.add(self.offset, self)
-        return ConsumerRecord, (source, *msgspec.structs.astuple(self)[1:-1])
+        return ConsumerRecord, (source, *msgspec.structs.astuple(self)[1:7])
 
     def __deepcopy__(self, memo: dict[int, Any]) -> ConsumerRecord[K, V]:
         return ConsumerRecord(*deepcopy(self.__reduce__()[1], memo))
@@ -98,6 +98,18 @@ class ConsumerRecord(msgspec.Struct, Generic[K, V], eq=False):
     def dead_letter_error(self) -> str | None:
         """The error that has made this record a dead letter, of a queue or of a reader; otherwise None."""
         return dead_letter_error(self.headers)
+
+    @property
+    def delivery_count(self) -> int:
+        """The number of the handler's attempt, from 1. A reader counts anew after a restart or rebalance."""
+        return 1
+
+    def reject(self, error: BaseException | str | None = None) -> None:  # noqa: ARG002
+        """In a handler, fail the record without another attempt. Raises UsageError elsewhere.
+
+        The dead letter gets `error`, which is by default the exception that is being handled.
+        """
+        raise UsageError(f"{self!r} is not in a handler. Call reject() on the record that handle() passes.")
 
 
 class ConsumerRecords(Sequence[ConsumerRecord[K, V]]):

@@ -223,6 +223,40 @@ async def test_readers_groups_and_transactions_begin_anew(address):
             assert await take(alone, 4) == await take(member, 4) == ["c", "d", "e", "f"]
 
 
+async def test_background_handlers_wait_for_their_topic_in_each_cluster(address):
+    seen = []
+
+    def note(record) -> None:
+        seen.append(record.value)
+
+    async with kraft.connect(address.bootstrap, lazy=True, metadata_max_age_ms=500) as k:
+        orders = k.topic("orders", value=str)
+        handlers = [
+            orders.read().handle_in_background(note),
+            orders.read(group="a", dead_letter="failed").handle_in_background(
+                lambda it: note(it) or it.reject()
+            ),
+            orders.read(group="b").handle_batches_in_background(lambda batch: note(*batch)),
+            orders.process(group="c").handle_in_background(lambda tx: note(tx.record)),
+            orders.queue("d").handle_in_background(note),
+        ]
+        with pytest.raises(kraft.UnknownTopicError):
+            await orders.read(wait_for_topics=False).handle_in_background(note).wait()
+
+        async def serve(value: str) -> None:
+            await until(k.health, lambda health: "waits for topic orders" in str(health.warnings))
+            await orders.send(value)
+            await until(lambda: seen.count(value) == len(handlers) or any(each.error for each in handlers))
+            assert [each.error for each in handlers] == [None] * len(handlers)
+            await until(k.topics, lambda topics: "failed" in topics)
+            await until(k.topic("failed", value=str).values, lambda values: values == [value])
+
+        await until(k.health, lambda health: "queue d is not open" in str(health.warnings) or not health)
+        await serve("first")
+        await address.replace()
+        await serve("second")
+
+
 async def test_the_new_cluster_refuses_a_transaction_of_the_former_cluster(address):
     async with kraft.connect(address.bootstrap) as k:
         producer = TransactionalProducer(k.runtime.cluster, "payments")
