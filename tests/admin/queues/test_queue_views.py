@@ -151,6 +151,8 @@ async def test_the_console_shows_a_queue_and_replays_its_dead_letters(target, qu
         await figures(target, queue, lambda each: each.depth == 5)
 
 
+@only_kraft
+@pytest.mark.tools
 async def test_a_narrow_top_keeps_the_name_and_the_dead_letters(target, bootstrap, queue) -> None:
     from tests.admin.top.seat import top
 
