@@ -12,6 +12,7 @@ import pytest
 
 from kraft.server.iceberg import tokens
 from kraft.server.security.sasl.steps import LoginIdentity
+from metadata.image import EMPTY_IMAGE
 from tests.iceberg.lakes import running_lake
 from tests.waiting import PATIENCE, equal_to, eventually
 
@@ -113,13 +114,50 @@ def test_a_token_opens_the_files_of_one_table_while_its_user_may_read(lake):
 
 def test_a_token_ends_in_time_and_cannot_be_altered():
     now, ann = [0.0], LoginIdentity("User:ann")
-    own, other = tokens.Tokens(lambda: now[0]), tokens.Tokens(lambda: now[0])
-    token = own.issue(ann, "folder")
-    assert own.identity_in(token, "folder") == ann
-    assert [other.identity_in(token, "folder"), own.identity_in(token, "other")] == [None, None]
-    assert [own.identity_in(text, "folder") for text in ("", "é", token[:-3], token + "AAAA")] == [None] * 4
+    own, other = (tokens.Tokens(lambda: now[0], lambda: EMPTY_IMAGE) for _ in range(2))
+    token = own.issue(login := own.login_of(ann), "folder")
+    assert own.login_in(token, "folder").identity == ann
+    assert [other.login_in(token, "folder"), own.login_in(token, "other")] == [None, None]
+    assert [own.login_in(text, "folder") for text in ("", "é", token[:-3], token + "AAAA")] == [None] * 4
     now[0] = tokens.LIFETIME_SECONDS
-    assert own.identity_in(token, "folder") is None
+    assert own.login_in(token, "folder") is None
+    assert own.may_renew(login)
+    now[0] = tokens.RENEWABLE_SECONDS
+    assert not own.may_renew(login)
+
+
+def test_tokens_are_renewed_until_the_password_changes(lake):
+    def grant(form):
+        return json.loads(ask(lake, "/iceberg/v1/oauth/tokens", {}, "POST", form)[1]).get("access_token")
+
+    path, _ = opened(lake, "orders", reader(lake, "eve"))
+    exchange = "grant_type=urn:ietf:params:oauth:grant-type:token-exchange&subject_token="
+    renewed = grant(exchange + grant("client_id=eve&client_secret=s3cret"))
+    bearer = {"Authorization": f"Bearer {renewed}"}
+    (keys,) = json.loads(ask(lake, f"{TABLES}/orders/credentials", bearer)[1])["storage-credentials"]
+    token = {"x-amz-security-token": keys["config"]["s3.session-token"]}
+    assert [ask(lake, path, token)[0], ask(lake, f"{TABLES}/salaries/credentials", bearer)[0]] == [200, 403]
+    assert grant(exchange + token["x-amz-security-token"]) is None
+    lake.kraft("users set --execute --yes eve", input="another")
+    eventually(lambda: ask(lake, path, token)[0], equal_to(403))
+    assert (ask(lake, f"{TABLES}/orders", bearer)[0], grant(exchange + renewed)) == (401, None)
+
+
+def test_the_answers_follow_the_rest_specification(lake):
+    login = reader(lake, "fay")
+
+    def answer(path):
+        return json.loads(ask(lake, path, login)[1])
+
+    assert answer("/iceberg/v1/namespaces?parent=topics") == {"namespaces": []}
+    assert answer("/iceberg/v1/namespaces?parent=other")["error"]["type"] == "NoSuchNamespaceException"
+    assert answer("/iceberg/v1/other")["error"]["type"] == "NotFoundException"
+    for _ in range(2):
+        lake.kraft("produce salaries {}")
+        lake.flush("salaries")
+    lake.kraft("acls create --principal fay --topic salaries --operation read --execute")
+    table = eventually(lambda: answer(f"{TABLES}/salaries?snapshots=refs").get("metadata"))
+    assert [snapshot["snapshot-id"] for snapshot in table["snapshots"]] == [table["current-snapshot-id"]]
 
 
 def test_the_http_apis_key_closes_the_catalog(lake):
