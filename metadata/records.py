@@ -670,6 +670,13 @@ class IcebergGap(msgspec.Struct, frozen=True):
     end: int
 
 
+class IcebergVersion(NamedTuple):
+    """A version of an Iceberg table: its folder, and its metadata file in that folder."""
+
+    folder: str = ""
+    metadata: str = ""
+
+
 class IcebergTableRecord(msgspec.Struct, frozen=True):
     """The pointer to the current version of a topic's Iceberg table, with figures of that version.
 
@@ -697,6 +704,14 @@ class IcebergTableRecord(msgspec.Struct, frozen=True):
     is_dropped: bool = False
     warnings: tuple[str, ...] = ()
     """Lines for the table's readers. Needs level 15."""
+    source: IcebergVersion = IcebergVersion()
+    """For the table of a restored topic, the version that its first commit copies. Needs level 15."""
+
+    @property
+    def version(self) -> IcebergVersion:
+        """The version that has the table's rows. Its `metadata` is empty if there is none yet."""
+        is_uncopied = self.source.metadata and not self.metadata
+        return self.source if is_uncopied else IcebergVersion(self.folder, self.metadata)
 
 
 class RemoveIcebergTableRecord(msgspec.Struct, frozen=True):

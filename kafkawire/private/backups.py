@@ -150,6 +150,10 @@ class RestoredTopic(msgspec.Struct, frozen=True):
     other_topics: tuple[TopicInBackup, ...] = ()
     """The latest of the `other_topic_count` other topics in the backup that have had the name."""
     other_topic_count: int = 0
+    table_rows: int | None = None
+    """The rows of the Iceberg table that returns with the topic."""
+    table_warning: str | None = None
+    """The reason why the topic's table does not return."""
 
 
 DESCRIBE_BACKUPS: Final = PrivateCall(

@@ -14,6 +14,8 @@ NO_EXTRA: Final = "Iceberg tables and SQL need the extra `iceberg`: pip install 
 TABLES_FOLDER: Final = "iceberg"
 """The folder of the bucket that has a folder for each table."""
 METADATA_SUFFIX: Final = "metadata.json"
+OWN_FILES: Final = "kraft.files"
+"""The key of a snapshot's summary that lists, with spaces, the files that only the writer reads."""
 MAX_READ_BYTES: Final = 1 << 20
 IDLE_COMMIT_MS: Final = 3_600_000
 """The time after which a table without new records tells the cluster that the table is still current."""
@@ -87,6 +89,11 @@ class TableStatus(msgspec.Struct, frozen=True):
     problem: str | None = None
     warnings: tuple[str, ...] = ()
     """The ways in which the table's rows may mislead a reader."""
+    retention_ms: int = -1
+    awaits_copy: bool = False
+    """Whether the writer still has to copy the table, after a restore or a change of the bucket."""
+    is_restorable: bool = False
+    """Whether the restore of the topic from a new restore point would return the table."""
 
 
 class OpenedTable(msgspec.Struct, frozen=True):

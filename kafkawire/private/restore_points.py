@@ -9,6 +9,7 @@ import msgspec
 from kafkawire.access.acls import AclOperation
 from kafkawire.private.backups import NewerData, RestorePoint
 from kafkawire.private.call import PrivateCall
+from kafkawire.private.iceberg import TABLES_FOLDER
 
 MAX_LISTED_POINTS: Final = 50_000
 
@@ -70,6 +71,8 @@ class PointTopic(msgspec.Struct, frozen=True):
     behind: int
     is_left_out: bool = False
     """Whether the topic had `backup.enable=false`, so that the point has none of its records."""
+    table_size: int = 0
+    """The bytes of the data files of the topic's Iceberg table."""
 
 
 class PointContent(msgspec.Struct, frozen=True):
@@ -99,9 +102,14 @@ class Damage(msgspec.Struct, frozen=True):
     object_name: str
     reason: str
 
+    @property
+    def is_in_table(self) -> bool:
+        """Whether the object is a file of the topic's Iceberg table. Partition and offsets are then 0."""
+        return self.object_name.startswith(f"{TABLES_FOLDER}/")
+
 
 class VerifyCursor(msgspec.Struct, frozen=True):
-    """The place at which a verification goes on. `topic` counts the topics of the catalog."""
+    """The place at which a verification goes on. `topic` counts the topics, and then their tables."""
 
     topic: _Index = 0
     partition: _Index = 0

@@ -13,7 +13,8 @@
     upserts     one row for each key
     debezium    opens change events; `connect_json` decodes those that carry their own schema
     statistics  the bounds and counts of a file's columns
-    upkeep      decides what to merge, expire and delete
+    upkeep      decides what to merge and expire
+    copying     copies a table into a new bucket, or for a restored topic
     writer      the rounds of one table
     gathering   a topic's rows for a query: the table, and the records behind it
     views       the SQL that shows each field as one column

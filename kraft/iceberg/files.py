@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import io
 import os
-from collections.abc import Sequence
+from collections.abc import Collection
 from typing import Any, Protocol
 
 from kafkawire.private.iceberg import TableFileName
 
 
 class MissingFileError(Exception):
-    """A table's file is not in the bucket."""
+    """A table's file is not in the bucket, or is damaged."""
 
 
 class Files(Protocol):
@@ -25,13 +25,10 @@ class Files(Protocol):
 
 
 class OwnedFiles(Files, Protocol):
-    """The folder as its writer has it."""
+    """The folder as its writer has it. Only the backup's expiry deletes files."""
 
-    def names(self) -> Sequence[str]:
-        """The names of all files."""
-
-    def delete(self, names: Sequence[str]) -> None:
-        """Delete files. A missing file is no error."""
+    def names(self) -> Collection[str]:
+        """The names of all files that have their full size."""
 
 
 def store_new(files: Files, version: int, suffix: str, data: bytes) -> str:

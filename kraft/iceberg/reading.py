@@ -93,6 +93,9 @@ class TopicReader:
         - In an upsert table, a cut record has replaced an older row. A purged tombstone leaves a deleted row.
         - A transaction whose commit marker was cut may be aborted now.
         - A log without the epoch of the last row may diverge anywhere in an earlier epoch (KIP-279).
+
+        If the start of the log has moved, a second reading cannot bring back an upsert table's replaced rows
+        from before that start. Those offsets become a gap.
         """
         progress = draft.progress
         begins_upserts = settings.has_upserts and not progress.has_upserts
@@ -110,13 +113,16 @@ class TopicReader:
             position, purged_to = progress.of(partition), purges.get(partition, 0)
             end = ends.get(TopicPartition(self._topic, partition), Found(*position[:2]))
             has_epoch = end.epoch == position.epoch
-            is_cut = end.offset < position.offset or not has_epoch
-            has_missed_purges = position.offset < purged_to != position.purged_to
-            if position.offset and (is_cut or has_missed_purges or begins_upserts):
+            is_truncated = end.offset < position.offset or not has_epoch
+            is_outdated = is_truncated or position.has_missed_tombstones(purged_to)
+            if position.offset and (is_outdated or begins_upserts):
                 is_exact = has_epoch and not (settings.has_upserts or progress.has_transactions)
                 again = end if is_exact else Found(min(starts[partition], position.offset))
                 first = min(again.offset, end.offset) if end.offset >= 0 else again.offset
                 await asyncio.to_thread(cut_rows, draft, partition, first)
+                lacks_predecessors = progress.has_upserts and starts[partition] > 0
+                if is_outdated and lacks_predecessors and first < position.offset:
+                    draft.progress = draft.progress.with_gap(TableGap(partition, 0, starts[partition]))
                 position = Position(first, again.epoch)
             if position.offset < starts[partition]:
                 if progress.positions:  # records from before the table are no gap

@@ -32,8 +32,8 @@ KINDS: Final = (
 _FORMATS: Final = {"BOOLEAN": "?", "INT32": "<i", "INT64": "<q", "FLOAT": "<f", "DOUBLE": "<d"}
 _BEFORE_SURROGATES: Final = 0xD7FF
 
-Statistics = dict[str, dict[int, Any]]
-"""For each of KINDS, the values by field id."""
+Statistics = dict[str, Any]
+"""For each of KINDS, a dictionary by field id."""
 
 
 def count_nans(fields: Iterable[pa.Field], columns: Iterable[pa.ChunkedArray]) -> Counter[int]:

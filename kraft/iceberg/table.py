@@ -22,7 +22,7 @@ from pyiceberg.manifest import ManifestEntryStatus as Status
 from pyiceberg.partitioning import UNPARTITIONED_PARTITION_SPEC
 from pyiceberg.schema import Schema
 
-from kafkawire.private.iceberg import METADATA_SUFFIX, TableFileName, TableGap, location_of
+from kafkawire.private.iceberg import METADATA_SUFFIX, OWN_FILES, TableFileName, TableGap, location_of
 from kraft.iceberg.arrow_types import from_iceberg, to_iceberg
 from kraft.iceberg.columns import Columns
 from kraft.iceberg.files import Files, read_whole, store_new
@@ -46,6 +46,14 @@ class Position(NamedTuple):
     epoch: int = -1
     purged_to: int = 0
 
+    def has_missed_tombstones(self, purged_to: int) -> bool:
+        """Whether compaction, whose purges now end at `purged_to`, may have removed unread tombstones.
+
+        A table at offset 50 has the row of offset 10. If the purges move from 40 to 80, that row's tombstone
+        at offset 60 is gone. Purges that ended at 80 all along are harmless: offset 10 was gone then too.
+        """
+        return purged_to != self.purged_to and 0 < self.offset < purged_to
+
 
 class Progress(msgspec.Struct, frozen=True):
     """The part of the topic that a snapshot has. The snapshot's summary stores this."""
@@ -64,6 +72,10 @@ class Progress(msgspec.Struct, frozen=True):
     def at(self, partition: int, position: Position) -> Progress:
         """The progress with another position of one partition."""
         return msgspec.structs.replace(self, positions={**self.positions, partition: position})
+
+    def file_names(self) -> list[str]:
+        """The files that the progress names, and no manifest. The table can go on without them."""
+        return [self.source.deletions.file] if self.source.deletions.file else []
 
     def counting(self, bad_records: int) -> Progress:
         """The progress with further bad records."""
@@ -110,6 +122,13 @@ class Table(NamedTuple):
         """The live data files and delete files."""
         for entries in self.manifests.values():
             yield from entries
+
+    def file_names(self) -> list[str]:
+        """The names of the files that the current snapshot needs."""
+        paths = [entry.data_file.file_path for entry in self.entries()]
+        paths += (manifest.manifest_path for manifest in self.manifests)
+        paths.append(self.snapshots[-1]["manifest-list"])
+        return list(map(self.name_in_folder, paths))
 
     def name_in_folder(self, path: str) -> str:
         """The name of a file that the metadata name by its location."""
@@ -266,6 +285,8 @@ def _write_snapshot(
     counts = _counts(every, "total", "total") | {name: count for name, count in changes.items() if count}
     summary = {name: str(count) for name, count in counts.items()}
     summary |= {"operation": change.operation, _PROGRESS: msgspec.json.encode(change.progress).decode()}
+    if own_files := change.progress.file_names():
+        summary[OWN_FILES] = " ".join(own_files)
     snapshot = {
         "snapshot-id": snapshot_id,
         "sequence-number": version,
@@ -294,10 +315,10 @@ def _entry_for_next(entry: ManifestEntry, change: Change, snapshot_id: int) -> M
     )
 
 
-def file_with(file: DataFile, **changes: object) -> DataFile:
+def file_with(file: DataFile, **changes: Any) -> DataFile:
     """A copy of a file's description. Absent statistics become empty, as PyIceberg's `inspect` needs them."""
     names = ("content", "file_path", "file_format", "partition", "record_count", "file_size_in_bytes")
-    fields = {name: getattr(file, name) for name in names}
+    fields: dict[str, Any] = {name: getattr(file, name) for name in names}
     statistics = {kind: getattr(file, kind) or {} for kind in KINDS}
     return DataFile.from_args(**(fields | statistics | changes))
 

@@ -1,4 +1,4 @@
-"""Merges small files, removes old and deleted rows, expires snapshots, and deletes unused files."""
+"""Merges small files, removes old and deleted rows, and expires snapshots."""
 
 from __future__ import annotations
 
@@ -10,10 +10,8 @@ from typing import Any, Final
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from kafkawire.private.iceberg import METADATA_SUFFIX, TableFileName
 from kraft.iceberg.draft import Draft
-from kraft.iceberg.files import Files, OwnedFiles
-from kraft.iceberg.table import Table, read_manifests
+from kraft.iceberg.table import Table
 
 MAX_SNAPSHOTS: Final = 100
 SNAPSHOT_MS: Final = 3_600_000
@@ -72,7 +70,7 @@ def expire_rows(draft: Draft, before_ms: int) -> None:
 def cut_rows(draft: Draft, partition: int, offset: int) -> None:
     """Delete a partition's rows from an offset on."""
 
-    def is_cut(rows: pa.RecordBatch) -> pa.Array:
+    def is_truncated(rows: pa.RecordBatch) -> pa.Array:
         return pc.and_(
             pc.equal(rows["_kafka_partition"], partition), pc.greater_equal(rows["_offset"], offset)
         )
@@ -80,31 +78,4 @@ def cut_rows(draft: Draft, partition: int, offset: int) -> None:
     for path, file in list(draft.data.items()):
         bounds = draft.stored.bounds(file, draft.columns.schema.field("_offset"))
         if bounds is not None and bounds[1] >= offset:
-            draft.stored.remove_rows(path, ["_kafka_partition", "_offset"], is_cut)
-
-
-def files_of(files: Files, table: Table, snapshot: dict[str, Any]) -> set[str]:
-    """The names of all files that a snapshot needs."""
-    paths = {snapshot["manifest-list"]}
-    for manifest, entries in read_manifests(files, table, snapshot).items():
-        paths |= {manifest.manifest_path, *(entry.data_file.file_path for entry in entries)}
-    return set(map(table.name_in_folder, paths))
-
-
-def unused_files(files: OwnedFiles, table: Table) -> list[str]:
-    """The files that neither this committed version nor any later version can name.
-
-    A version names only its predecessor's files, and files that were written for the version itself. So a
-    file for a version up to the oldest snapshot's is unused for good, unless that snapshot names the file.
-    This needs no clock, and holds even if another writer has taken over meanwhile.
-    """
-    oldest = table.snapshots[0]
-    needed = files_of(files, table, oldest) | {table.name}
-
-    def is_unused(name: str) -> bool:
-        parsed = TableFileName.parse(name)
-        if parsed is None or name in needed:
-            return False
-        return bool(parsed.version <= oldest["sequence-number"] - (parsed.suffix == METADATA_SUFFIX))
-
-    return list(filter(is_unused, files.names()))
+            draft.stored.remove_rows(path, ["_kafka_partition", "_offset"], is_truncated)

@@ -9,22 +9,24 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
+from hashlib import blake2s
 from typing import Final
 
-from kafkawire.private.iceberg import METADATA_SUFFIX, TableFileName, TableSettings
+from kafkawire.private.iceberg import TableSettings
 from kraft.iceberg import upkeep
 from kraft.iceberg.draft import Draft
 from kraft.iceberg.files import MissingFileError, OwnedFiles, read_whole
 from kraft.iceberg.reading import TableError, TopicReader
-from kraft.iceberg.table import Change, Table, load_table, write_version
+from kraft.iceberg.table import Change, Table, write_version
 
 ROUND_BYTES: Final = 64 << 20
 """Bytes of rows after which a round commits."""
 SCHEMA_PATIENCE_MS: Final = 600_000
 """The time for which a mirrored topic's record waits for its schema."""
+SAMPLE_BYTES: Final = 32 << 20
+"""Bytes after which a check stops downloading files."""
 _MERGES_PER_ROUND: Final = 8
-_COMMITS_PER_SWEEP: Final = 50
-_SWEEP_MS: Final = 600_000
+_CHECK_MS: Final = 600_000
 
 Swap = Callable[[Table, int | None], Awaitable[None]]
 """Commits a version, if its predecessor is current. After an exception, the outcome is unknown.
@@ -41,7 +43,7 @@ class TableWriter:
         self._files = files
         self._swap = swap
         self._wall_ms = wall_ms
-        self._swept = table.version, -_SWEEP_MS
+        self._checked_ms = -_CHECK_MS
         self._cleaned_ms = -upkeep.DAY_MS
         self._due: frozenset[str] = frozenset()
         """The data files that had deleted rows at the daily look. Later deletions wait for the next day."""
@@ -54,6 +56,11 @@ class TableWriter:
         began_ms = self._wall_ms()
         ends, draft = await reader.ends(), Draft(self._files, self.table)
         await reader.align(draft, settings, list(ends))
+        aligned = draft.stored.change(draft.columns, draft.progress, is_merge=False)
+        if aligned.operation == "delete" and not settings.has_upserts:
+            # Together with new rows this would be an overwrite, which readers of appends skip.
+            await self.commit(aligned)
+            return True
         is_complete = await reader.read(draft, settings, ends, ROUND_BYTES)
         if draft.progress == self.table.progress and self.table.name and not must_commit:
             if not is_complete:
@@ -63,7 +70,7 @@ class TableWriter:
         if settings.has_upserts:
             for partition, purged_to in (await reader.purges(list(ends))).items():
                 start = self.table.progress.of(partition).offset
-                if 0 < start < purged_to != draft.progress.of(partition).purged_to:
+                if draft.progress.of(partition)._replace(offset=start).has_missed_tombstones(purged_to):
                     raise TableError("tombstones were purged during a round")
         is_current = is_complete and not reader.offline
         await self.commit(await asyncio.to_thread(draft.finish), began_ms if is_current else None)
@@ -87,14 +94,22 @@ class TableWriter:
         await self._swap(table, current_ms)
         self.table = table
 
-    async def check_files(self) -> None:
-        """Raise MissingFileError unless the folder has each file of the current snapshot."""
-        table = self.table
-        paths = [table.snapshots[-1]["manifest-list"], *(it.manifest_path for it in table.manifests)]
-        paths += (entry.data_file.file_path for entry in table.entries())
-        present = await asyncio.to_thread(self._files.names)
-        if missing := {table.name, *map(table.name_in_folder, paths)}.difference(present):
-            raise MissingFileError(f"{min(missing)} of the table's folder {table.folder} is missing")
+    async def check_files(self, *, downloads: bool) -> None:
+        """Raise MissingFileError unless the folder has each file of the current snapshot.
+
+        With `downloads`, a sample is read too, which verifies its checksums. The sample changes only from
+        day to day, so that the repetition of a failed round finds the same damage.
+        """
+        names = {self.table.name, *self.table.file_names()}
+        if missing := names.difference(await asyncio.to_thread(self._files.names)):
+            raise MissingFileError(
+                f"{min(missing)} of the table's folder {self.table.folder} is missing or truncated"
+            )
+        day, budget = self._wall_ms() // upkeep.DAY_MS, SAMPLE_BYTES if downloads else 0
+        for name in sorted(names, key=lambda name: blake2s(f"{day} {name}".encode()).digest()):
+            if budget <= 0:
+                break
+            budget -= len(await asyncio.to_thread(read_whole, self._files, name))
 
     async def keep_up(self, settings: TableSettings) -> None:
         """Do the upkeep that is due. Old and deleted rows leave the files at the start, and then daily."""
@@ -114,30 +129,8 @@ class TableWriter:
             merges += 1
         if merges:
             await self.commit(await asyncio.to_thread(draft.finish, is_merge=True))
-        version, swept_ms = self._swept
-        if self.table.version - version >= _COMMITS_PER_SWEEP or abs(now_ms - swept_ms) >= _SWEEP_MS:
-            await self.check_files()
+        if is_daily or abs(now_ms - self._checked_ms) >= _CHECK_MS:
             if upkeep.kept_snapshots(self.table, now_ms)[0] != self.table.snapshots[0]:
                 await self.commit(None)
-            await asyncio.to_thread(lambda: self._files.delete(upkeep.unused_files(self._files, self.table)))
-            self._swept = self.table.version, now_ms
-
-
-def copy_table(origin: OwnedFiles, files: OwnedFiles, folder: str, name: str) -> Table:
-    """Copy a version's current snapshot into another bucket. Raises MissingFileError.
-
-    Without `name`, or if that version has expired, the origin's newest whole version counts.
-    """
-    parsed = filter(None, map(TableFileName.parse, origin.names()))
-    versions = [str(it) for it in sorted(parsed, reverse=True) if it.suffix == METADATA_SUFFIX]
-    present = set(files.names())
-    for candidate in [name] * (name in versions) + versions[:3]:
-        try:
-            table = load_table(origin, folder, candidate)
-            for needed in sorted(upkeep.files_of(origin, table, table.snapshots[-1]) - present):
-                files.put(needed, read_whole(origin, needed))
-                present.add(needed)
-        except MissingFileError:
-            continue
-        return table._replace(metadata=table.metadata | {"snapshots": table.snapshots[-1:]})
-    raise MissingFileError("no version of the table is whole")
+            await self.check_files(downloads=is_daily)
+            self._checked_ms = now_ms

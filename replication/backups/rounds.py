@@ -13,7 +13,7 @@ from kafkawire.steps import Steps
 from logstore.remote.remote_log import RemoteLog
 from metadata.controller.settings.tiering import is_left_out
 from metadata.image import EMPTY_IMAGE, MetadataImage, TopicImage
-from metadata.records import RemoveTopicRecord
+from metadata.records import RemoveIcebergTableRecord, RemoveTopicRecord
 from metadata.replay import replay
 from replication.backups.catalog import Catalog, CatalogTopic
 from replication.backups.moments import Obstacle, SnapshotPoint
@@ -121,11 +121,11 @@ def is_newly_whole(snapshot: SnapshotPoint, before: Catalog) -> bool:
 
 
 def without_pending(image: MetadataImage, topics: Mapping[bytes, CatalogTopic]) -> MetadataImage:
-    """The metadata of a catalog with these topics."""
+    """The metadata of a catalog with these topics. A pending topic's table must not look deleted."""
+    pending = [UUID(bytes=key) for key, topic in topics.items() if topic.is_pending]
+    folders = (table.folder for table in image.iceberg_tables.values() if table.topic_id in pending)
     return replay(
-        image,
-        [RemoveTopicRecord(UUID(bytes=key)) for key, topic in topics.items() if topic.is_pending],
-        image.next_offset,
+        image, [*map(RemoveTopicRecord, pending), *map(RemoveIcebergTableRecord, folders)], image.next_offset
     )
 
 

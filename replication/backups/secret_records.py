@@ -27,6 +27,7 @@ PUBLIC_RECORDS: Final[frozenset[type]] = frozenset(
         records.ControllerMarkRecord,
         records.FeatureLevelRecord,
         records.FreshIdsRecord,
+        records.IcebergTableRecord,
         records.KeptPointRecord,
         records.LeaderEpochFloorRecord,
         records.MetadataIdRecord,

@@ -111,7 +111,7 @@ def test_a_recreated_topic_gets_a_new_table_and_the_old_files_go(lake):
     lake.produce(topic, {"n": 1, "who": "Erika Mustermann"})
     lake.flush(topic)
     assert files_with(lake, b"Erika Mustermann")
-    assert "also deletes its Iceberg table" in lake.kraft("topics delete --dry-run", topic).stderr
+    assert "also deletes its Iceberg table with 1 row" in lake.kraft("topics delete --dry-run", topic).stderr
     lake.kraft("topics delete --yes", topic)
     lake.produce(lake.topic(name=topic), *numbers(2))
     assert lake.rows(topic) == numbers(2)
@@ -237,6 +237,10 @@ def test_an_unclean_election_removes_the_rows_of_the_lost_records(tmp_path, poli
         assert lake.flush(topic)["offsets"] == [3]
         lake.run(processes[2].kill())
         lake.run(processes[1].start())
+        eventually(
+            lambda: lake.kraft("elect --unclean --topic orders", status=None).stderr,
+            lambda preview: "the Iceberg table orders loses" in preview,
+        )
         eventually(
             lambda: (
                 "elected" in lake.kraft("elect --unclean --topic orders --execute --yes", status=None).stdout

@@ -1,19 +1,27 @@
 """A table's files through many commits, in memory and in virtual time."""
 
+import io
 import random
+from uuid import UUID
 
+import fastavro
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from chaos.simulation.object_store import MemoryStore
 from kafkawire.private.iceberg import TableSettings
 from kraft.iceberg import upkeep
 from kraft.iceberg.columns import OWN_COLUMNS
 from kraft.iceberg.draft import Draft
 from kraft.iceberg.files import MissingFileError
 from kraft.iceberg.rows import Rows
-from kraft.iceberg.table import Progress, load_table, new_table
+from kraft.iceberg.table import Progress, load_table, new_table, read_manifests
 from kraft.iceberg.writer import TableWriter
+from kraft.server.broker.bucket.upkeep.table_expiry import sweep_folder
+from logstore.remote.extents import BucketError
+from metadata.records import IcebergTableRecord
+from replication.backups.table_expiry import TablesAt, plan_folder
 
 
 class MemoryFiles(dict):
@@ -26,10 +34,6 @@ class MemoryFiles(dict):
 
     def names(self):
         return list(self)
-
-    def delete(self, names):
-        for name in names:
-            del self[name]
 
 
 class Scene:
@@ -62,6 +66,20 @@ class Scene:
         self.now_ms += milliseconds
         await self.writer.keep_up(self.settings)
 
+    async def sweep(self):
+        """The backup's expiry, if the oldest restore point is of this moment."""
+        store, prefix = MemoryStore(), "iceberg/folder/"
+        store.objects = {prefix + name: data for name, data in self.files.items()}
+        tables = {"folder": IcebergTableRecord("folder", UUID(int=1), store.url, 0, self.pointer)}
+        now = TablesAt(tables, tables, keeps_files=True)
+        try:
+            await sweep_folder(
+                store, "folder", plan_folder("folder", store.url, [now], [now], []), now, [now]
+            )
+        finally:
+            for name in [name for name in self.files if prefix + name not in store.objects]:
+                del self.files[name]
+
     def read(self, name):
         return pq.ParquetFile(pa.BufferReader(self.files[name])).read().to_pylist()
 
@@ -69,7 +87,8 @@ class Scene:
         """The rows, after a check that each snapshot has its files."""
         table = load_table(self.files, "folder", self.pointer)
         for snapshot in table.snapshots[:: max(1, len(table.snapshots) // 5)]:
-            assert upkeep.files_of(self.files, table, snapshot) <= self.files.keys()
+            earlier = table._replace(manifests=read_manifests(self.files, table, snapshot))
+            assert set(earlier.file_names()) <= self.files.keys()
         draft, texts = Draft(self.files, table), []
         for path in draft.data:
             deletes = (
@@ -97,6 +116,8 @@ async def test_many_commits_leave_a_bounded_number_of_files_and_snapshots(commit
     for number in range(commits):
         await scene.commit((None, f"{number:05}"))
         most_files = max(most_files, len(scene.files))
+        if number % 50 == 0:
+            await scene.sweep()
     table = scene.writer.table
     print(f"{commits} commits: {len(list(table.entries()))} live files, at most {most_files} in the folder")
     assert scene.texts() == [f"{number:05}" for number in range(commits)]
@@ -123,21 +144,23 @@ async def test_a_deleted_or_expired_row_leaves_the_files_of_a_quiet_table(settin
     assert "Erika Mustermann" in scene.stored_texts()
     for _ in range(26):
         await scene.wait(3_600_000)
+    await scene.sweep()
     assert "Erika Mustermann" not in scene.stored_texts()
+    manifests = (data for name, data in scene.files.items() if name.endswith(".avro"))
+    assert "Erika" not in str([list(fastavro.reader(io.BytesIO(data))) for data in manifests])
     assert scene.texts() == (["other"] * 9 if scene.settings.has_upserts else ["later"])
 
 
-@pytest.mark.parametrize("fault", ["short listing", "lost manifest list"])
+@pytest.mark.parametrize("fault", ["lost", "damaged"])
 async def test_a_sweep_deletes_nothing_without_the_files_that_say_what_is_needed(fault):
     scene = Scene()
-    for key in (b"a", b"b"):
-        await scene.commit((key, "text"))
-    files, table = scene.files, scene.writer.table
-    if fault == "short listing":
-        files.names = lambda: [name for name in files if not name.endswith(".avro")]
-    else:
-        del files[table.name_in_folder(table.snapshots[0]["manifest-list"])]
-    before, restarted = set(files), TableWriter(table, files, scene._swap, lambda: scene.now_ms)
-    with pytest.raises(MissingFileError):
-        await restarted.keep_up(scene.settings)
-    assert before <= files.keys()
+    await scene.commit((b"a", "text"))
+    table = scene.writer.table
+    manifest_list = table.name_in_folder(table.snapshots[0]["manifest-list"])
+    data = scene.files.pop(manifest_list)
+    if fault == "damaged":
+        scene.files[manifest_list] = bytes(len(data))
+    before = set(scene.files)
+    with pytest.raises(BucketError, match=manifest_list):
+        await scene.sweep()
+    assert before == scene.files.keys()

@@ -174,7 +174,7 @@ def verification(found: Verification) -> Iterator[Block]:
 
 def _damages(damages: Sequence[Damage]) -> Iterator[Block]:
     rows = [
-        (damage.topic, damage.partition, _offsets(damage), damage.reason)
+        (damage.topic, None if damage.is_in_table else damage.partition, _offsets(damage), damage.reason)
         for damage in damages[:_SHOWN_DAMAGES]
     ]
     yield Table(("topic", "partition", "offsets", "fault"), rows)
@@ -183,6 +183,8 @@ def _damages(damages: Sequence[Damage]) -> Iterator[Block]:
 
 
 def _offsets(damage: Damage) -> str:
+    if damage.is_in_table:
+        return "table"
     start, end = damage.start_offset, damage.end_offset
     return f"{start}-{end - 1}" if start < end else "producers"
 
@@ -200,12 +202,18 @@ def repair(report: RepairReport, *, is_preview: bool) -> Iterator[Block]:
             "The leaders can upload these again" if is_preview else "Run the command again for these"
         )
         yield from _damages(report.repairable)
-    if report.lost:
+    if in_tables := [damage for damage in report.lost if damage.is_in_table]:
+        yield Heading("These files of Iceberg tables were only in the bucket")
+        yield from _damages(in_tables)
+        yield from ("", "Put a copy of each file back, or restore the topic from an earlier point.")
+        yield "Or build the table anew, without the rows whose records have left the topic:"
+        yield from sorted({f"  kraft iceberg drop {damage.topic} --execute" for damage in in_tables})
+    if lost := [damage for damage in report.lost if not damage.is_in_table]:
         yield Heading("These records were only in the bucket")
-        yield from _damages(report.lost)
+        yield from _damages(lost)
         yield from ("", "Put a copy of each object back. Or give up these records, and all before them:")
         for (topic, partition), end in {
-            (damage.topic, damage.partition): damage.end_offset for damage in report.lost
+            (damage.topic, damage.partition): damage.end_offset for damage in lost
         }.items():
             yield f"  kraft topics truncate {topic} --partition {partition} --before-offset {end} --execute"
         yield "  kraft backups repair --execute"
@@ -224,6 +232,7 @@ def restored(topic: str, name: str, plan: RestoredTopic, *, is_done: bool) -> It
             "replicas": plan.replication_factor,
             "size": size(plan.size),
         }
+        | ({} if plan.table_rows is None else {"Iceberg table": counted(plan.table_rows, "row")})
     )
 
 
@@ -236,6 +245,8 @@ def omissions(topic: str, plan: RestoredTopic) -> Iterator[str]:
             f"{plan.behind} of {counted(plan.partitions, 'partition')} had no leader or an unfinished upload "
             "at this point, and may lack records that never reached the bucket."
         )
+    if plan.table_warning:
+        yield plan.table_warning
     if plan.may_split_transactions:
         yield "the point is partial, so the topic's last transactions may be split between partitions."
     for other in plan.other_topics:

@@ -14,6 +14,7 @@ from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.terminal.tables import Block, Cell, Heading, Remark, Styled, Table, count, size
 from kafkawire.private.iceberg import TableStatus
+from kraft.admin.operations.iceberg.losses import way_back
 from kraft.admin.operations.iceberg.tables import (
     IcebergTable,
     IcebergTables,
@@ -72,10 +73,12 @@ def _status_view(found: IcebergTables, now_ms: int) -> Iterator[Block]:
 
 
 def _state(table: IcebergTable, now_ms: int) -> Cell:
-    if not table.is_enabled:
-        return "off"
     if table.problem:
         return Styled("failing", "red")
+    if table.awaits_copy:
+        return Styled("copying", "yellow")
+    if not table.is_enabled:
+        return "off"
     if table.is_overdue(now_ms):
         return Styled("behind", "yellow")
     return Styled("running", "green") if table.offsets else Styled("starting", "yellow")
@@ -87,7 +90,7 @@ def _state(table: IcebergTable, now_ms: int) -> Cell:
 async def flush(session: Invocation, topic: _Topic, wait: _Wait = "1m") -> None:
     """Wait until the table has all records that are committed now.
 
-    The brokers also commit by themselves, every iceberg.commit.interval.ms.
+    Waits for open transactions too. The brokers also commit by themselves, every iceberg.commit.interval.ms.
     """
     patience, said = parse_duration_ms(wait) / 1000, set[str]()
     with session.progress("writing", unit="rows") as bar:
@@ -113,12 +116,13 @@ async def flush(session: Invocation, topic: _Topic, wait: _Wait = "1m") -> None:
     examples=["kraft iceberg drop orders --execute  # needs a table"],
 )
 async def drop(session: Invocation, topic: _Topic) -> None:
-    """Delete a table and its files, and keep the topic. Shows a preview without --execute.
+    """Delete a table, and keep the topic. Shows a preview without --execute.
 
-    While iceberg.enable is true, a new table begins with the records that the topic still has.
+    While iceberg.enable is true, a new table begins with the records that the topic still has. The old files
+    stay until their restore points expire.
     """
     table = await require_table(session.target, topic)
-    session.warn("rows whose records have left the topic are lost")
+    session.warn(f"a new table lacks the rows whose records have left the topic. {way_back(table)}")
     if session.proceeds(f"drop the table {topic} with {counted(table.rows, 'row')}", Impact.DESTROYS):
         await drop_table(session.target, topic)
         sequel = " A new table begins from the topic's records." if table.is_enabled else ""

@@ -292,7 +292,6 @@ async def delete(
 
     If any topic is unknown, no topic is deleted.
     """
-    from kraft.admin.operations.iceberg.tables import deletion_warnings
     from kraft.admin.operations.topics import removal
 
     await session.connect(retry=True)
@@ -302,7 +301,7 @@ async def delete(
     topics = await require_topics(session.target, names, missing_ok=if_exists)
     topics.sort(key=lambda each: names.index(each.name))
     plans = session.previewed(await removal.plan_topic_deletions(session.target, topics, measured=measured))
-    session.warn(*await deletion_warnings(session.target, names))
+    session.warn(*(plan.table_warning for plan in plans if plan.table_warning))
     losses = [_loss(plan) for plan in plans]
     if plans and session.proceeds(f"delete {', '.join(losses)}", Impact.DESTROYS):
         for index, plan in enumerate(plans):

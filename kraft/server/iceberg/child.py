@@ -24,6 +24,7 @@ from kraft.server.iceberg.messages import MessageLink
 from kraft.server.iceberg.table_rounds import TableRounds
 from kraft.server.object_store.opening import open_store
 from kraft.server.object_store.store import ObjectStore
+from kraft.server.object_store.table_folder import ChecksumCache
 from kraft.system import children
 from kraft.system.parent_exit import die_with_parent
 from kraft.system.sockets import connect_pair_end
@@ -41,6 +42,7 @@ class WriterProcess:
         self.turns = asyncio.Semaphore(ROUNDS_AT_ONCE)
         self.bucket_url = ""
         self.link = link
+        self.checksums: ChecksumCache = {}
         self._follows_crash = settings.follows_crash
         self._store_settings: dict[str, str] = {}
         self._stores: dict[str, ObjectStore] = {}
@@ -77,7 +79,7 @@ class WriterProcess:
             stores[url] = await open_store(url, self._store_settings)
         return stores[url]
 
-    async def ask(self, question: messages.Question) -> bool:
+    async def ask(self, question: messages.Question) -> None:
         """See `Host`."""
         ticket = next(self._tickets)
         waiting = self._answers[ticket] = asyncio.get_running_loop().create_future()
@@ -85,7 +87,6 @@ class WriterProcess:
         answer: messages.Answer = await waiting
         if answer.error is not None:
             raise TableError(answer.error)
-        return answer.is_granted
 
     async def _dial(self, make: Callable[[], Connection], host: str, _port: int) -> None:
         """The metadata of a relayed connection give each broker's id as its host."""

@@ -44,6 +44,8 @@ class Assign(_Message, frozen=True):
     topic: str
     settings: TableSettings
     record: IcebergTableRecord
+    is_enabled: bool
+    """A disabled table is only copied."""
 
 
 class Unassign(_Message, frozen=True):
@@ -63,7 +65,6 @@ class Answer(_Message, frozen=True):
     """The answer to a `Request`."""
 
     ticket: int
-    is_granted: bool = True
     error: str | None = None
 
 
@@ -91,11 +92,7 @@ class Commit(_Message, frozen=True):
     command: CommitIcebergTable
 
 
-class AskToDelete(_Message, frozen=True):
-    """Asks whether files may be deleted now."""
-
-
-Question = CheckStore | Commit | AskToDelete
+Question = CheckStore | Commit
 
 
 class Request(_Message, frozen=True):

@@ -78,7 +78,9 @@ class Supervisor:
     def _own_tables(self) -> dict[str, Assign]:
         tables, own_id = self._service.tables, self._broker.context.node_id
         return {
-            table.record.folder: Assign(table.topic.name, tables.settings(table.topic), table.record)
+            table.record.folder: Assign(
+                table.topic.name, tables.settings(table.topic), table.record, table.is_enabled
+            )
             for table in tables.by_id.values()
             if table.record is not None and table.writer_id == own_id and tables.image.bucket.url
         }
@@ -117,7 +119,8 @@ class Supervisor:
         try:
             control.setblocking(False)
             session = _Session(self._service, self._relay, await MessageLink.over(new_socket()), new_socket)
-            is_idle = await self._follow(session)
+            with self._service.writer_running(session.flush):
+                is_idle = await self._follow(session)
         finally:
             control.close()
             child.kill()  # a writer may end at any moment, since only the swap of a pointer counts
@@ -163,7 +166,6 @@ class _Session:
         self._flushes: dict[tuple[str, int], tuple[int, asyncio.Event]] = {}
         """The number and the success of the latest flushes, by folder and ticket."""
         self._answering = OwnedTasks()
-        service.flush_here = self._flush
 
     def assign(self, bucket: UseBucket, tables: Mapping[str, Assign]) -> None:
         """Send the differences."""
@@ -178,7 +180,8 @@ class _Session:
                 self._link.send(table)
         self._bucket, self._tables = bucket, tables
 
-    async def _flush(self, folder: str, ticket: int) -> bool:
+    async def flush(self, folder: str, ticket: int) -> bool:
+        """See `kraft.server.broker.iceberg.service.Flush`."""
         if folder not in self._tables:
             return False
         if (folder, ticket) not in self._flushes:
@@ -220,12 +223,10 @@ class _Session:
                     await self._service.check_store()
                 case messages.Commit(command):
                     await self._service.commit(command)
-                case messages.AskToDelete():
-                    answer = messages.Answer(request.ticket, await self._service.may_delete())
                 case _:
                     assert_never(request.question)
         except (BucketError, KafkaError) as error:
-            answer = messages.Answer(request.ticket, False, str(error))
+            answer = messages.Answer(request.ticket, str(error))
         self._link.send(answer)
 
     async def close(self) -> None:

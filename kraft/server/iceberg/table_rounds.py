@@ -4,21 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Coroutine, Sequence
+from collections.abc import Collection, Coroutine, Sequence
 from typing import Any, Final, Protocol, TypeVar
 
 from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
-from kafkawire.private.iceberg import IDLE_COMMIT_MS, TABLES_FOLDER
+from kafkawire.private.iceberg import IDLE_COMMIT_MS
 from kafkawire.private.registry import RegistryRequest
 from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES, failure_reason
+from kraft.iceberg.copying import copy_to_bucket, copy_to_folder
 from kraft.iceberg.files import MissingFileError
 from kraft.iceberg.reading import TableError, TopicReader
 from kraft.iceberg.rows import RowDecoder
 from kraft.iceberg.table import Table, load_table, new_table
-from kraft.iceberg.writer import TableWriter, copy_table
+from kraft.iceberg.writer import TableWriter
 from kraft.process.clock import SystemClock
 from kraft.process.events import Events
 from kraft.sdk.schemas.api import RegistryApi
@@ -26,8 +27,9 @@ from kraft.sdk.schemas.cluster_transport import ask_registry
 from kraft.server.iceberg import messages
 from kraft.server.iceberg.messages import Assign, MessageLink
 from kraft.server.object_store.store import ObjectStore
+from kraft.server.object_store.table_folder import ChecksumCache, TableFolder
 from kraft.server.stepping.backoff import Backoff
-from logstore.remote.extents import BucketError, MissingObjectError
+from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
 from metadata.controller.commands.bucket_commands import CommitIcebergTable
 from metadata.records import IcebergGap, IcebergTableRecord
 
@@ -48,12 +50,13 @@ class Host(Protocol):
     turns: asyncio.Semaphore
     link: MessageLink
     bucket_url: str
+    checksums: ChecksumCache
 
     async def store(self, url: str) -> ObjectStore:
         """Raises BucketError."""
 
-    async def ask(self, question: messages.Question) -> bool:
-        """The broker's answer. Raises TableError."""
+    async def ask(self, question: messages.Question) -> None:
+        """Raises TableError unless the broker agrees."""
 
 
 class _FolderFiles:
@@ -62,34 +65,26 @@ class _FolderFiles:
     def __init__(self, host: Host, url: str, folder: str) -> None:
         self.url = url
         self._host = host
-        self._prefix = f"{TABLES_FOLDER}/{folder}"
+        self._name = folder
         self._loop = asyncio.get_running_loop()
 
     def _run(self, work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 
-    def _store(self) -> ObjectStore:
-        return self._run(self._host.store(self.url))
+    def _folder(self) -> TableFolder:
+        return TableFolder(self._run(self._host.store(self.url)), self._name, self._host.checksums)
 
     def put(self, name: str, data: bytes) -> None:
-        self._run(self._store().put(f"{self._prefix}/{name}", data))
+        self._run(self._folder().put(name, data))
 
     def get(self, name: str, position: int, size: int) -> bytes:
         try:
-            return bytes(self._run(self._store().get(f"{self._prefix}/{name}", position, size)))
-        except MissingObjectError as error:
+            return self._run(self._folder().get(name, position, size))
+        except (MissingObjectError, DamagedObjectError) as error:
             raise MissingFileError(str(error)) from None
 
-    def names(self) -> Sequence[str]:
-        async def listed(store: ObjectStore) -> list[str]:
-            return [stored.name.removeprefix(f"{self._prefix}/") async for stored in store.list(self._prefix)]
-
-        return self._run(listed(self._store()))
-
-    def delete(self, names: Sequence[str]) -> None:
-        is_allowed: bool = bool(names) and self._run(self._host.ask(messages.AskToDelete()))
-        if is_allowed:  # otherwise the next sweep asks again
-            self._run(self._store().delete([f"{self._prefix}/{name}" for name in names]))
+    def names(self) -> Collection[str]:
+        return self._run(self._folder().complete_files())
 
 
 class _ClusterRegistry:
@@ -123,7 +118,7 @@ class TableRounds:
 
     def reassign(self, assigned: Assign) -> None:
         """Take new settings, or a newer pointer."""
-        if assigned.settings != self._assigned.settings:
+        if (assigned.settings, assigned.is_enabled) != (self._assigned.settings, self._assigned.is_enabled):
             self._is_due.set()
         self._assigned = assigned
 
@@ -163,7 +158,8 @@ class TableRounds:
         except MissingFileError as error:
             self._writer = None  # another writer may have replaced this version
             advice = (
-                f"Put the file back, or build the table anew: `kraft iceberg drop {self._assigned.topic}`"
+                "Put the file back, restore the topic from an earlier point, or build the table anew from "
+                f"the topic's remaining records: `kraft iceberg drop {self._assigned.topic}`"
             )
             return False, f"{error}. {advice}"
         except (TableError, BucketError, KafkaError) as error:
@@ -183,32 +179,43 @@ class TableRounds:
         if self._writer is None or self._url != self._host.bucket_url:
             self._writer = await self._open()
         writer = self._writer
+        if not self._assigned.is_enabled:
+            return False
         has_more = await writer.take_records(self._reader, settings)
         is_quiet = began_ms - self._record.current_ms >= min(IDLE_COMMIT_MS, settings.max_lag_ms // 4)
         if is_quiet and not has_more and not self._reader.offline:
             await self._swap(writer.table, current_ms=began_ms)
         await writer.keep_up(settings)
         if self._checked_flush < flush_number:  # a flush promises a table that can be read
-            await writer.check_files()
+            await writer.check_files(downloads=True)
             self._checked_flush = flush_number
         return has_more
 
     async def _open(self) -> TableWriter:
-        """Load the version that the metadata name. A table in another bucket is copied into this bucket."""
+        """Load the version that the metadata name. A version in another bucket or folder is copied first."""
         self._writer, self._url = None, self._host.bucket_url
         record = self._record = self._assigned.record
+        folder, name = record.version
         files = _FolderFiles(self._host, self._url, record.folder)
-        if not record.metadata:
-            table = new_table(record.folder)
-        elif record.url == self._url:
-            table = await asyncio.to_thread(load_table, files, record.folder, record.metadata)
+        origin = _FolderFiles(self._host, record.url, folder)
+        is_copy = bool(name) and (record.url, folder) != (self._url, record.folder)
+        if not name:
+            table = new_table(folder)
+        elif not is_copy:
+            table = await asyncio.to_thread(load_table, files, folder, name)
+        elif folder == record.folder:
+            table = await asyncio.to_thread(copy_to_bucket, origin, files, folder, name)
         else:
-            origin = _FolderFiles(self._host, record.url, record.folder)
-            table = await asyncio.to_thread(copy_table, origin, files, record.folder, record.metadata)
+            source = await asyncio.to_thread(load_table, origin, folder, name)
+            table = await asyncio.to_thread(
+                copy_to_folder, origin, source, files, record.folder, self._wall_ms()
+            )
         writer = TableWriter(table, files, self._swap, self._wall_ms)
-        if record.metadata and record.url != self._url:
+        if is_copy and self._assigned.is_enabled:
             # The origin may have records beyond a restored log, which no reader may see.
             await writer.take_records(self._reader, self._assigned.settings, must_commit=True)
+        elif is_copy:
+            await writer.commit(None)
         return writer
 
     async def _swap(self, table: Table, current_ms: int | None) -> None:

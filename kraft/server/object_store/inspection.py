@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable
 from functools import partial
 
@@ -25,6 +26,7 @@ from kraft.server.object_store.newer_data import find_newer_data, with_choices
 from kraft.server.object_store.reading import list_catalogs, read_catalog, read_extent
 from kraft.server.object_store.secrets import metadata_of
 from kraft.server.object_store.store import ObjectStore
+from kraft.server.object_store.table_checks import TableVerification, saved_tables
 from kraft.server.object_store.verification import verify_step
 from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
 from metadata.configs.bucket_keys import SECRETS_KEY
@@ -45,7 +47,7 @@ class Inspection:
         self.url = url
         self.secrets_key = secrets_key
         self._open = open_url
-        self._verified: Catalog | None = None
+        self._verified: tuple[Catalog, TableVerification] | None = None
 
     async def list_points(self, query: PointQuery) -> PointList:
         """A point for each number: the attempt that a restore would choose."""
@@ -66,8 +68,7 @@ class Inspection:
         names = [*await list_catalogs(store, with_kept=True), *filter(None, [expected])]
         name = choose_catalog(store.url, names, at_ms=choice.at_ms, number=choice.number)
         catalog = await _read(store, str(name))
-        saved = (topic for topic in catalog.topics.values() if not topic.is_pending)
-        topics = await asyncio.to_thread(lambda: sorted(map(_topic, saved), key=lambda topic: topic.name))
+        topics = await asyncio.to_thread(_topics, catalog)
         return PointContent(
             store.url,
             _point(name),
@@ -80,18 +81,26 @@ class Inspection:
         )
 
     async def verify(self, step: VerifyStep) -> VerifiedStep:
-        """The first step checks the metadata, and the others check the logs."""
+        """The first step checks the metadata, and the others check the logs and then the tables."""
         if CatalogName.parse(step.catalog) is None:
             raise BucketError(f"{step.catalog[:100]!r} is not the name of a catalog")
-        store, catalog = await self._open(self.url), self._verified
-        if catalog is None or str(catalog.name) != step.catalog:
-            catalog = self._verified = await _read(store, step.catalog)
+        store = await self._open(self.url)
+        if self._verified is None or str(self._verified[0].name) != step.catalog:
+            catalog = await _read(store, step.catalog)
+            image = await asyncio.to_thread(metadata_of, catalog, None)
+            self._verified = catalog, TableVerification(image, len(catalog.topics), self._open)
+        catalog, tables = self._verified
         if step.cursor is None:
             await asyncio.to_thread(_check_metadata, catalog, self.secrets_key)
             return VerifiedStep(VerifyCursor(), warnings=self._warnings(catalog))
         asked = StoreCounters()
         stores = [store, *[CountedStore(await self._open(url), asked) for url in catalog.origins]]
-        done = await verify_step(catalog, partial(read_extent, stores), step.cursor, set(step.topics))
+        topics = set(step.topics)
+        if step.cursor.topic < tables.first_place:
+            done = await verify_step(catalog, partial(read_extent, stores), step.cursor, topics)
+            done = replace(done, cursor=done.cursor or tables.cursor_from(tables.first_place, topics))
+        else:
+            done = await tables.step(store, step.cursor, topics)
         if asked.requests:
             done = replace(
                 done, warnings=(f"the restore point may need objects of {', '.join(catalog.origins)}",)
@@ -132,8 +141,18 @@ def _point(name: CatalogName) -> RestorePoint:
     return RestorePoint(name.number, name.time_ms, name.is_whole)
 
 
-def _topic(topic: CatalogTopic) -> PointTopic:
+def _topics(catalog: Catalog) -> list[PointTopic]:
+    table_sizes = {}
+    with contextlib.suppress(BucketError):  # a verification reports metadata that cannot be read
+        table_sizes = {name: table.size for name, table in saved_tables(metadata_of(catalog, None)).items()}
+    saved = (topic for topic in catalog.topics.values() if not topic.is_pending)
+    return sorted(
+        (_topic(topic, table_sizes.get(topic.name, 0)) for topic in saved), key=lambda topic: topic.name
+    )
+
+
+def _topic(topic: CatalogTopic, table_size: int) -> PointTopic:
     logs = topic.partitions
     records = sum(log.end_offset - log.start_offset for log in logs)
     size, is_left_out = sum(log.size for log in logs), topic.left_out_ends is not None
-    return PointTopic(topic.name, len(logs), records, size, len(topic.behind), is_left_out)
+    return PointTopic(topic.name, len(logs), records, size, len(topic.behind), is_left_out, table_size)

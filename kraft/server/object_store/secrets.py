@@ -14,8 +14,6 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 from uuid import UUID
 
-from msgspec.structs import replace
-
 from kafkawire.errors import KafkaError
 from logstore.remote.extents import BucketError, DamagedObjectError
 from metadata.configs.bucket_keys import SECRETS_KEY
@@ -36,8 +34,7 @@ _AUTHORITY_LABEL: Final = b"authority"
 
 def split_metadata(image: MetadataImage, key: str | None) -> tuple[bytes, bytes | None]:
     """`Catalog.metadata` and `Catalog.secrets` for an image."""
-    public, secret = split_records(replace(image, iceberg_tables={}))
-    public += image.live_iceberg_tables().values()
+    public, secret = split_records(image)
     metadata = encode_snapshot_of(public, image.offset)
     if not secret or not key:
         return metadata, b"" if secret else None

@@ -149,8 +149,10 @@ def _restore_one(
     if source.urls[0] != image.bucket.url or image.bucket.has_expired(source.catalog, source.number):
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"The restore point {source.number} has expired.")
     added = Additions(view, image.leader_epochs_end)  # above each epoch in the restored batches
-    _add(added, source, topic, topics.new_id(), replicas)
-    return view, () if command.validate_only else added.records()
+    topic_id = topics.new_id()
+    _add(added, source, topic, topic_id, replicas)
+    tables = [] if command.table is None else [replace(command.table, topic_id=topic_id)]
+    return view, () if command.validate_only else [*added.records(), *tables]
 
 
 def _size(view: View, topic: BackedUpTopic) -> tuple[int, int]:

@@ -8,7 +8,7 @@ from uuid import UUID
 
 import msgspec
 
-from metadata.records import MirroredTopicRecord, TopicOrigin
+from metadata.records import IcebergTableRecord, MirroredTopicRecord, TopicOrigin
 
 
 class BackupSource(msgspec.Struct, frozen=True):
@@ -59,6 +59,8 @@ class RestoreOneTopic(msgspec.Struct, frozen=True):
     source: BackupSource
     topic: BackedUpTopic
     validate_only: bool = False
+    table: IcebergTableRecord | None = None
+    """The topic's Iceberg table, apart from the new topic id. Needs level 15."""
 
 
 class BuiltPartition(NamedTuple):

@@ -141,6 +141,7 @@ async def plan_cluster(target: Target, wanted: Inventory, *, prune: bool, may_re
         plan.warnings.append(lockout.reason)
     if doomed := [each.resource.name for each in plan.of(Kind.TOPIC, Action.DELETE)]:
         plan.doomed_topics = await plan_topic_deletions(target, await fetch_topics(target, doomed))
+        plan.warnings += (topic.table_warning for topic in plan.doomed_topics if topic.table_warning)
     return plan
 
 

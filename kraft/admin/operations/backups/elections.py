@@ -9,13 +9,15 @@ from kafkawire.private.restore_points import COMPARE_COPIES, CopiesQuery, Partit
 from kraft.admin.operations.backups.status import ask
 from kraft.admin.operations.cluster.elections import PlannedElection
 from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.iceberg.losses import election_warning
+from kraft.admin.operations.iceberg.tables import tables_by_topic
 from kraft.admin.operations.target import Target
 
 PARTITIONS_PER_CALL: Final = 1000
 
 
 async def uploaded_records_at_stake(target: Target, elections: Sequence[PlannedElection]) -> list[str]:
-    """A line for each partition of which the bucket has, or may have, more than the new leader."""
+    """A line for each partition of which the bucket may have more than the new leader, and each table."""
     lines = []
     for leader in sorted({election.after for election in elections}):
         led = [(election.topic, election.partition) for election in elections if election.after == leader]
@@ -29,7 +31,9 @@ async def uploaded_records_at_stake(target: Target, elections: Sequence[PlannedE
                 break  # otherwise the cluster has no bucket, or does not show it
             if copies.point is not None:
                 lines += filter(None, (stake(found, leader, copies.point) for found in copies.partitions))
-    return lines
+    tables = await tables_by_topic(target) if elections else {}
+    topics = sorted(tables.keys() & {election.topic for election in elections})
+    return lines + [election_warning(tables[topic]) for topic in topics]
 
 
 def stake(copies: PartitionCopies, leader: int, point: int) -> str | None:

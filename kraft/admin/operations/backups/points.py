@@ -100,7 +100,7 @@ async def verify_point(
 ) -> Verification:
     """Check the topics that match `topics`, or else all. `on_progress` takes the checked and all bytes."""
     content = await reader.describe(choice)
-    sizes = {topic.name: topic.size for topic in content.topics}
+    sizes = {topic.name: topic.size + topic.table_size for topic in content.topics}
     chosen = set(() if topics else sizes)
     for pattern in topics:
         if not (matching := [name for name in sizes if fnmatchcase(name, pattern)]):

@@ -32,6 +32,8 @@ async def ask_for_repair(
     target: Target, point: RestorePoint, damages: Sequence[Damage], *, validate_only: bool
 ) -> RepairReport:
     """Name the faults to their leaders. The faults of a deleted topic end with the next restore point."""
+    lost = [damage for damage in damages if damage.is_in_table]  # no disk has a copy of a table's file
+    damages = [damage for damage in damages if not damage.is_in_table]
     topics = await fetch_topics(target, sorted({damage.topic for damage in damages})) if damages else ()
     leaders = {
         (topic.topic_id.hex(), partition.index): partition.leader
@@ -45,7 +47,6 @@ async def ask_for_repair(
     if -1 in led:
         reason = f"{led[-1][0].topic}-{led[-1][0].partition} has no leader"
         raise OperationError(FailureKind.UNAVAILABLE, reason, "See `kraft cluster`.")
-    lost: list[Damage] = []
     for leader, own in led.items():
         for first in range(0, len(own), _DAMAGES_PER_CALL):
             asked = Repair(tuple(own[first : first + _DAMAGES_PER_CALL]), validate_only)

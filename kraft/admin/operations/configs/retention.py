@@ -12,6 +12,7 @@ from kafkawire.protocol.configs.describe_configs import DescribeConfigsResponse
 from kraft.admin.operations.backups.status import visible_status
 from kraft.admin.operations.configs.reading import ConfigScope, NewValues, describe_request, inherited_value
 from kraft.admin.operations.errors import OperationError
+from kraft.admin.operations.iceberg.losses import row_losses
 from kraft.admin.operations.records.copying.topic_configs import retention_limit
 from kraft.admin.operations.requests import ask_any
 from kraft.admin.operations.target import Target
@@ -68,8 +69,17 @@ async def record_losses(
             for key in _OF_BROKERS
             if configs.get(key, "-1") != "-1"
         } | await _backup_losses(target, values)
+    if scope is not ConfigScope.TOPIC:
+        return {}
+    losses = await _topic_losses(target, values, models)
+    for name, line in (await row_losses(target, values)).items():
+        losses[name] = f"{losses[name]}, and {line}" if name in losses else line
+    return losses
+
+
+async def _topic_losses(target: Target, values: NewValues, models: Mapping[str, str]) -> dict[str, str]:
     touched = {name: models.get(name, name) for name in values if values[name].keys() & CLEANUP_DEFAULTS}
-    if scope is not ConfigScope.TOPIC or not touched:
+    if not touched:
         return {}
     limits = await _stricter_limits(target, sorted(set(touched.values())), values)
     stricter = {name: limits[model] for name, model in touched.items() if model in limits}

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import secrets
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from kafkawire.private.call import A, Nothing, PrivateCall, R
 from kafkawire.private.iceberg import (
@@ -22,6 +24,7 @@ from kafkawire.private.iceberg import (
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.private_calls import ask_private
 from kraft.admin.operations.requests import repeat_until, retry_while_unavailable
+from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import fetch_topics, require_topic
 from kraft.admin.operations.topics.offsets import list_offsets
@@ -31,7 +34,7 @@ _PAUSE: Final = 0.1
 
 
 class IcebergTable(TableStatus, frozen=True):
-    """A table with its `lag`: the committed offsets that the table lacks. None if some leader did not say."""
+    """A table with its `lag`: the offsets that the table lacks. None if some leader did not say."""
 
     lag: int | None = None
 
@@ -56,7 +59,9 @@ def turn_on(topic: str) -> str:
 def gap_line(topic: str, gaps: Sequence[TableGap]) -> str:
     """Names the records that a table lacks for good."""
     ranges = ", ".join(f"{gap.start}-{gap.end - 1} of partition {gap.partition}" for gap in gaps)
-    return f"the table {topic} lacks the offsets {ranges}, which left the topic before they were written"
+    return (
+        f"the table {topic} lacks the offsets {ranges}, which left the topic before the table could read them"
+    )
 
 
 def warning_lines(table: TableStatus) -> list[str]:
@@ -78,7 +83,7 @@ async def list_tables(target: Target, broker_id: int | None = None) -> IcebergTa
         return IcebergTables()
     topics = await fetch_topics(target, (status.topic for status in statuses))
     starts = await list_offsets(target, topics, EARLIEST)
-    ends = await list_offsets(target, topics, LATEST, committed_only=True)
+    ends = await list_offsets(target, topics, LATEST)
     lags = {topic.name: 0 for topic in topics}
     offsets = {status.topic: dict(enumerate(status.offsets)) for status in statuses}
     for key in starts.offsets.keys() & ends.offsets.keys():
@@ -103,13 +108,12 @@ async def visible_tables(target: Target, broker_id: int | None = None) -> Iceber
         raise
 
 
-async def deletion_warnings(target: Target, topics: Sequence[str]) -> list[str]:
-    """A warning for each of these topics that has a table, as far as the cluster tells."""
+async def tables_by_topic(target: Target) -> dict[str, TableStatus]:
+    """The tables, for the preview of a change. Empty if the cluster does not tell."""
     try:
-        tables = {status.topic for status in await _ask(target, LIST_TABLES, Nothing())}
+        return {status.topic: status for status in await _ask(target, LIST_TABLES, Nothing())}
     except OperationError:
-        return []
-    return [f"deleting {name} also deletes its Iceberg table" for name in topics if name in tables]
+        return {}
 
 
 async def find_table(target: Target, topic: str, broker_id: int | None = None) -> TableStatus | None:
@@ -132,13 +136,14 @@ async def flush_table(
 ) -> TableStatus:
     """Return when each broker's catalog has all records that are committed now. Raises OperationError.
 
+    A table cannot pass an open transaction, so the flush waits for the transactions that are open now.
     Gives up after `patience` seconds without progress.
     """
     status = await require_table(target, topic)
-    found = await list_offsets(target, [await require_topic(target, topic)], LATEST, committed_only=True)
-    ends = {partition: end for (_, partition), end in found.complete().items()}
+    ends = await _end_offsets(target, topic, committed_only=False)
     now = asyncio.get_running_loop().time
     progressed_at, ticket = now(), secrets.randbits(62)
+    obstacle = None
     while True:
         if not status.is_enabled:
             reason = f"the table {topic} is switched off"
@@ -146,21 +151,43 @@ async def flush_table(
         # Without a new round, the table's offsets could stand for records that an unclean election has cut.
         has_run = await _ask(target, FLUSH_TABLE, FlushTable(topic, ticket))
         before, status = status, await retry_while_unavailable(target, lambda: require_table(target, topic))
-        on_look(status)
+        is_stalled = has_run and status.offsets == before.offsets and not _has_reached(status, ends)
+        if is_stalled or obstacle:
+            obstacle = await _open_transaction(target, topic, ends)
+        on_look(replace(status, problem=status.problem or obstacle))
         if has_run and _has_reached(status, ends) and await _is_known_everywhere(target, topic, ends):
             return status
-        if has_run:  # a large backlog takes several rounds
+        if has_run and not obstacle:  # a large backlog takes several rounds
             ticket += 1
         if status.offsets != before.offsets:
             progressed_at = now()
         if now() - progressed_at >= patience:
+            obstacle = None if status.problem else await _open_transaction(target, topic, ends)
+            if obstacle:
+                raise OperationError(FailureKind.UNAVAILABLE, obstacle, "See `kraft transactions list`.")
             reason = status.problem or "the table makes no progress"
             raise OperationError(FailureKind.UNAVAILABLE, reason, "The writer keeps trying.")
         await asyncio.sleep(_PAUSE)
 
 
+async def _end_offsets(target: Target, topic: str, *, committed_only: bool) -> dict[int, int]:
+    topics = [await require_topic(target, topic)]
+    found = await list_offsets(target, topics, LATEST, committed_only=committed_only)
+    return {partition: end for (_, partition), end in found.complete().items()}
+
+
+async def _open_transaction(target: Target, topic: str, ends: Mapping[int, int]) -> str | None:
+    """The line about the first open transaction below these ends, if the leaders report one."""
+    with contextlib.suppress(OperationError):
+        for partition, stable in sorted((await _end_offsets(target, topic, committed_only=True)).items()):
+            if stable < ends.get(partition, 0):
+                held = counted(ends[partition] - stable, "offset")
+                return f"an open transaction at offset {stable} of {topic}-{partition} holds back {held}"
+    return None
+
+
 def _has_reached(status: TableStatus | None, ends: Mapping[int, int]) -> bool:
-    offsets = dict(enumerate(status.offsets if status else ()))
+    offsets = dict(enumerate(status.offsets if status and not status.awaits_copy else ()))
     return all(offsets.get(partition, -1) >= end for partition, end in ends.items())
 
 

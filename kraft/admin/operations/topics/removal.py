@@ -12,6 +12,8 @@ from kafkawire.errors import ErrorCode
 from kafkawire.protocol.records.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
 from kraft.admin.operations.errors import OperationError, check, invalid, refusal
+from kraft.admin.operations.iceberg.losses import deletion_warning
+from kraft.admin.operations.iceberg.tables import tables_by_topic
 from kraft.admin.operations.requests import ask_brokers, ask_controller, retry_while_unavailable, timeout_ms
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.listing import is_upper_bound, summarize_topics
@@ -41,6 +43,8 @@ class TopicDeletionPlan(msgspec.Struct, frozen=True):
     """These bytes stay until their restore points expire."""
     backup_warning: str | None = None
     """After the deletion: the records that the broker could not upload first."""
+    table_warning: str | None = None
+    """The rows of the topic's Iceberg table, and whether a restore returns them."""
 
 
 class PartitionTruncation(msgspec.Struct, frozen=True):
@@ -75,6 +79,7 @@ async def plan_topic_deletions(
     for topic in topics:
         refuse_internal(topic)
     summaries = (await summarize_topics(target, topics, measured=measured)).topics
+    tables = await tables_by_topic(target)
     return [
         TopicDeletionPlan(
             topic.name,
@@ -85,6 +90,7 @@ async def plan_topic_deletions(
             summary.records_at_most,
             summary.size_is_local,
             summary.bucket_size,
+            table_warning=deletion_warning(tables[topic.name]) if topic.name in tables else None,
         )
         for topic, summary in zip(topics, summaries, strict=True)
     ]

@@ -4,7 +4,7 @@
     settings    a topic's keys that shape its rows
     tables      each table's pointer and writer; holds retention for the table
     service     answers commands, and passes flushes and problems between the brokers
-    lifecycle   begins the tables of new topics, and deletes the files of ended tables
+    lifecycle   begins the tables of new topics, and reports those that are in another bucket
 
 `kraft.server.iceberg` has the writer's process and the REST catalog.
 """

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import contextlib
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Final
 
 from kafkawire.aliases import Buffer
-from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.iceberg import TABLES_FOLDER, TableFileName, TableGap, TableStatus
+from kafkawire.errors import KafkaError
+from kafkawire.private.iceberg import TableGap, TableStatus
 from kraft.process.events import Events
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.bucket import Bucket
@@ -15,11 +16,12 @@ from kraft.server.broker.bucket.rounds.calls import Call, Calls
 from kraft.server.broker.iceberg.lifecycle import Lifecycle
 from kraft.server.broker.iceberg.tables import Tables, TopicTable
 from kraft.server.broker.part import Part
-from logstore.remote.extents import DamagedObjectError, MissingObjectError
+from kraft.server.object_store.table_folder import ChecksumCache, TableFolder
 from metadata.configs.bucket_keys import STORE_URL
 from metadata.controller.commands.bucket_commands import CommitIcebergTable, DropIcebergTable
+from metadata.controller.settings.tiering import is_left_out
+from metadata.levels import Level, allows
 from metadata.records import IcebergTableRecord
-from replication.backups.rounds import coordinator_of
 
 PROBLEMS: Final = Call("iceberg.problems", type(None), dict[str, str])
 FLUSH: Final = Call("iceberg.flush", tuple[str, int], bool)
@@ -27,25 +29,31 @@ MAY_DELETE: Final = Call("iceberg.may_delete", type(None), bool)
 PEER_TIMEOUT: Final = 2.0
 
 
-async def _without_writer(_folder: str, _ticket: int) -> bool:
+Flush = Callable[[str, int], Awaitable[bool]]
+"""Asks for a round of the table in a folder, with a ticket. See FLUSH_TABLE."""
+
+
+async def _refuse_deletion(_: None) -> bool:
+    """Before 0.14.0, a writer deletes files itself, and knows nothing of restore points."""
     return False
 
 
 class IcebergService:
-    """The writer's supervisor sets `flush_here`, and reports with `note_problem`."""
+    """The writer's supervisor reports with `note_problem`."""
 
     def __init__(self, base: BrokerBase, bucket: Bucket) -> None:
         self.base = base
         self.tables = Tables(base)
         self.problems: dict[str, str] = {}
         """A line for each table that this broker's writer fails to write, by the table's folder."""
-        self.flush_here: Callable[[str, int], Awaitable[bool]] = _without_writer
+        self._running_writer: Flush | None = None
+        self._checksums: ChecksumCache = {}
         self._bucket = bucket
         self._events = Events("broker")
         calls = self._calls = Calls(base)
         calls.serve(PROBLEMS, self._own_problems)
-        calls.serve(FLUSH, lambda asked: self.flush_here(*asked))
-        calls.serve(MAY_DELETE, self._may_delete_as_coordinator)
+        calls.serve(FLUSH, self._flush_here)
+        calls.serve(MAY_DELETE, _refuse_deletion)
         self.parts: tuple[Part, ...] = (self.tables, calls, Lifecycle(self.tables, bucket, calls))
 
     # For commands and the catalog.
@@ -82,17 +90,26 @@ class IcebergService:
             gap_ms=record.gap_ms if record.gaps else None,
             problem=problem,
             warnings=record.warnings,
+            retention_ms=settings.retention_ms,
+            awaits_copy=table.awaits_copy,
+            is_restorable=self._is_restorable(name, record),
         )
+
+    def _is_restorable(self, topic: str, record: IcebergTableRecord) -> bool:
+        image = self.tables.image
+        is_backed_up = record.url == image.bucket.url and not is_left_out(image.configs.topic(topic))
+        return is_backed_up and allows(image, Level.RESTORABLE_TABLES)
 
     def own_problem(self, table: TopicTable) -> str | None:
         """The problem of a table that this broker writes."""
         return self._problem(table, self.problems)
 
     def _problem(self, table: TopicTable, of_writer: dict[str, str] | None) -> str | None:
-        if not table.is_enabled:
+        if not table.is_enabled and not table.awaits_copy:
             return None
         if not self.tables.image.bucket.url:
-            return f"the cluster has no bucket. Set {STORE_URL}"
+            origin = f", and keep {table.record.url} until the table is copied" if table.record else ""
+            return f"the cluster has no bucket. Set {STORE_URL}{origin}"
         if table.writer_id is None:
             return "the topic is being restored" if table.topic.is_restoring else "no partition has a leader"
         if of_writer is None:
@@ -113,20 +130,23 @@ class IcebergService:
         await self._calls.command(DropIcebergTable(record.folder))
 
     async def read(self, record: IcebergTableRecord, name: str, position: int, size: int) -> Buffer:
-        """A range of a table's file, which ends with the file. Raises BucketError."""
-        parsed = TableFileName.parse(name)
-        if parsed is None:
-            raise MissingObjectError("the table has no file of this name")
-        size = min(size, parsed.size - position)
-        if position < 0 or size <= 0:
-            return b""
+        """A verified range of a table's file, which ends with the file. Raises BucketError."""
         store = await self._bucket.service.access.open(record.url)
-        data = await store.get(f"{TABLES_FOLDER}/{record.folder}/{name}", position, size)
-        if len(data) < size:
-            raise DamagedObjectError(f"{name} is shorter than it was written")
-        return data
+        return await TableFolder(store, record.version.folder, self._checksums).get(name, position, size)
 
     # For this broker's writer.
+
+    @contextlib.contextmanager
+    def writer_running(self, flush: Flush) -> Iterator[None]:
+        """Pass flushes to a writer's process for as long as it runs."""
+        self._running_writer = flush
+        try:
+            yield
+        finally:
+            self._running_writer = None
+
+    async def _flush_here(self, asked: tuple[str, int]) -> bool:
+        return self._running_writer is not None and await self._running_writer(*asked)
 
     def note_problem(self, folder: str, topic: str, problem: str | None) -> None:
         """Note a round's problem, or with None its success. Only a change is logged."""
@@ -148,14 +168,3 @@ class IcebergService:
         """Raises KafkaError or BucketError. The commit may have succeeded all the same."""
         await self.check_store()
         await self._calls.command(command)
-
-    async def may_delete(self) -> bool:
-        """Whether no clone of the cluster is running, which may need the same files. Raises KafkaError."""
-        coordinator = coordinator_of(self.tables.image)
-        if coordinator is None:
-            raise KafkaError(ErrorCode.BROKER_NOT_AVAILABLE, "no broker coordinates the bucket")
-        return await self._calls.ask(coordinator, MAY_DELETE, None)
-
-    async def _may_delete_as_coordinator(self, _: None) -> bool:
-        service = self._bucket.service
-        return bool(service.access.coordinated_url) and await service.guard.may_delete()

@@ -21,12 +21,15 @@ class TopicTable(NamedTuple):
     topic: TopicImage
     record: IcebergTableRecord | None
     is_enabled: bool
+    awaits_copy: bool
+    """Whether the rows are in another bucket or folder. Even a disabled table then needs a writer."""
 
     @property
     def writer_id(self) -> int | None:
         """The broker that writes the table: the leader of the first partition that has a leader."""
         leaders = (partition.leader for partition in self.topic.partitions if partition.leader >= 0)
-        return next(leaders, None) if self.is_enabled and not self.topic.is_restoring else None
+        has_work = self.is_enabled or self.awaits_copy
+        return next(leaders, None) if has_work and not self.topic.is_restoring else None
 
     def next_offset(self, partition: int) -> int:
         """The first offset of a partition that the table lacks."""
@@ -57,7 +60,10 @@ class Tables(Part):
         topics = (*map(image.topics.get, self._enabled_names), *map(image.topics.by_id.get, records))
         self.by_id = {
             topic.topic_id.bytes: TopicTable(
-                topic, records.get(topic.topic_id), topic.name in self._enabled_names
+                topic,
+                records.get(topic.topic_id),
+                topic.name in self._enabled_names,
+                _awaits_copy(records.get(topic.topic_id), image.bucket.url),
             )
             for topic in topics
             if topic is not None
@@ -83,6 +89,12 @@ class Tables(Part):
     def settings(self, topic: TopicImage) -> TableSettings:
         """The settings of a topic's table."""
         return table_settings(self._base.configuration, self.image, topic)
+
+
+def _awaits_copy(record: IcebergTableRecord | None, url: str) -> bool:
+    if record is None or not record.version.metadata:
+        return False
+    return record.url != url or record.version.folder != record.folder
 
 
 class _TableHold(Hold[LocalReplica]):

@@ -91,8 +91,9 @@ class Inspector:
         async with self._inspection(timeout) as inspection:
             verified = await inspection.verify(step)
         # Also for an older point, since later points share its objects. The mender's next read decides.
-        self._access.damage.report(map(_finding, verified.damages))
-        for damage in verified.damages:  # other topics may share the object
+        in_logs = [damage for damage in verified.damages if not damage.is_in_table]
+        self._access.damage.report(map(_finding, in_logs))
+        for damage in in_logs:  # other topics may share the object
             self._access.damage.suspect(damage.object_name)
         return verified
 

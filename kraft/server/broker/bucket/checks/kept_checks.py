@@ -21,11 +21,14 @@ from kraft.server.broker.bucket.store.listings import exists
 from kraft.server.broker.part import Part, Stage
 from kraft.server.object_store.reaching import reached_extents
 from kraft.server.object_store.reading import list_catalogs, read_catalog, read_extent
+from kraft.server.object_store.secrets import metadata_of
 from kraft.server.object_store.store import ObjectStore
+from kraft.server.object_store.table_checks import saved_tables, table_fault
 from kraft.server.object_store.verification import BAD_OBJECT
 from logstore.remote.extents import BucketError, Extent
 from metadata.configs.bucket_keys import VERIFY_INTERVAL
 from metadata.image import MetadataImage
+from metadata.levels import Level, allows
 from replication.backups.catalog import Catalog
 from replication.backups.kept_points import recorded_points
 from replication.backups.names import DATA, CatalogName, data_number
@@ -42,6 +45,8 @@ class _Listing(NamedTuple):
 
     sizes: Mapping[str, int]
     intact_pages: set[Extent]
+    table_files: dict[str, set[str]]
+    """The complete files of Iceberg tables, by folder."""
 
 
 class KeptChecks(Part):
@@ -128,6 +133,10 @@ class KeptChecks(Part):
         except BAD_OBJECT as error:
             return str(error)
         listing.intact_pages.update(pages)
+        image = await asyncio.to_thread(metadata_of, catalog, None)
+        for table in saved_tables(image).values() if allows(image, Level.RESTORABLE_TABLES) else ():
+            if fault := await table_fault(stores[0], table, listing.table_files):
+                return fault
         return None
 
 
@@ -145,4 +154,4 @@ async def missing_point_line(access: BucketAccess) -> str | None:
 
 
 async def _list_objects(store: ObjectStore) -> _Listing:
-    return _Listing({name: size async for name, size in store.list(DATA)}, set())
+    return _Listing({name: size async for name, size in store.list(DATA)}, set(), {})

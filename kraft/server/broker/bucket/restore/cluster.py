@@ -17,6 +17,7 @@ from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.object_store.reading import list_catalogs
 from kraft.server.object_store.restore_point import OpenedPoint, open_point
+from kraft.server.object_store.table_checks import url_of_files
 from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError
 from metadata.configs.restore_keys import RESTORE_BROKERS, RESTORE_POINT, RESTORE_URL, WITHOUT_SECRETS
@@ -93,8 +94,9 @@ class ClusterRestore:
         image = replay(image, defaults, image.next_offset)
         for command in import_commands(source_of(url, catalog), image):
             await self._base.controller.call(command, TIMEOUT)
-        for table in image.iceberg_tables.values():  # the writers copy the files once there is a new bucket
-            record = replace(table, url=url) if table.url == image.bucket.url else table
+        store = await self._access.open(url)
+        for table in image.live_iceberg_tables().values():  # writers copy the files into the new bucket
+            record = replace(table, url=await url_of_files(store, image, table))
             command = ImportMetadata(source_of(url, catalog), records=(encode_record(record),))
             await self._base.controller.call(command, TIMEOUT)
         await self._send(CompleteRestore())

@@ -14,6 +14,7 @@ from kraft.server.broker.bucket.restore.topic_choice import TopicChoice, TopicSe
 from kraft.server.data_directories import id_text
 from kraft.server.object_store.reading import list_catalogs
 from kraft.server.object_store.secrets import metadata_of
+from kraft.server.object_store.table_checks import saved_tables, table_fault, url_of_files
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import STORE_URL
 from metadata.configs.topic_keys import BACKUP_ENABLE, TIERING
@@ -21,7 +22,9 @@ from metadata.controller.bucket.restores import first_factor
 from metadata.controller.commands.bucket_commands import BucketReply, ConfirmMetadata
 from metadata.controller.commands.restore_commands import RestoreOneTopic
 from metadata.controller.topics.topic_names import check_name
-from metadata.image import INTERNAL_TOPICS
+from metadata.image import INTERNAL_TOPICS, MetadataImage
+from metadata.levels import Level, allows
+from metadata.records import IcebergTableRecord
 from replication.backups.newer_data import point_of
 from replication.backups.restored_metadata import backed_up_topic, source_of
 from replication.restore_grace import grace_ms
@@ -69,7 +72,8 @@ class TopicRestores:
             tiering_keys = {key.name for key in TIERING}
             kept = {name: value for name, value in topic.configs.items() if name not in tiering_keys}
             topic = replace(topic, configs=kept)
-        await self._send(RestoreOneTopic(source_of(url, chosen.catalog), topic, asked.validate_only))
+        table, table_warning = await self._restored_table(url, saved_image, asked.topic)
+        await self._send(RestoreOneTopic(source_of(url, chosen.catalog), topic, asked.validate_only, table))
         config = base.configuration.log_config_for(base.metadata.image, topic.configs)
         return RestoredTopic(
             restore_point=point_of(chosen.catalog.name),
@@ -86,7 +90,29 @@ class TopicRestores:
             newer=choice.newer,
             other_topics=choice.other_topics,
             other_topic_count=choice.other_topic_count,
+            table_rows=None if table is None else table.rows,
+            table_warning=table_warning,
         )
+
+    async def _restored_table(
+        self, url: str, saved_image: MetadataImage, topic: str
+    ) -> tuple[IcebergTableRecord | None, str | None]:
+        """The record of the new topic's Iceberg table, or the reason why the saved table does not return."""
+        access, saved = self._access, saved_tables(saved_image).get(topic)
+        if saved is None:
+            return None, None
+        url = await url_of_files(await access.open(url), saved_image, saved)
+        if allows(access.image, Level.RESTORABLE_TABLES):
+            fault = await table_fault(await access.open(url), saved, {})
+        else:
+            fault = "the cluster needs `kraft features upgrade` for that"
+        if fault:
+            return None, (
+                f"the topic's Iceberg table with {saved.rows:,} rows is not restored: {fault}. "
+                "A new table lacks the rows whose records had left the topic."
+            )
+        begun = replace(saved, folder=access.token(), url=url, current_ms=access.base.clock.wall_ms())
+        return replace(begun, metadata="", source=saved.version), None
 
     async def _send(self, command: ConfirmMetadata | RestoreOneTopic) -> None:
         """Send a command to the controller, and wait until this broker's metadata have its effect."""

@@ -13,6 +13,7 @@ from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.bucket.store.listings import MAX_PROBES, check_absent
 from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
 from kraft.server.broker.bucket.upkeep.keeping import Keeping
+from kraft.server.broker.bucket.upkeep.table_expiry import TableExpiry
 from kraft.server.object_store.reaching import reached_extents
 from kraft.server.object_store.reading import read_catalog, read_extent
 from kraft.server.object_store.store import ObjectStore
@@ -45,6 +46,7 @@ class Expiry:
         self._access = access
         self._calls = calls
         self._keeping = keeping
+        self._tables = TableExpiry(calls, access.base.clock.monotonic)
         self._listed_catalog = access.image.bucket.catalog
         """The newest catalog at the last run."""
         self._next_catalog_ms = 0 if self._listed_catalog else None
@@ -126,6 +128,7 @@ class Expiry:
                 await store.delete(sorted(map(str, undeleted)))
             check = partial(check_deletion, bucket=image.bucket, in_use=await self._objects_in_use())
             await _delete(store, plan, reached, check)
+            await self._tables.run(store, image, (*roots, *map(str, kept)), listed)
         young = (
             name.time_ms
             for name in names

@@ -38,7 +38,7 @@ async def answer_iceberg_call(
     record = table.record if table else None
     if call.name == OPEN_TABLE.name:
         settings = table_settings(context.configuration, context.metadata.image, topic)
-        return OpenedTable(settings, record.folder, record.metadata) if record else OpenedTable(settings)
+        return OpenedTable(settings, *record.version) if record else OpenedTable(settings)
     if service is None or table is None or record is None:
         if isinstance(asked, FlushTable):
             return False  # the table may be about to begin

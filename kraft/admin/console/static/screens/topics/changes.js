@@ -11,6 +11,7 @@ import { openChange } from "../../parts/change.js";
 import { checkbox, field, input, textarea } from "../../parts/controls.js";
 import { bucketFigures, configValue, recordCount, topicSize } from "../../parts/kafka.js";
 import { figures, notice, prose } from "../../parts/page.js";
+import { sentence } from "../../parts/states.js";
 import { table } from "../../parts/table.js";
 
 const COUNT = { type: "number", min: 1, placeholder: "The cluster's default" };
@@ -114,6 +115,7 @@ export function openDeletion({ name: topic, size_is_local }) {
             ? "The backup keeps the records until their restore points expire. The groups lose their offsets."
             : "The topic's records and the groups' offsets in the topic cannot be restored.",
         ),
+        plan.table_warning && notice("warn", prose(sentence(plan.table_warning))),
       ];
       /** @param {Api.TopicDeletionPlan} done */
       const outcome = ({ backup_warning }) => ({

@@ -1,0 +1,58 @@
+"""Counts the rows that a change would remove from Iceberg tables. A table may be their only copy."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from kafkawire.private.iceberg import TableStatus
+from kraft.admin.operations.configs.reading import NewValues
+from kraft.admin.operations.iceberg.tables import tables_by_topic
+from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.target import Target
+from kraft.admin.operations.units import format_duration
+
+_RETENTION: Final = "iceberg.retention.ms"
+_DEBEZIUM: Final = "iceberg.debezium.enable"
+_POLICY: Final = "cleanup.policy"
+
+
+def way_back(table: TableStatus) -> str:
+    """The sentence that says whether removed rows can be restored."""
+    if table.is_restorable:
+        return "`kraft backups restore` returns the table until its restore points expire"
+    return "No restore of the topic returns the table"
+
+
+def deletion_warning(table: TableStatus) -> str:
+    """The line for the deletion of the table's topic."""
+    rows = counted(table.rows, "row")
+    return f"deleting {table.topic} also deletes its Iceberg table with {rows}. {way_back(table)}"
+
+
+def election_warning(table: TableStatus) -> str:
+    """The line for an unclean election in the table's topic."""
+    return (
+        f"the Iceberg table {table.topic} loses the rows of the lost records, among its "
+        f"{counted(table.rows, 'row')}. {way_back(table)}"
+    )
+
+
+async def row_losses(target: Target, values: NewValues) -> dict[str, str]:
+    """A warning for each topic whose new values, which have no units, would delete rows of its table."""
+    touched = [name for name in values if values[name].keys() & {_RETENTION, _DEBEZIUM, _POLICY}]
+    tables = await tables_by_topic(target) if touched else {}
+    filled = (tables[name] for name in touched if name in tables and tables[name].rows)
+    return {table.topic: line for table in filled if (line := _row_loss(table, values[table.topic]))}
+
+
+def _row_loss(table: TableStatus, new: Mapping[str, str | None]) -> str | None:
+    retention, debezium, policy = (
+        (new.get(key) or "").strip().lower() for key in (_RETENTION, _DEBEZIUM, _POLICY)
+    )
+    rows = f"{counted(table.rows, 'row')} of the Iceberg table {table.topic}"
+    if retention.isdecimal() and (table.retention_ms < 0 or int(retention) < table.retention_ms):
+        return f"the new retention deletes all rows older than {format_duration(int(retention))} among {rows}"
+    if not table.has_upserts and (debezium == "true" or "compact" in policy):
+        return f"upserts keep only the newest row of each key among {rows}"
+    return None

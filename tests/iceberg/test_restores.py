@@ -1,0 +1,143 @@
+"""A table that is the only copy of its rows, through deletions, restores, moves and damage."""
+
+import json
+import shutil
+import urllib.request
+
+import pytest
+from confluent_kafka import Producer
+
+from tests.iceberg.lakes import running_lake
+from tests.waiting import PATIENCE, eventually
+
+pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("iceberg restores")]
+
+UPSERTS = "cleanup.policy=compact,delete"
+ROWS = [1, 2, 3, 4, 5, 6]
+
+
+@pytest.fixture(scope="module")
+def lake(tmp_path_factory):
+    with running_lake(tmp_path_factory.mktemp("lake")) as running:
+        running.flush(running.topic(name="keeps-the-writer"))
+        yield running
+
+
+def archive(lake):
+    """An upsert table with ROWS and a delete file. The topic has only the last record."""
+    topic = lake.topic(UPSERTS)
+    for numbers in (range(6), [6]):
+        lake.produce(topic, *((b"%d" % (n % 6), {"n": n}) for n in numbers))
+        lake.flush(topic)
+    lake.kraft("topics truncate --partition 0 --before-offset 6 --execute --yes", topic)
+    return topic
+
+
+def back_up(lake):
+    return lake.json("backups create --execute")["restore_point"]["number"]
+
+
+def folder_of(lake, topic):
+    return lake.folder / "iceberg" / lake.load(topic).location().rpartition("/")[2]
+
+
+def said(result):
+    return " ".join((result.stdout + result.stderr).split())
+
+
+def test_a_deleted_topic_returns_with_its_table_which_then_stands_alone(lake):
+    topic = archive(lake)
+    old_folder = folder_of(lake, topic)
+    assert "with 6 rows. `kraft backups restore` returns" in said(lake.kraft("topics delete --yes", topic))
+    assert lake.json("backups restore --execute", topic)["table_rows"] == 6
+    assert lake.column(topic, "n") == ROWS
+    shutil.rmtree(old_folder)
+    lake.produce(topic, (b"1", {"n": 7}))
+    assert lake.column(topic, "n") == [*ROWS[1:], 7]
+
+
+def test_a_dropped_and_disabled_table_returns_under_another_name_unless_a_file_is_lost(lake):
+    topic = archive(lake)
+    lake.set(topic, "iceberg.enable=false")
+    point, folder = back_up(lake), folder_of(lake, topic)
+    lake.kraft("iceberg drop --execute --yes", topic)
+    lake.kraft(f"backups restore {topic} --at {point} --as again --execute")
+    assert lake.sql("select sum(n)::int as n from again") == [{"n": sum(ROWS)}]
+    eventually(lambda: not lake.status("again")["awaits_copy"])
+    assert sorted(lake.load("again").scan().to_arrow()["n"].to_pylist()) == ROWS
+    shutil.rmtree(folder / "data")
+    assert "6 rows is not restored" in said(lake.kraft(f"backups restore {topic} --at {point} --as third"))
+
+
+def test_a_changed_bit_fails_each_reader_and_each_check(lake):
+    topic = archive(lake)
+    back_up(lake)
+    lake.kraft("backups verify --topic", topic)
+    file = min(folder_of(lake, topic).glob("data/*"))
+    intact = file.read_bytes()
+    file.write_bytes(intact[:40] + bytes([intact[40] ^ 1]) + intact[41:])
+    for command in (
+        f"sql 'from {topic}'",
+        f"backups verify --topic {topic}",
+        f"iceberg flush {topic} --wait 1ms",
+    ):
+        assert lake.kraft(command, status=None).status != 0
+    assert f"{file.name} is damaged" in lake.problem(topic)
+    assert (
+        f"kraft iceberg drop {topic}"
+        in lake.kraft("backups repair --execute --topic", topic, status=1).stdout
+    )
+    with pytest.raises(OSError):
+        lake.load(topic).scan().to_arrow()
+    file.write_bytes(intact)
+    assert lake.column(topic, "n") == ROWS
+
+
+@pytest.mark.parametrize("setting", ["iceberg.retention.ms=1d", "iceberg.debezium.enable=true", UPSERTS])
+def test_a_setting_that_removes_rows_says_so_first(lake, setting):
+    lake.produce(topic := lake.topic(), {"n": 1}, {"n": 2})
+    lake.flush(topic)
+    assert "among 2 rows" in said(lake.kraft("configs set --dry-run --topic", topic, setting))
+
+
+def test_a_flush_names_the_open_transaction_that_holds_it_back(lake):
+    topic = lake.topic()
+    slow = Producer({"bootstrap.servers": lake.bootstrap, "transactional.id": "slow", "log_level": 0})
+    slow.init_transactions(PATIENCE)
+    slow.begin_transaction()
+    slow.produce(topic, b'{"n": 1}')
+    slow.flush(PATIENCE)
+    lake.produce(topic, {"n": 2})
+    failed = lake.kraft("iceberg flush --wait 300ms", topic, status=None)
+    assert failed.status != 0
+    assert f"an open transaction at offset 0 of {topic}-0 holds back 2 offsets" in said(failed)
+    assert lake.status(topic)["lag"] == 2
+    slow.commit_transaction(PATIENCE)
+    assert lake.column(topic, "n") == [1, 2]
+
+
+def test_behind_a_proxy_with_tls_the_files_are_read_with_tls(lake):
+    url = f"{lake.url()}/v1/namespaces/topics/tables/keeps-the-writer"
+    request = urllib.request.Request(url, headers={"X-Forwarded-Proto": "https"})
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as response:
+        assert json.load(response)["config"]["s3.endpoint"] + "iceberg" == lake.url(scheme="https")
+
+
+def test_a_restored_cluster_has_the_rows_from_before_a_wrong_update_or_reports_a_gap(tmp_path):
+    """The point's version of `legacy` is deleted, as a writer did before 0.14.0."""
+    with running_lake(tmp_path / "old") as old:
+        exact, legacy = archive(old), archive(old)
+        point, versions = back_up(old), list(folder_of(old, legacy).glob("metadata/*.json"))
+        for topic in (exact, legacy):
+            old.produce(topic, (b"1", {"n": -1}))
+            old.flush(topic)
+    for version in versions:
+        version.unlink()
+    keys = {"restore.url": old.folder.as_uri(), "restore.point": str(point), "object.storage.url": ""}
+    with running_lake(tmp_path / "new", settings=keys) as new:
+        new.kraft(f"configs set --cluster object.storage.url={new.folder.as_uri()} --execute --yes")
+        assert (new.column(exact, "n"), new.status(exact)["gaps"]) == (ROWS, [])
+        assert new.flush(legacy)["gaps"] == [{"partition": 0, "start": 0, "end": 6}]
+        shutil.rmtree(old.folder)
+        back_up(new)
+        assert "Iceberg" not in new.kraft("backups verify").stderr
