@@ -8,7 +8,7 @@ from typing import Any
 import psycopg
 import pytest
 
-from tests.postgres import postgres_server
+from interop.postgres import postgres_server
 from tests.sdk.django.projects import Project
 from tests.waiting import PATIENCE, eventually
 
