@@ -114,6 +114,11 @@ class ChangeQueue:
         """The kind of the oldest change; None if the queue is empty."""
         return self._queued[0].kind if self._queued else None
 
+    @property
+    def newest(self) -> Change | None:
+        """The change that was added last; None if the queue is empty."""
+        return self._queued[-1].change if self._queued else None
+
     # For the runner.
 
     def jobs_of_next(self) -> Iterator[Job]:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Generator, Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import KafkaError
@@ -37,9 +37,6 @@ from logstore.segments.segment import Segment
 from logstore.segments.segment_files import SegmentFile
 from logstore.segments.segments import Segments
 from logstore.steps import LogSteps, in_thread
-
-if TYPE_CHECKING:
-    from logstore.write_chain import WriteChain
 
 AppendObserver = Callable[[SegmentFile, int, int], None]
 """Takes a file, and the start and the end of its new bytes."""
@@ -93,7 +90,6 @@ class LogContent:
         "snapshots",
         "storage",
         "truncations",
-        "write_chain",
     )
 
     def __init__(
@@ -110,7 +106,6 @@ class LogContent:
         self.changes = LogChanges(self.fail)
         self.large_append_bytes = NEVER_LARGE
         """The size from which a thread writes an append."""
-        self.write_chain: WriteChain | None = None
         self.roll_failure: StorageError | None = None
         """The error of a queued roll, until a caller of `roll` gets that error."""
         self.snapshots = SnapshotFiles(storage, directory, self.changes.sync_soon)

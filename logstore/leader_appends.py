@@ -51,7 +51,7 @@ def append_for_client(
     is_stamped = config.message_timestamp_type == LOG_APPEND_TIME
     if not check_crc(records, 0, header):
         raise _wrong_checksum()
-    chain = content.write_chain
+    chain = WriteChain.at_end_of(content) if content.changes.blocks_appends else None
     # The chain has checked a batch that follows one of the same producer.
     if header.producer_id >= 0 and (chain is None or chain.last_of(header.producer_id) is None):
         original = content.producers.check(header)  # raises for a wrong epoch or sequence

@@ -60,6 +60,7 @@ from logstore.validation import (
     no_batch,
 )
 from logstore.view import LogView
+from logstore.write_chain import WriteChain
 
 __all__ = [
     "EMPTY_SLICE",
@@ -307,7 +308,7 @@ class Log:
         except KafkaError as error:
             raise no_batch(records, error) from None
         if self.changes.blocks_appends and (busy := self.busy_for_appends()) is not None:
-            chain = content.write_chain
+            chain = WriteChain.at_end_of(content)
             if chain is None or origin not in _FROM_CLIENTS or not chain.admits(header, leader_epoch, now_ms):
                 return busy
         content.now_ms = now_ms

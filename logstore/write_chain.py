@@ -10,13 +10,13 @@ write can still fail. Such a failure refuses all uncounted batches, whose offset
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
 from kafkawire.aliases import Buffer
 from kafkawire.records import BatchHeader
 from logstore.appends import LogAppendInfo, QueuedAppend, writing_in_thread
-from logstore.changes import Change, ChangeKind
+from logstore.changes import Change, ChangeKind, Job
 from logstore.config import LOG_APPEND_TIME
 from logstore.content import LogContent
 from logstore.disk.storage import StorageError, StorageFullError
@@ -32,8 +32,8 @@ class _Chained(NamedTuple):
     queued: QueuedAppend
 
 
-class WriteChain:
-    """The accepted batches behind the end of a served log. Is the log's `write_chain` until it ends."""
+class WriteChain(Iterator[Job]):
+    """The accepted batches behind the end of a served log, and the `Change` that writes them."""
 
     def __init__(self, content: LogContent) -> None:
         self._content = content
@@ -43,16 +43,25 @@ class WriteChain:
         self.end_offset = content.end_offset
         """The offset of the next batch that joins."""
         content.save_state_if_due()
-        busy = content.changes.submit(self._writing(), ChangeKind.APPEND)
+        self._jobs = self._writing()
+        busy = content.changes.submit(self, ChangeKind.APPEND)
         assert busy is not None, "only a served log has large appends"
         self.busy = busy
         busy.waiters[self._end] = None  # the failure or the deletion of the log drops the change
-        content.write_chain = self
+
+    def __next__(self) -> Job:
+        return next(self._jobs)
+
+    @staticmethod
+    def at_end_of(content: LogContent) -> WriteChain | None:
+        """The log's chain, unless another change waits behind it."""
+        newest = content.changes.newest
+        return newest if isinstance(newest, WriteChain) else None
 
     def admits(self, header: BatchHeader, leader_epoch: int, now_ms: int) -> bool:
         """Whether a batch may join. Any other batch waits for the end of the chain, and is judged then."""
         content = self._content
-        is_awaited = len(self.busy.waiters) > 1 or content.changes.busy() is not self.busy
+        is_awaited = len(self.busy.waiters) > 1  # the first waiter is `_end`
         if is_awaited or not self._room:
             return False
         if header.size < content.large_append_bytes or leader_epoch != content.epochs.latest:
@@ -103,7 +112,7 @@ class WriteChain:
             chained.queued.end(chained.count())
 
     def _end(self, error: StorageError | None = None) -> None:
-        self._content.write_chain = None
+        self._room = 0
         while self._uncounted:
             self._uncounted.popleft().queued.end(error)
 
