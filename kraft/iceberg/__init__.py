@@ -18,7 +18,10 @@
     writer      the rounds of one table
     gathering   a topic's rows for a query: the table, and the records behind it
     views       the SQL that shows each field as one column
-    sql         `kraft sql`
+    moments     the records that a query sees: whole transactions
+    statements  splits a script, and finds the topics that a query names
+    sql         runs a query of `kraft sql`
+    results     a query's result as texts, JSON or Parquet
 
 `kraft.server.iceberg` runs the writers in a child of the broker.
 """

@@ -1,39 +1,90 @@
-"""`kraft sql`: one query over topics."""
+"""`kraft sql`: queries over topics."""
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from cli.commands.iceberg.sql_output import ResultFormat, ResultOutput
+from cli.commands.iceberg.sql_prompt import run_prompt
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
-from cli.terminal.documents import OutputFormat
-from cli.terminal.tables import Cell, Remark, Styled, Table
-from kraft.admin.operations.iceberg.sql import QueryResult, run_query
+from kraft.admin.operations.errors import invalid
+from kraft.admin.operations.iceberg.sql import DEFAULT_WAIT, require_libraries, run_query
+from kraft.admin.operations.units import parse_duration_ms
+from kraft.system.terminals import is_terminal
 
 noun = Noun()
 
 
-@noun.command(task="run the query", examples=["kraft sql 'select count(*) from orders'"])
+@noun.command(
+    task="run the query",
+    examples=[
+        "kraft sql 'select count(*) from orders'",
+        "kraft sql 'show tables'",
+        "kraft sql 'from orders' -o csv",
+    ],
+)
 async def sql(
     session: Invocation,
-    query: Annotated[str, typer.Argument(help="A query in DuckDB's SQL", show_default=False)],
+    query: Annotated[
+        str | None,
+        typer.Argument(
+            help="A query in DuckDB's SQL. Without it, queries come from stdin or a prompt",
+            show_default=False,
+        ),
+    ] = None,
+    file: Annotated[
+        Path | None, typer.Option("--file", "-f", metavar="FILE", help="Run the queries of this file")
+    ] = None,
+    output: Annotated[
+        ResultFormat | None,
+        typer.Option("--output", "-o", metavar="FORMAT", help="table, json, yaml, name, csv, or parquet"),
+    ] = None,
+    wait: Annotated[
+        str, typer.Option(metavar="DURATION", help="How long to wait for open transactions")
+    ] = f"{DEFAULT_WAIT:g}s",
 ) -> None:
     """Query topics as tables, with all records that are committed now.
 
     DuckDB runs in this process. It reads a topic's Iceberg table, if there is one, and the later records.
-    `describe TOPIC` shows the columns.
+    `show tables` lists the topics, and `describe TOPIC` shows the columns.
     """
-    as_documents = session.output in (OutputFormat.JSON, OutputFormat.YAML)
-    result = await run_query(session.target, query, as_documents=as_documents)
-    session.show(result.rows, lambda: [_table(result)], (row[0] for row in result.rows))
-    session.warn(*result.warnings)
+    require_libraries()
+    results = ResultOutput(session, output)
+
+    async def run(text: str) -> None:
+        with session.progress("reading", unit="offsets") as bar:
+            result = await run_query(
+                session.target, text, wait=parse_duration_ms(wait) / 1000, on_progress=bar.update
+            )
+        try:
+            results.show(result.table)
+        finally:  # also if `head` has closed the output
+            session.warn(*result.warnings)
+
+    if query is None and file is None and is_terminal(session.terminal.stdin):
+        results.require_several()
+        await run_prompt(session, run)
+        return
+    statements = _statements(session, query, file)
+    if len(statements) > 1:
+        results.require_several()
+    for statement in statements:
+        await run(statement)
 
 
-def _table(result: QueryResult) -> Table:
-    def cell(text: str | None, is_number: bool) -> Cell:
-        return Styled("NULL", "dim", is_number) if text is None else Styled(text, "", is_number)
+def _statements(session: Invocation, query: str | None, file: Path | None) -> list[str]:
+    from kraft.iceberg.statements import split_statements
 
-    rows = [tuple(map(cell, row, result.is_number)) for row in result.rows]
-    return Table(result.columns, rows, Remark("No rows."))
+    if query is not None and file is not None:
+        raise invalid("both a query and --file were given", "Pass one of them.")
+    if query is not None and query != "-":
+        return [query]
+    text = session.terminal.stdin.read() if file is None or str(file) == "-" else file.read_text("utf-8")
+    statements, rest = split_statements(text.removeprefix("\ufeff"))
+    if not statements and not rest:
+        raise invalid("no query was given", "Pass it as an argument, with --file, or on stdin.")
+    return [*statements, rest] if rest else statements

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.iceberg import NO_EXTRA
@@ -16,6 +17,12 @@ from kraft.admin.operations.iceberg.tables import gap_line
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.client.cluster import CachedTopic
+from kraft.client.consuming.offset_lookup import TopicPartition
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+    from kraft.iceberg.gathering import TopicRows
 
 _LIBRARIES: Final = ("duckdb", "fsspec", "pyarrow", "pyiceberg")
 _NAMING: Final = (
@@ -23,45 +30,54 @@ _NAMING: Final = (
 )
 
 
-class QueryResult(NamedTuple):
-    """The rows, as texts or as JSON objects. `warnings` name the records that the query has not seen."""
+DEFAULT_WAIT: Final = 5.0
+"""Seconds for which a query waits for open transactions."""
+OnProgress = Callable[[int, int], None]
+"""Gets the number of offsets that have been read, and their total."""
 
-    columns: Sequence[str]
-    is_number: Sequence[bool]
-    rows: Sequence[Any]
+
+class QueryResult(NamedTuple):
+    """`warnings` are the reasons for which the rows may be incomplete."""
+
+    table: pa.Table
     warnings: Sequence[str]
 
 
-async def run_query(target: Target, text: str, *, as_documents: bool) -> QueryResult:
-    """The result, with all records that are committed now. Raises OperationError."""
+def require_libraries() -> None:
+    """Raise OperationError without the extra `iceberg`."""
     if not all(map(find_spec, _LIBRARIES)):
         raise OperationError(FailureKind.UNSUPPORTED, NO_EXTRA)
+
+
+async def run_query(
+    target: Target, text: str, *, wait: float, on_progress: OnProgress = lambda *_: None
+) -> QueryResult:
+    """The result, with all records that are committed now. Raises OperationError."""
     from kraft.iceberg.files import MissingFileError
     from kraft.iceberg.reading import TableError
-    from kraft.iceberg.sql import Query, QueryError
-    from kraft.iceberg.views import is_number
+    from kraft.iceberg.sql import Query
+    from kraft.iceberg.statements import ALL_TABLES, QueryError
 
-    topics, warnings = await fetch_topics(target), []
+    topics = await fetch_topics(target)
     with (
         tempfile.TemporaryDirectory(prefix="kraft-sql-", ignore_cleanup_errors=True) as scratch,
         translated(),
     ):
         query = Query(text, Path(scratch))
         try:
-            for parts, topic in _topics_of(query.named_tables(), topics):
-                try:
-                    gaps = await query.add_topic(parts, topic, target.cluster, target.registry)
-                except KafkaError as error:
-                    if error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-                        raise denial(error.code, "READ", topic.name) from None
-                    raise
-                if gaps:
-                    warnings.append(gap_line(topic.name, gaps))
-            result = await asyncio.to_thread(query.run)
-            rows = await asyncio.to_thread(query.as_documents if as_documents else query.as_texts, result)
+            names = query.named_tables()
+            named = _topics_of(names, topics)
+            needed = {topic.name: topic for _, topic in named}.values()
+            rows, warnings = await _read_topics(target, needed, Path(scratch), wait, on_progress)
+            for parts, topic in named:
+                await asyncio.to_thread(query.add, parts, rows[topic.name])
+            if ALL_TABLES in names:
+                query.list_topics(topic.name for topic in topics if not topic.internal)
+            table = await asyncio.to_thread(query.run)
         except QueryError as error:
             is_about_names = "Table with name" in str(error) or 'at or near "-"' in str(error)
-            raise invalid(str(error).rstrip("!"), _NAMING if is_about_names else "") from None
+            advice = _NAMING if is_about_names else "; ".join(query.warnings)  # a field may be in `_rest`
+            raise invalid(str(error).rstrip("!"), advice) from None
         except TableError as error:
             raise OperationError(FailureKind.UNAVAILABLE, str(error), "See `kraft cluster`.") from None
         except MissingFileError as error:
@@ -69,12 +85,62 @@ async def run_query(target: Target, text: str, *, as_documents: bool) -> QueryRe
             raise OperationError(FailureKind.UNAVAILABLE, str(error), advice) from None
         finally:
             query.close()
-    return QueryResult(
-        result.column_names,
-        [is_number(field.type) for field in result.schema],
-        rows,
-        warnings + query.warnings,
-    )
+    return QueryResult(table, warnings + query.warnings)
+
+
+async def _read_topics(
+    target: Target, topics: Collection[CachedTopic], scratch: Path, wait: float, on_progress: OnProgress
+) -> tuple[dict[str, TopicRows], list[str]]:
+    """The rows of all topics at one moment, and warnings."""
+    from kraft.iceberg.gathering import TopicRows
+    from kraft.iceberg.moments import MomentReader, fix_moment
+    from kraft.iceberg.reading import TableError
+    from kraft.iceberg.rows import RowDecoder
+
+    cluster, rows = target.cluster, {}
+    if not topics:
+        return {}, []
+    for topic in topics:
+        with _needing_read(topic.name):
+            rows[topic.name] = await TopicRows.open(cluster, topic, scratch)
+    await cluster.refresh(rows)
+    starts = {
+        TopicPartition(topic.name, number): rows[topic.name].draft.progress.of(number).offset
+        for topic in topics
+        for number in range(len(cluster.topics.get(topic.name, topic).partitions))
+    }
+    for name, number in starts:
+        if cluster.known_leader(name, number) is None:
+            raise TableError(f"{name}-{number} has no leader")
+    moment, warnings = await fix_moment(cluster, list(starts), wait)
+    unread = {key: max(0, moment.ends[key] - start) for key, start in starts.items()}
+    total = sum(unread.values())
+
+    def on_read(key: TopicPartition, offset: int) -> None:
+        unread[key] = max(0, moment.ends[key] - offset)
+        on_progress(total - sum(unread.values()), total)
+
+    for topic in topics:
+        reader = MomentReader(cluster, topic, RowDecoder(topic.name, target.registry), moment, on_read)
+        ends = {key.partition: end for key, end in moment.ends.items() if key.topic == topic.name}
+        with _needing_read(topic.name):
+            await rows[topic.name].read(reader, ends)
+        progress = rows[topic.name].draft.progress
+        if progress.gaps:
+            warnings.append(gap_line(topic.name, progress.gaps))
+        if rows[topic.name].settings.is_mirrored and progress.has_transactions and len(starts) > 1:
+            warnings.append(f"{topic.name}: its mirror may have copied only a part of a recent transaction")
+    return rows, warnings
+
+
+@contextmanager
+def _needing_read(topic: str) -> Iterator[None]:
+    try:
+        yield
+    except KafkaError as error:
+        if error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+            raise denial(error.code, "READ", topic) from None
+        raise
 
 
 def _topics_of(

@@ -39,6 +39,11 @@ def csv_row(record: FoundRecord, *, with_topic: bool = False) -> str:
     return _line([_cell(record.topic), *cells] if with_topic else cells)
 
 
+def csv_line(texts: Iterable[str | None]) -> str:
+    """Any cells, with a line end."""
+    return _line("" if text is None else _cell(text) for text in texts)
+
+
 def _nullable(value: DecodedValue) -> str:
     return "" if value.format == "null" else _cell(value.text)
 

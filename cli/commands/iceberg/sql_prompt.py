@@ -1,0 +1,71 @@
+"""The prompt of `kraft sql`. An error or Ctrl-C ends only the current query."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from importlib import import_module
+from typing import Final
+
+from cli.frame.invocation import Invocation
+from kraft.admin.operations.errors import FAILURES, explain_failure
+from kraft.process.complaints import complaint
+
+_FAREWELLS: Final = ("exit", "quit", ".exit", ".quit", "\\q")
+
+
+async def run_prompt(session: Invocation, run: Callable[[str], Awaitable[None]]) -> None:
+    """Read and run queries until the input ends."""
+    from kraft.iceberg.statements import split_statements
+
+    with suppress(ImportError):
+        import_module("readline")  # gives `input` editing and a history
+    session.note("End each query with a semicolon. `show tables;` lists the topics, and `exit` leaves.")
+    unfinished = ""
+    while True:
+        try:
+            line = _read_line(session, "  -> " if unfinished else "sql> ")
+        except KeyboardInterrupt:
+            session.note("")
+            unfinished = ""
+            continue
+        except EOFError:
+            session.note("")
+            return
+        if not unfinished and line.strip(" ;").lower() in _FAREWELLS:
+            return
+        statements, unfinished = split_statements(f"{unfinished}{line}\n")
+        for statement in statements:
+            await _run_one(session, run(statement))
+
+
+def _read_line(session: Invocation, prompt: str) -> str:
+    with _on_interrupt(signal.default_int_handler):
+        if session.terminal.is_screen:
+            return input(prompt)
+        session.terminal.err.write(prompt)  # `input` would write it among the results
+        return input()
+
+
+async def _run_one(session: Invocation, work: Awaitable[None]) -> None:
+    task = asyncio.ensure_future(work)
+    with _on_interrupt(lambda *_: task.get_loop().call_soon_threadsafe(task.cancel)):
+        await asyncio.wait([task])
+    try:
+        task.result()
+    except asyncio.CancelledError:
+        session.note("interrupted")
+    except FAILURES as failure:
+        error = explain_failure(failure)
+        session.note(complaint(error.reason, error.next_step))
+
+
+@contextmanager
+def _on_interrupt(handler: Callable[..., object]) -> Iterator[None]:
+    before = signal.signal(signal.SIGINT, handler)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, before)

@@ -1,0 +1,51 @@
+"""The queries of `kraft sql` for Python programs and notebooks. See docs/sql.md."""
+
+from __future__ import annotations
+
+import asyncio
+import warnings
+from collections.abc import Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import TYPE_CHECKING
+
+from kraft.admin.operations.errors import OperationError
+from kraft.admin.operations.iceberg.sql import DEFAULT_WAIT, QueryResult, require_libraries, run_query
+from kraft.admin.operations.target import Target
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+__all__ = ["OperationError", "QueryWarning", "query"]
+
+
+class QueryWarning(UserWarning):
+    """The result of a query may be incomplete."""
+
+
+def query(text: str, servers: str | Mapping[str, object], *, wait: float = DEFAULT_WAIT) -> pa.Table:
+    """Run one query over topics, and return its result. Raises OperationError, and issues QueryWarning.
+
+    `servers` is "host:port,host:port", or a dictionary of client settings. `wait` is the number of seconds
+    to wait for open transactions.
+    """
+    require_libraries()
+    from kraft.iceberg.results import with_unique_names
+
+    abandoned: Future[None] = Future()
+
+    async def run() -> QueryResult:
+        task = asyncio.current_task()
+        assert task is not None
+        asyncio.wrap_future(abandoned).add_done_callback(lambda _: task.cancel())
+        async with Target(servers) as target:
+            return await run_query(target, text, wait=wait)
+
+    with ThreadPoolExecutor(1) as thread:  # a notebook's own thread runs an event loop already
+        try:
+            result = thread.submit(asyncio.run, run()).result()
+        except KeyboardInterrupt:
+            abandoned.set_result(None)
+            raise
+    for warning in result.warnings:
+        warnings.warn(warning, QueryWarning, stacklevel=2)
+    return with_unique_names(result.table)

@@ -1,0 +1,79 @@
+"""Finds the statements of a text, and the tables that a statement reads. DuckDB's parser does the work."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from itertools import pairwise
+from typing import Any, Final
+
+import duckdb
+
+ALL_TABLES: Final = ("information_schema", "tables")
+_ALL_COLUMNS: Final = ("information_schema", "columns")
+_COPY: Final = re.compile(rb"copy\b", re.IGNORECASE)
+_TO: Final = re.compile(rb"to\b", re.IGNORECASE)
+
+
+class QueryError(Exception):
+    """A query is invalid, or has failed. The message is one line."""
+
+
+def _token_starts(text: str) -> list[int]:
+    """Positions in the text's UTF-8. Comments are no tokens."""
+    return [start for start, _ in duckdb.tokenize(text)]
+
+
+def split_statements(text: str) -> tuple[list[str], str]:
+    """The statements that end with a semicolon, and the rest, which is empty unless it begins another."""
+    data = text.encode()
+    ends = [-1, *(start for start in _token_starts(text) if data.startswith(b";", start)), len(data)]
+    *complete, rest = (data[before + 1 : end].decode() for before, end in pairwise(ends))
+    is_blank = len(_token_starts(f"{rest}\n;")) == 1 and not _token_starts(rest)  # nor within a quote
+    return list(filter(_token_starts, complete)), "" if is_blank else rest
+
+
+def named_tables(database: duckdb.DuckDBPyConnection, text: str) -> list[tuple[str, ...]]:
+    """The names in the FROM clauses, each split at its unquoted dots. Raises QueryError."""
+
+    def parsed(query: str) -> Any:
+        return json.loads(database.execute("SELECT json_serialize_sql(?)", [query]).fetchall()[0][0])
+
+    tree = parsed(text)
+    if tree["error"] and tree["error_type"] == "parser":
+        raise QueryError(f"the query is invalid: {tree['error_message']}")
+    if tree["error"] and len(split_statements(f"{text}\n;")[0]) == 1:
+        tree = next((source for source in map(parsed, _copied_sources(text)) if not source["error"]), tree)
+    if tree["error"] or len(tree["statements"]) != 1:
+        raise QueryError(
+            "kraft sql runs one query: SELECT, FROM, DESCRIBE, SUMMARIZE, SHOW TABLES or COPY TO"
+        )
+    return sorted(set(_table_names(tree)))
+
+
+def _copied_sources(text: str) -> Iterator[str]:
+    """DuckDB shows only the syntax trees of queries. So `COPY x TO` becomes `FROM x`, for each word TO."""
+    data, (first, *others) = text.encode(), _token_starts(text)
+    if copy := _COPY.match(data, first):
+        for start in others:
+            if _TO.match(data, start):
+                yield f"FROM {data[copy.end() : start].decode()}"
+
+
+def _table_names(node: Any) -> Iterator[tuple[str, ...]]:
+    if isinstance(node, dict):
+        if node.get("type") == "BASE_TABLE" or (node.get("type") == "SHOW_REF" and not node["query"]):
+            yield _table_name(node)
+        node = list(node.values())
+    if isinstance(node, list):
+        for part in node:
+            yield from _table_names(part)
+
+
+def _table_name(node: Any) -> tuple[str, ...]:
+    parts = tuple(filter(None, map(node.get, ("catalog_name", "schema_name", "table_name"))))
+    lowered = tuple(part.lower() for part in parts)
+    if lowered in (_ALL_COLUMNS, ("__show_tables_expanded",)):
+        raise QueryError("the columns of a topic are known only once it is read: use `describe TOPIC`")
+    return ALL_TABLES if node["type"] == "SHOW_REF" or lowered == ALL_TABLES else parts

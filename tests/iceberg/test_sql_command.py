@@ -1,0 +1,145 @@
+"""The inputs and outputs of `kraft sql`, and its view of transactions on a real cluster."""
+
+import json
+import re
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+from confluent_kafka import Producer
+from typer.testing import CliRunner
+
+from cli.app import app
+from kraft.admin.operations.iceberg.sql import run_query
+from kraft.admin.operations.target import Target
+from kraft.admin.sql import OperationError, QueryWarning, query
+from kraft.iceberg.statements import split_statements
+from tests.admin.frame.keyboard import on_terminal
+from tests.docs.snippets import ROOT
+from tests.iceberg.lakes import running_lake
+from tests.waiting import PATIENCE, eventually
+
+pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("sql command")]
+
+
+@pytest.fixture(scope="module")
+def lake(tmp_path_factory):
+    with running_lake(tmp_path_factory.mktemp("lake")) as running:
+        topic = running.topic(name="orders", enabled=False)
+        running.produce(topic, {"n": -1, "status": "=1+1"}, {"n": 2, "status": 'é, "b"'}, {"status": ""})
+        yield running
+
+
+def test_no_cell_of_a_csv_is_a_formula(lake):
+    output = lake.kraft("sql -o csv", 'select n, status as "@s" from orders order by _offset').stdout
+    assert output.splitlines() == ["n,'@s", "-1,'=1+1", '2,"é, ""b"""', ',""']
+
+
+def test_parquet_on_stdout(lake):
+    words = ["sql", "select n, n, interval 1 day from orders", "-o", "parquet", "-b", lake.bootstrap]
+    table = pq.read_table(pa.BufferReader(CliRunner().invoke(app, words).stdout_bytes))
+    assert table["n_1"].to_pylist() == [-1, 2, None]
+    assert "one result" in lake.kraft("sql -o parquet", input="select 1; select 2", status=2).stderr
+
+
+@pytest.mark.parametrize("source", ["orders", "(from orders where 'é to' similar to '.*')"])
+def test_copy(lake, tmp_path, source):
+    assert lake.sql(f"/* export */ copy {source} to '{tmp_path}/o.parquet';") == [{"Count": 3}]
+    assert pq.read_table(tmp_path / "o.parquet")["n"].to_pylist() == [-1, 2, None]
+
+
+def test_topics_are_listed_as_tables(lake):
+    for text in ("show tables", "select table_name as name from information_schema.tables"):
+        assert {"name": "orders"} in lake.sql(text)
+    assert lake.sql("describe orders")[0]["column_name"] == "n"
+    for text in ("show all tables", "from information_schema.columns"):
+        assert "describe TOPIC" in lake.kraft("sql", text, status=2).stderr
+
+
+def test_queries_from_a_file_and_from_stdin(lake, tmp_path):
+    (file := tmp_path / "report.sql").write_text("select 'é;'; -- a; b\nselect max(n)\nfrom orders", "utf-8")
+    assert lake.kraft("sql -o name -f", file).rows == ["é;", "2"]
+    assert lake.kraft("sql -o name", input=file.read_bytes()).rows == ["é;", "2"]
+    assert "no query" in lake.kraft("sql", input="-- nothing", status=2).stderr
+
+
+@pytest.mark.parametrize("rest", ["select 'a;\n", "'a;", "/* a;\n", "select"])
+def test_an_unfinished_statement_waits_for_more(rest):
+    assert split_statements(f"select 1;;{rest}") == (["select 1"], rest)
+
+
+async def test_the_python_call_of_the_manual_works_within_an_event_loop(lake, capsys):
+    (example,) = re.findall(r"(?s)```python\n(.*?)```", (ROOT / "docs/sql.md").read_text())
+    exec(example.replace("localhost:9092", lake.bootstrap), {})
+    assert "=1+1" in capsys.readouterr().out
+
+
+def test_incomplete_rows_are_reported(lake):
+    lake.produce(topic := lake.topic(enabled=False), {"n": 1}, b"no json")
+    assert "1 of 2 rows are incomplete" in lake.kraft("sql", f"select n from {topic}").stderr
+    with pytest.warns(QueryWarning, match="no JSON"):
+        query(f"from {topic}", lake.bootstrap)
+    with pytest.raises(OperationError, match=r"absent.*incomplete"):
+        query(f"select absent from {topic}", lake.bootstrap)
+
+
+async def test_progress_reaches_the_total(lake):
+    steps = []
+    async with Target(lake.bootstrap) as target:
+        await run_query(target, "from orders", wait=0, on_progress=lambda *step: steps.append(step))
+    assert steps[-1] == (3, 3)
+
+
+def transactional(lake, name):
+    producer = Producer({"bootstrap.servers": lake.bootstrap, "transactional.id": name, "log_level": 0})
+    producer.init_transactions(PATIENCE)
+    return producer
+
+
+def test_a_join_sees_whole_transactions_of_overlapping_producers(lake):
+    topics, done = [lake.topic(partitions=2, enabled=False) for _ in range(2)], threading.Event()
+
+    def write(name):
+        producer, number = transactional(lake, name), 0
+        while not done.is_set():
+            number += 1
+            producer.begin_transaction()
+            for topic in topics:
+                producer.produce(topic, json.dumps({"id": f"{name}{number}"}), partition=number % 2)
+                producer.flush(PATIENCE)
+            producer.commit_transaction(PATIENCE)
+
+    alone = "from {} a full join {} b on a.id = b.id where a.id is null or b.id is null".format(*topics)
+    with ThreadPoolExecutor() as threads:
+        writers = threads.map(write, "ab")
+        try:
+            eventually(lambda: lake.sql(f"from {topics[1]} limit 1"))
+            for _ in range(5):
+                assert query(alone, lake.bootstrap, wait=PATIENCE).to_pylist() == []
+        finally:
+            done.set()
+        list(writers)
+
+
+def test_a_query_names_the_records_behind_an_open_transaction(lake):
+    topic, producer = lake.topic(enabled=False), transactional(lake, "slow")
+    producer.begin_transaction()
+    producer.produce(topic, b"{}")
+    producer.flush(PATIENCE)
+    lake.produce(topic, {"n": 1})
+    assert f"last 2 offsets of {topic}-0" in lake.kraft("sql --wait 0s", f"from {topic}").stderr
+    producer.abort_transaction(PATIENCE)
+    assert query(f"select n from {topic}", lake.bootstrap, wait=PATIENCE).to_pylist() == [{"n": 1}]
+
+
+def test_the_prompt_goes_on_after_an_error(lake):
+    with on_terminal([Path(sys.executable).with_name("kraft"), "sql", "-b", lake.bootstrap], {}) as keyboard:
+        keyboard.expect("sql> ")
+        keyboard.type("from absent; select max(n) * 1111\n")
+        keyboard.expect("  -> ")
+        keyboard.type("from orders;\n")
+        keyboard.expect("2222")
