@@ -75,6 +75,7 @@ MAX_NAME_CHARACTERS: Final = 1000
 _MOST_IDS: Final = (MAX_FIELDS, MAX_FIELDS - 100, MAX_FIELDS - 200)
 """The limit for new columns at the top, one level down, and deeper. A huge object leaves room for others."""
 _MOST_ADVICE: Final = 10
+_ADVICE_CHARACTERS: Final = 500
 _MOST_ALIASES: Final = 20
 _ORIGINS: Final = "kraft.columns"
 _WIDER: Final = {(pa.int32(), pa.int64()), (pa.float32(), pa.float64())}
@@ -152,7 +153,7 @@ class Columns:
                     lines.append(f"the field {full_name} {verb} stored in the column {listed}")
         if len(lines) > _MOST_ADVICE:
             lines[_MOST_ADVICE:] = [f"the table property {_ORIGINS} names the columns of further such fields"]
-        return lines
+        return [line[:_ADVICE_CHARACTERS] for line in lines]
 
     def place(
         self, values: pa.Array, *, is_plain_json: bool = False

@@ -56,7 +56,9 @@ def guessed_origin(column: pa.Field, earlier: Sequence[pa.Field], reserved: Cont
     stem = typed[1]
     for other in earlier:
         if other.name.replace(".", "_") == stem:
-            return Origin(column.name) if other.type == column.type else Origin(other.name, is_guessed=True)
+            # A first column could become a double later. Otherwise the columns of a field differ in type.
+            is_other_field = other.type == column.type and kind != "double"
+            return Origin(column.name) if is_other_field else Origin(other.name, is_guessed=True)
     is_taken = stem.casefold() in reserved or any(
         other.name.casefold() == stem.casefold() for other in earlier
     )

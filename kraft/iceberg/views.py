@@ -172,11 +172,13 @@ class View:
         if not is_same_type or pa.types.is_struct(column.type):
             return sql
         default = f"cast_to_type({literal(json.dumps(origin.default))}::JSON ->> '$', {sql})"
-        return f"coalesce({sql}, CASE WHEN {is_same_type} THEN {default} END)"
+        return f"coalesce({sql}, CASE WHEN {is_same_type} THEN try({default}) END)"
 
     def _in_one_type(self, values: Sequence[_Value]) -> list[str]:
         """An expression for each value, all of the same type."""
         typed = [value for value in values if not pa.types.is_null(value.kind)]
+        if any(pa.types.is_struct(value.kind) for value in typed):
+            typed = list(map(self._as_empty_objects, typed))
         kinds = [value.kind for value in typed]
         if not typed:
             return ["NULL::VARCHAR"] * len(values)
@@ -189,6 +191,12 @@ class View:
         else:
             converted = self._scalars(typed)
         return ["NULL" if pa.types.is_null(value.kind) else converted.pop(0) for value in values]
+
+    def _as_empty_objects(self, value: _Value) -> _Value:
+        """A record type without fields is stored as the text `{}`. So was JSON's, until release 0.13."""
+        if value.kind == pa.string() and not self._has_row(value.for_row(f"{value.sql} <> '{{}}'")):
+            return value._replace(kind=pa.struct([]))
+        return value
 
     def _collections(
         self, values: Sequence[_Value], convert: Callable[[Sequence[_Value]], list[str]]

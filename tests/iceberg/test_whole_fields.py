@@ -89,7 +89,7 @@ async def test_a_query_says_that_a_name_stands_for_two_fields():
     ("rows", "expected", "warning"),
     [
         ([{"v": 1}, {"v_double": 0.5}], [1, 0.5], "v includes"),
-        ([{"v": "{}"}, {"v_struct": {"a": 1}}], ["{}", '{"a":1}'], "v includes"),
+        ([{"v": "{}"}, {"v_struct": {"a": 1}}], [{"a": None}, {"a": 1}], "v includes"),
         ([{"v": 1, "v_string": "one"}, {"v": 2}], [1, 2], None),
         ([{"v": 1, "v_string": "one"}, {"v_string": "two"}], [1, None], "v does not include"),
     ],

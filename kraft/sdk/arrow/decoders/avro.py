@@ -147,7 +147,8 @@ class AvroDecoder(SchemaDecoder):
         return struct_shape(fields, dict.get, hints)
 
     def _hints(self, field: Definition, record_name: str) -> Hints:
-        full, aliases = self._schema.types.expand(field["type"]), tuple(map(str, field.get("aliases") or ()))
+        full, listed = self._schema.types.expand(field["type"]), field.get("aliases")
+        aliases = tuple(map(str, listed)) if isinstance(listed, list) else ()
         if full["type"] in ("union", "null"):
             return Hints(aliases)
         is_literal = full["type"] in _LITERAL_DEFAULTS and not full.keys() & {"logicalType", "connect.name"}
