@@ -29,6 +29,7 @@ from kraft.admin.operations.iceberg.sql import run_query
 from kraft.admin.operations.iceberg.tables import flush_table
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import apply_topic_change, create_topic, plan_topic_change
+from kraft.iceberg.results import as_documents
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 
 _HERE: Final = Path(__file__).parent
@@ -116,8 +117,11 @@ class _Trial:
             await self._catch_up(table)
             cells = (f"{column.in_duckdb.format(name)} AS {name}" for name, column in table.columns.items())
             query = f'SELECT {", ".join(cells)}, _error FROM "{_topic_of(table.name)}"'
-            result = await run_query(self._target, query, as_documents=True)
-            found, expected = json.loads(msgspec.json.encode(result.rows), parse_float=Decimal), table.rows()
+            result = await run_query(self._target, query)
+            found, expected = (
+                json.loads(msgspec.json.encode(as_documents(result.table)), parse_float=Decimal),
+                table.rows(),
+            )
             differences = sorted(set(_differences(table, found, expected)))
             verdict = "DIFFERENT" if differences else "all equal"
             print(
@@ -148,7 +152,7 @@ class _Trial:
     async def _warnings(self, table: SourceTable) -> str:
         await self._catch_up(table)
         query = f'SELECT count(*) FROM "{_topic_of(table.name)}"'
-        return " ".join((await run_query(self._target, query, as_documents=True)).warnings)
+        return " ".join((await run_query(self._target, query)).warnings)
 
 
 def _differences(

@@ -19,6 +19,7 @@ from typing import Any, get_args, is_typeddict
 import msgspec
 import typer.main
 
+import kraft.admin.sql
 import kraft.client
 import kraft.sync
 import kraft.testing
@@ -36,7 +37,7 @@ from tests.sdk.api.reference_page import CONSTRUCTED
 RELEASED = Path(__file__).with_name("public_surface.json")
 """The list of the last release."""
 
-EXPORTS = {each.__name__: each.__all__ for each in (kraft, kraft.sync, kraft.testing)}
+EXPORTS = {each.__name__: each.__all__ for each in (kraft, kraft.sync, kraft.testing, kraft.admin.sql)}
 """A package offers the names in its `__all__`, and nothing else."""
 
 

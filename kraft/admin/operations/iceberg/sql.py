@@ -50,7 +50,7 @@ def require_libraries() -> None:
 
 
 async def run_query(
-    target: Target, text: str, *, wait: float, on_progress: OnProgress = lambda *_: None
+    target: Target, text: str, *, wait: float = DEFAULT_WAIT, on_progress: OnProgress = lambda *_: None
 ) -> QueryResult:
     """The result, with all records that are committed now. Raises OperationError."""
     from kraft.iceberg.files import MissingFileError
