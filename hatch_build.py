@@ -170,6 +170,8 @@ def compile_in_place(library: str, level: str, *modules: str) -> None:
     from setuptools import setup
 
     extensions = mypycify(list(modules), opt_level=level, debug_level="0", group_name=library)
+    for extension in extensions:  # a newer compiler's warning must not cost the user the library
+        extension.extra_compile_args = [flag for flag in extension.extra_compile_args if flag != "-Werror"]
     arguments = ["--quiet", "build_ext", "--inplace", "--parallel", "2"]
     setup(packages=[], ext_modules=extensions, script_args=arguments)
 
