@@ -1,6 +1,6 @@
-"""Do one piece of work in a fresh process, and print its cost for one record as JSON.
+"""Do pieces of work in a fresh process, and print each one's cost for one record as JSON.
 
-python -m benchmarks.libraries LIBRARY WORK SERVERS TOPIC RECORDS BYTES [BYTES …]
+python -m benchmarks.libraries LIBRARY WORK:TOPIC[,WORK:TOPIC…] SERVERS RECORDS BYTES [BYTES …]
 """
 
 from __future__ import annotations
@@ -17,29 +17,31 @@ from typing import cast
 from benchmarks.libraries.work import Cost, Library, Stopwatch
 
 
-async def cost_of(
-    library: Library, work: str, servers: str, topic: str, count: int, sizes: list[int]
-) -> Cost:
+async def cost_of(library: Library, work: str, servers: str, topic: str, values: list[bytes]) -> Cost:
     """The mean cost of a record; for `echo`, the median."""
-    values = random.Random(0).choices([os.urandom(size) for size in sizes], k=count)
     if work.endswith("echo"):
         costs, watch = [], Stopwatch()
         async for _ in getattr(library, work)(servers, topic, values):
             costs.append(watch.read())
             watch = Stopwatch()
         return Cost(*map(statistics.median, zip(*costs, strict=True)))
-    if work == "produce":
-        total = await library.produce(servers, topic, values)
+    if work.startswith("produce"):
+        total = await getattr(library, work)(servers, topic, values)
     else:
         read = library.consume if work == "consume" else library.iterate
         total = await read(servers, topic, sum(map(len, values)))
-    return Cost(total.wall / count, total.cpu / count)
+    return Cost(total.wall / len(values), total.cpu / len(values))
 
 
-def main(name: str, work: str, servers: str, topic: str, count: str, *sizes: str) -> None:
+def main(name: str, tasks: str, servers: str, count: str, *sizes: str) -> None:
     """Run on asyncio's own event loop."""
     library = cast(Library, importlib.import_module(f"benchmarks.libraries.with_{name.replace('-', '_')}"))
-    print(json.dumps(asyncio.run(cost_of(library, work, servers, topic, int(count), list(map(int, sizes))))))
+    values = random.Random(0).choices([os.urandom(int(size)) for size in sizes], k=int(count))
+    costs = {}
+    for task in tasks.split(","):
+        work, topic = task.split(":")
+        costs[work] = asyncio.run(cost_of(library, work, servers, topic, values))
+    print(json.dumps(costs))
 
 
 if __name__ == "__main__":

@@ -72,7 +72,9 @@ def _producer(servers: str, topic: str) -> Producer:
 
 
 def _consumer(servers: str, topic: str) -> Consumer:
-    consumer = Consumer(quiet(servers) | {"group.id": "unused", "enable.auto.commit": False})
+    # By default, librdkafka stops fetching for a second whenever its queue is full.
+    settings = {"group.id": "unused", "enable.auto.commit": False, "fetch.queue.backoff.ms": 10}
+    consumer = Consumer(quiet(servers) | settings)
     consumer.get_watermark_offsets(TopicPartition(topic, 0))
     consumer.assign([TopicPartition(topic, 0, 0)])
     return consumer

@@ -17,6 +17,18 @@ async def produce(servers: str, topic: str, values: Sequence[bytes]) -> Cost:
         return watch.read()
 
 
+async def produce_singly(servers: str, topic: str, values: Sequence[bytes]) -> Cost:
+    """Use `send_soon`. The `produce` of the other libraries already makes a call for each record."""
+    async with kraft.connect(servers) as k:
+        target = k.topic(topic)
+        await target.send(b"")
+        watch = Stopwatch()
+        for value in values:
+            await target.send_soon(value)
+        await k.flush()
+        return watch.read()
+
+
 async def consume(servers: str, topic: str, size: int) -> Cost:
     """Use `batches`."""
     async with kraft.connect(servers) as k, k.topic(topic).read() as records:

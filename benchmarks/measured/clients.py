@@ -1,12 +1,12 @@
 """The SDK beside aiokafka, kafka-python and confluent-kafka: records per second, latency and import time.
 
-Each library runs with its default settings in a fresh process, against one broker and one partition. The
-libraries alternate, and each library's best round counts. All consumers read the same records, which
-confluent-kafka wrote, and access each value. Latency is the median time until a lone record is acknowledged
-and read. The notes give the SDK's CPU time too, which depends less on the machine's load.
+Each library runs in a fresh process, against one broker and one partition. The libraries take turns, and the
+median of five rounds counts; aiokafka and kafka-python join three of them. All consumers read the same
+records, which confluent-kafka wrote, and access each value. Latency is the median time until a lone record is
+acknowledged and read. The notes give the SDK's CPU time too, which depends less on the machine's load.
 
-Three comparisons have no bound, and show the SDK's weaker sides: reading one by one, values of varying size,
-and confluent-kafka's latency with a flush after each record.
+Three comparisons have no bound, and show the SDK's weaker sides: sending one by one, reading one by one, and
+confluent-kafka's latency with a flush after each record.
 """
 
 from __future__ import annotations
@@ -15,6 +15,9 @@ import asyncio
 import json
 import sys
 from collections.abc import Mapping, Sequence
+from itertools import product
+from statistics import median
+from typing import NamedTuple
 
 import kraft
 from benchmarks.bench import Bench
@@ -22,18 +25,36 @@ from benchmarks.clients import ClientFailedError
 from benchmarks.figures import Figure, Other, spread_of
 from benchmarks.libraries.work import Cost
 
-RATE_BOUNDS = {"aiokafka": 3.0, "kafka-python": 5.0, "confluent-kafka": 0.5}
+RATE_BOUNDS = {"aiokafka": 3.0, "kafka-python": 5.0}
 IMPORT_BOUND = 50.0
 """Milliseconds."""
 TIMEOUT = 120.0
 
-DIVISORS = {"kraft": 1, "aiokafka": 3, "kafka-python": 10, "confluent-kafka": 1}
-"""Slower libraries get a fraction of the records, so that all runs take a similar time."""
+DIVISORS = {"confluent-kafka": 1, "kraft": 1, "aiokafka": 8, "kafka-python": 25}
+"""Slower libraries get a fraction of the records. confluent-kafka comes first, because all read its topic."""
 
-LOADS = (("100 B", [100], 300_000), ("1 KiB", [1024], 100_000), ("50 to 150 B", range(50, 151), 150_000))
-"""Names, sizes of values, and numbers of records."""
 
-WORKS = {"produce": "produce", "consume": "consume", "iterate": "consume one by one"}
+class Load(NamedTuple):
+    """`records` values of these `sizes`. `bound` applies to the SDK's figure over confluent-kafka's."""
+
+    name: str
+    sizes: Sequence[int]
+    records: int
+    bound: float
+
+
+LOADS = (Load("50 to 150 B", range(50, 151), 200_000, 1.5), Load("1 KiB", [1024], 80_000, 1.0))
+ECHOES = Load("latency", [100], 50, 1.0)
+
+WORKS = {
+    "produce": "produce",
+    "consume": "consume",
+    "produce_singly": "produce one by one",
+    "iterate": "consume one by one",
+}
+
+Costs = dict[str, dict[str, list[Cost]]]
+"""The cost of a record in each round, by work and library."""
 
 _TIMED = "import asyncio, sys, time\nstart = time.perf_counter()\n{}\nprint(time.perf_counter() - start)"
 _IMPORTS = {
@@ -49,41 +70,47 @@ _IMPORTS = {
 
 async def measure(bench: Bench) -> Sequence[Figure]:
     """Rates for each load, then latency and imports."""
-    figures: list[Figure] = []
-    for label, sizes, count in LOADS:
-        bench.say(f"{label}: up to {count:,} records for each library")
-        works = list(WORKS) if len(sizes) == 1 else ["produce", "consume"]
-        tasks = [(work, library) for work in works for library in DIVISORS]
-        tasks.insert(len(DIVISORS), ("consume", "confluent-kafka"))  # the first reader finds the broker cold
-        costs = await _rounds(bench, tasks, count, sizes)
-        for work in works:
-            is_bounded = work != "iterate" and len(sizes) == 1
-            figures.append(_rates(f"{WORKS[work]} {label}", costs[work], is_bounded=is_bounded))
-    echoes = [*(("echo", library) for library in DIVISORS), ("flushed_echo", "confluent-kafka")]
-    costs = await _rounds(bench, echoes, 300, [100])
-    flushed = {"kraft": costs["echo"]["kraft"], **costs["flushed_echo"]}
+    costs: dict[str, Costs] = {load.name: {} for load in (*LOADS, ECHOES)}
+    for number in range(bench.rounds(5, 1)):
+        bench.say(f"round {number + 1}")
+        libraries = [name for name, divisor in DIVISORS.items() if divisor == 1 or number % 2 == 0]
+        async with bench.cluster(1, 1) as cluster:
+            for load, library in product((*LOADS, ECHOES), libraries):
+                for work, cost in (await _turn(cluster.plan.bootstrap, load, library)).items():
+                    costs[load.name].setdefault(work, {}).setdefault(library, []).append(cost)
+    echoes = costs[ECHOES.name]
+    flushed = {"kraft": echoes["echo"]["kraft"], **echoes["flushed_echo"]}
     return [
-        *figures,
-        _latencies("latency, p50", costs["echo"], 1.0),
+        *(_rates(load, work, costs[load.name]) for load in LOADS for work in WORKS),
+        _latencies("latency, p50", echoes["echo"], ECHOES.bound),
         _latencies("latency, p50; confluent-kafka flushes each record", flushed, None),
         await _imports(bench),
     ]
 
 
-async def _rounds(
-    bench: Bench, tasks: Sequence[tuple[str, str]], count: int, sizes: Sequence[int]
-) -> dict[str, dict[str, list[Cost]]]:
-    """The cost of a record in each round, by work and library. Each round has a fresh broker."""
-    costs: dict[str, dict[str, list[Cost]]] = {work: {} for work, _ in tasks}
-    for _ in range(bench.rounds(3, 1)):
-        async with bench.cluster(1, 1) as cluster, kraft.connect(cluster.plan.bootstrap) as k:
-            for work, library in tasks:
-                topic = "produce.confluent-kafka" if work in ("consume", "iterate") else f"{work}.{library}"
-                await k.topic(topic).create(partitions=1, exist_ok=True)
-                task = (library, work, cluster.plan.bootstrap, topic, count // DIVISORS[library], *sizes)
-                cost = Cost(*json.loads(await _python("-m", "benchmarks.libraries", *map(str, task))))
-                costs[work].setdefault(library, []).append(cost)
-    return costs
+def _works_of(load: Load, library: str) -> list[str]:
+    if load is ECHOES:
+        return ["echo", "flushed_echo"] if library == "confluent-kafka" else ["echo"]
+    if library == "kraft":
+        return ["produce", "iterate", "consume", "produce_singly"]
+    if library == "confluent-kafka":  # the first reader finds the broker cold, so only its repetition counts
+        return ["produce", "consume", "iterate", "consume"]
+    return ["produce", "iterate", "consume"]
+
+
+async def _turn(servers: str, load: Load, library: str) -> dict[str, Cost]:
+    """Let one process of a library do all its works."""
+    tasks = []
+    async with kraft.connect(servers) as k:
+        for work in _works_of(load, library):
+            writer = "produce.confluent-kafka" if work in ("consume", "iterate") else f"{work}.{library}"
+            topic = f"{writer}.{load.sizes[0]}"
+            await k.topic(topic).create(partitions=1, exist_ok=True)
+            tasks.append(f"{work}:{topic}")
+    count = load.records if load is ECHOES else load.records // DIVISORS[library]
+    arguments = (library, ",".join(tasks), servers, count, *load.sizes)
+    printed = await _python("-m", "benchmarks.libraries", *map(str, arguments))
+    return {work: Cost(*cost) for work, cost in json.loads(printed).items()}
 
 
 async def _python(*arguments: str) -> bytes:
@@ -98,20 +125,29 @@ async def _python(*arguments: str) -> bytes:
     return output
 
 
-def _rates(name: str, costs: Mapping[str, Sequence[Cost]], *, is_bounded: bool) -> Figure:
+def _median(rounds: Sequence[Cost]) -> Cost:
+    return Cost(*map(median, zip(*rounds, strict=True)))
+
+
+def _rates(load: Load, work: str, all_costs: Costs) -> Figure:
+    costs = all_costs[work.removesuffix("_singly")] | all_costs[work]
     rates = {library: [1 / cost.wall for cost in rounds] for library, rounds in costs.items()}
+    is_bounded = work in ("produce", "consume")
     beside = tuple(
-        Other(library, max(rates[library]), bound if is_bounded else None, spread_of(rates[library]))
-        for library, bound in RATE_BOUNDS.items()
+        Other(library, median(rates[library]), bound if is_bounded else None, spread_of(rates[library]))
+        for library, bound in (RATE_BOUNDS | {"confluent-kafka": load.bound}).items()
     )
-    own, note = rates["kraft"], f"{min(costs['kraft']).cpu * 1e6:.2f} µs of CPU each"
-    return Figure(name, max(own), "records/s", note=note, at_least=True, beside=beside, spread=spread_of(own))
+    name, own = f"{WORKS[work]} {load.name}", rates["kraft"]
+    note = f"{_median(costs['kraft']).cpu * 1e6:.2f} µs of CPU each"
+    return Figure(
+        name, median(own), "records/s", note=note, at_least=True, beside=beside, spread=spread_of(own)
+    )
 
 
 def _latencies(name: str, costs: Mapping[str, Sequence[Cost]], bound: float | None) -> Figure:
-    best = {library: min(rounds) for library, rounds in costs.items()}
-    ours = best.pop("kraft")
-    beside = tuple(Other(library, cost.wall * 1e3, bound) for library, cost in best.items())
+    medians = {library: _median(rounds) for library, rounds in costs.items()}
+    ours = medians.pop("kraft")
+    beside = tuple(Other(library, cost.wall * 1e3, bound) for library, cost in medians.items())
     return Figure(name, ours.wall * 1e3, "ms", note=f"{ours.cpu * 1e3:.2f} ms of CPU", beside=beside)
 
 
@@ -120,7 +156,7 @@ async def _imports(bench: Bench) -> Figure:
     async with bench.cluster(1, 1) as cluster:
         for library, code in _IMPORTS.items():
             command = ("-c", _TIMED.format(code), cluster.plan.bootstrap)
-            seconds[library] = min([float(await _python(*command)) for _ in range(bench.rounds(10, 3))])
+            seconds[library] = median([float(await _python(*command)) for _ in range(bench.rounds(3, 1))])
     ours = seconds.pop("kraft")
     beside = tuple(Other(library, theirs * 1e3) for library, theirs in seconds.items())
     return Figure(
