@@ -30,7 +30,7 @@ def postgres_server(**settings: object) -> Iterator[int]:
     with tempfile.TemporaryDirectory(prefix="kraft-postgres-") as data:
 
         def run(program: str, *arguments: str) -> None:
-            command = [_programs() / program, "-D", data, *arguments]
+            command = [str(_programs() / program), "-D", data, *arguments]
             subprocess.run(command, user=user, cwd=data, check=True, stdout=subprocess.DEVNULL)
 
         if user:

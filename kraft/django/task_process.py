@@ -143,7 +143,8 @@ def _coroutine_stacks() -> str:
     """Describe the coroutines that the task's event loop has suspended. They are on no thread's stack."""
     lines = []
     for task in (each for each in gc.get_objects() if type(each) is asyncio.Task):
-        frames, awaited = [], task.get_coro()
+        frames = []
+        awaited: object = task.get_coro()
         while (frame := getattr(awaited, "cr_frame", None)) is not None:
             frames.append((frame, frame.f_lineno))
             awaited = getattr(awaited, "cr_await", None)

@@ -69,7 +69,7 @@ async def cancel(runtime: ClientRuntime, topic: str, handle: RecordMetadata | st
             topic = name.removeprefix(DELAY_PREFIX)
     partition = TopicPartition(delay_topic(topic), 0)
     match position:
-        case [name, _, _] if name == topic:  # the record had no delay
+        case [str(name), _, _] if name == topic:  # the record had no delay
             return False
         case [partition.topic, 0, int(offset)] if offset >= 0:
             pass
