@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from kafkawire.compression import DEFAULT_LIMIT
+from kafkawire.compression import DEFAULT_LIMIT, Compression
 
 UNLIMITED = -1
 """`retention_ms` and `retention_bytes` of a log that is never shortened."""
@@ -15,6 +15,14 @@ UNLIMITED = -1
 AS_WHOLE_LOG: Final = -2
 """The local retention that equals the retention of the whole log."""
 
+CODECS = {
+    "uncompressed": Compression.NONE,
+    "gzip": Compression.GZIP,
+    "snappy": Compression.SNAPPY,
+    "lz4": Compression.LZ4,
+    "zstd": Compression.ZSTD,
+}
+"""The values of `compression.type`, apart from AS_PRODUCED."""
 AS_PRODUCED = "producer"
 """The `compression_type` that keeps the producer's compression."""
 
@@ -95,13 +103,16 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
     @cached_property
     def decodes_records(self) -> bool:
         """Whether the records of every produced batch are decoded."""
+        return self.validate_all_records or self.has_record_rules
+
+    @property
+    def has_record_rules(self) -> bool:
+        """Whether the topic's own settings require a look at each record."""
         # A batch header has the largest timestamp, but not the smallest.
         limits_age = (
             self.message_timestamp_type == CREATE_TIME and self.message_timestamp_before_max_ms < _INT64_MAX
         )
-        return (
-            self.validate_all_records or self.compacts or limits_age or self.compression_type != AS_PRODUCED
-        )
+        return self.compacts or limits_age or self.compression_type != AS_PRODUCED
 
     @cached_property
     def undecoded_limit(self) -> int:

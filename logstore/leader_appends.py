@@ -27,6 +27,7 @@ from logstore.content import LogContent
 from logstore.preparation import LongPreparation, prepare_at_once
 from logstore.producers.producers import RememberedBatch
 from logstore.producers.replay import control_of
+from logstore.record_checks import is_valid_as_sent
 from logstore.rolling import roll
 from logstore.segments.segment import Segment
 from logstore.validation import (
@@ -58,7 +59,7 @@ def append_for_client(
         if original is not None:
             return _duplicate_result(content, original)
 
-    if must_decode:
+    if must_decode and (is_doubtful or not is_valid_as_sent(records, header, config, now_ms)):
         prepared = prepare_at_once(records, header, config, now_ms)
         if isinstance(prepared, LongPreparation):
             return prepared

@@ -7,7 +7,8 @@ A batch is decoded and checked record by record if:
 - its framing allows more decompressed bytes than the limits do;
 - the broker picked the batch as a sample (`Origin.SAMPLED`).
 
-A small batch is prepared at once. A larger batch is prepared in steps (see `logstore.steps`).
+Most of these batches pass `is_valid_as_sent`, and need no preparation. Of the others, a small batch is
+prepared at once, and a larger batch in steps (see `logstore.steps`).
 
 Source: `LogValidator`, with `BrokerCompressionType` for the names.
 """
@@ -24,7 +25,7 @@ from kafkawire.records import (
     recompress_batch,
     stamp_max_timestamp,
 )
-from logstore.config import LogConfig
+from logstore.config import CODECS, LogConfig
 from logstore.record_checks import InvalidRecordsError, check_records
 from logstore.steps import BlockingCall, LogSteps, run
 from logstore.validation import check_client_batch, check_size, writable
@@ -35,14 +36,6 @@ MAX_DECOMPRESSED_BYTES = DEFAULT_LIMIT
 """Byte limit of one batch's decompressed records."""
 _HIGHEST_QUICK_LEVEL = 9
 """Above this compression level even a small batch takes milliseconds."""
-
-_KINDS = {
-    "uncompressed": Compression.NONE,
-    "gzip": Compression.GZIP,
-    "snappy": Compression.SNAPPY,
-    "lz4": Compression.LZ4,
-    "zstd": Compression.ZSTD,
-}
 
 
 class LongPreparation:
@@ -95,7 +88,7 @@ def prepare(
     Raises KafkaError: CORRUPT_MESSAGE where the records do not decompress, INVALID_RECORD, MESSAGE_TOO_LARGE,
     RECORD_LIST_TOO_LARGE, INVALID_TIMESTAMP.
     """
-    kind = _KINDS.get(config.compression_type, header.compression)
+    kind = CODECS.get(config.compression_type, header.compression)
     payload = memoryview(records)[BATCH_OVERHEAD : header.size]
     if header.compression is not Compression.NONE:
         unpacked = yield from _decompress(header.compression, payload, limit)

@@ -7,15 +7,20 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kafkawire.codec.varints import read_varint
+from kafkawire.aliases import Buffer
+from kafkawire.batches.header import BATCH_OVERHEAD, COMPRESSION_MASK, BatchHeader
+from kafkawire.batches.unpacking import QUICK_BYTES, unpack_quickly
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.records import BatchHeader, raw_records
-from logstore.config import CREATE_TIME, LogConfig
-from logstore.segments.indexes import MAX_TIMESTAMP, NO_TIMESTAMP
-from logstore.steps import RECORDS_PER_STEP, LogSteps
+from kafkawire.kernels import IS_COMPILED
+from kafkawire.kernels.cursor import RECORDS_PER_STEP, RecordCursor
+from kafkawire.kernels.validate import MAX_RECORD_ERRORS, Validation
+from logstore.config import CODECS, CREATE_TIME, LogConfig
+from logstore.segments.indexes import MAX_TIMESTAMP
+from logstore.steps import LogSteps
 
-MAX_RECORD_ERRORS = 1000
-"""Limit of the invalid records that one error lists."""
+_BYTES_AT_ONCE = QUICK_BYTES if IS_COMPILED else 16 * 1024
+_STEPS_AT_ONCE = 40
+"""Limits of a batch that is checked within its append."""
 
 
 class InvalidRecordsError(KafkaError):
@@ -27,39 +32,58 @@ class InvalidRecordsError(KafkaError):
         self.record_errors = tuple(record_errors)
 
 
+def is_valid_as_sent(records: Buffer, header: BatchHeader, config: LogConfig, now_ms: int) -> bool:
+    """Whether a short check shows that a batch can be stored unchanged. Its header must not be doubtful.
+
+    This is the path of nearly all batches. `logstore.preparation` takes the others: those that are invalid,
+    must be rewritten, or take long.
+    """
+    is_long = len(records) > _BYTES_AT_ONCE or header.record_count > _STEPS_AT_ONCE * RECORDS_PER_STEP
+    codec = header.attributes & COMPRESSION_MASK
+    if is_long or CODECS.get(config.compression_type, codec) != codec:
+        return False
+    section = memoryview(records)[BATCH_OVERHEAD:]
+    payload = unpack_quickly(codec, section, _BYTES_AT_ONCE) if codec else section
+    if payload is None:
+        return False
+    validation, steps = _validation(header, payload, config, now_ms), 1
+    while validation.step():
+        steps += 1
+        if steps > _STEPS_AT_ONCE:
+            return False
+    if validation.errors:
+        return False
+    return (
+        validation.largest_timestamp == header.max_timestamp or config.message_timestamp_type != CREATE_TIME
+    )
+
+
 def check_records(header: BatchHeader, payload: memoryview, config: LogConfig, now_ms: int) -> LogSteps[int]:
     """Check the decompressed records of a batch, and return the max timestamp (ms) for its header.
 
     Raises InvalidRecordsError: INVALID_TIMESTAMP if any timestamp is out of range, else INVALID_RECORD.
     """
-    earliest = now_ms - config.message_timestamp_before_max_ms
-    latest = min(now_ms + config.message_timestamp_after_max_ms, MAX_TIMESTAMP)
-    needs_keys, keeps_timestamps = config.compacts, config.message_timestamp_type == CREATE_TIME
-    # Uncompressed records are limited by `max.message.bytes` alone.
-    most = config.max_decompressed_message_bytes if header.compression else len(payload)
-    may_be_too_large = len(payload) > most
-    code, largest, index = ErrorCode.INVALID_RECORD, NO_TIMESTAMP, 0
-    errors: list[tuple[int, str]] = []
-    try:
-        for record in raw_records(header, payload):
-            timestamp = record.timestamp
-            if needs_keys and record.key is None:
-                errors.append((index, "a compacted topic does not accept a record without a key"))
-            elif may_be_too_large and (size := read_varint(record.encoded, 0)[0]) > most:
-                errors.append((index, f"{size} bytes, max.decompressed.message.bytes is {most}"))
-            elif not earliest <= timestamp <= latest and keeps_timestamps and timestamp != NO_TIMESTAMP:
-                code = ErrorCode.INVALID_TIMESTAMP
-                errors.append((index, f"timestamp {timestamp} is not between {earliest} and {latest}"))
-            elif timestamp > largest:
-                largest = timestamp
-            index += 1
-            if index % RECORDS_PER_STEP == 0:
-                if len(errors) >= MAX_RECORD_ERRORS:
-                    break
-                yield None
-    except KafkaError as malformed:
+    validation = _validation(header, payload, config, now_ms)
+    while validation.step():
+        yield None
+    if errors := validation.errors[:MAX_RECORD_ERRORS]:
+        code = ErrorCode.INVALID_TIMESTAMP if validation.has_invalid_timestamp else ErrorCode.INVALID_RECORD
         # Bytes after the last record count against that record: clients look the index up in their batch.
-        errors.append((min(index, header.record_count - 1), malformed.message))
-    if errors:
-        raise InvalidRecordsError(code, errors[:MAX_RECORD_ERRORS])
-    return largest if keeps_timestamps else header.max_timestamp
+        last = header.record_count - 1
+        raise InvalidRecordsError(code, [(min(index, last), reason) for index, reason in errors])
+    keeps_timestamps = config.message_timestamp_type == CREATE_TIME
+    return validation.largest_timestamp if keeps_timestamps else header.max_timestamp
+
+
+def _validation(header: BatchHeader, payload: Buffer, config: LogConfig, now_ms: int) -> Validation:
+    times = None
+    if config.message_timestamp_type == CREATE_TIME:
+        latest = min(now_ms + config.message_timestamp_after_max_ms, MAX_TIMESTAMP)
+        times = (now_ms - config.message_timestamp_before_max_ms, latest)
+    # Uncompressed records are limited by `max.message.bytes` alone.
+    max_bytes = (
+        config.max_decompressed_message_bytes if header.attributes & COMPRESSION_MASK else len(payload)
+    )
+    checks_headers = IS_COMPILED or config.validate_all_records
+    cursor = RecordCursor(payload, header.record_count, header.last_offset_delta)
+    return Validation(cursor, header.base_timestamp, times, config.compacts, max_bytes, checks_headers)

@@ -27,9 +27,6 @@ from logstore.invariants import violated
 
 T = TypeVar("T")
 
-RECORDS_PER_STEP = 64
-"""Records that one step decodes."""
-
 
 class ThreadWork(Generic[T]):
     """Work for a thread to call once, before reading `result`.

@@ -15,13 +15,15 @@ from functools import partial
 from typing import NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.records import BatchHeader, RawRecord
+from kafkawire.kernels.cursor import RecordCursor
+from kafkawire.kernels.search import seek
+from kafkawire.records import BatchHeader
 from kafkawire.steps import take_while
 from logstore.content import LogContent
 from logstore.segments.indexes import NO_TIMESTAMP
 from logstore.segments.segment import Segment
 from logstore.segments.segments import Segments
-from logstore.segments.stored_records import visit_records
+from logstore.segments.stored_records import Kernel, walk_records
 from logstore.steps import LogSteps
 
 
@@ -130,31 +132,34 @@ def _is_true_entry(segment: Segment, timestamp: int, offset: int) -> bool:
 def first_in_batch(header: BatchHeader, batch: bytes, timestamp: int, start: int) -> TimeSearch:
     """The batch's first record from `start` on that is not older than `timestamp`."""
     found = None
+    if header.log_append_time and header.max_timestamp < timestamp:
+        return None
+    least_delta = None if header.log_append_time else timestamp - header.base_timestamp
 
-    def matches(record: RawRecord) -> bool:
+    def find(cursor: RecordCursor) -> bool:
         nonlocal found
-        own = _timestamp_of(header, record)
-        if own >= timestamp and record.offset >= start:
-            found = TimestampOffset(own, record.offset, header.partition_leader_epoch)
+        if seek(cursor, start - header.base_offset, least_delta):
+            offset = header.base_offset + cursor.offset_delta
+            found = TimestampOffset(_timestamp_of(header, cursor), offset, header.partition_leader_epoch)
         return found is not None
 
-    if not (yield from _visit(header, batch, matches)):
+    if not (yield from _walk(header, batch, find)):
         offset = max(header.base_offset, start)
         return TimestampOffset(header.largest_timestamp, offset, header.partition_leader_epoch)
     return found
 
 
-def _visit(header: BatchHeader, batch: bytes, visit: Callable[[RawRecord], bool | None]) -> LogSteps[bool]:
-    """Visit the records; return False if they cannot be decoded."""
+def _walk(header: BatchHeader, batch: bytes, kernel: Kernel) -> LogSteps[bool]:
+    """Walk the records; return False if they cannot be decoded."""
     try:
-        yield from visit_records(header, batch, visit)
+        yield from walk_records(header, batch, kernel)
     except KafkaError:
         return False
     return True
 
 
-def _timestamp_of(header: BatchHeader, record: RawRecord) -> int:
-    return header.max_timestamp if header.log_append_time else record.timestamp
+def _timestamp_of(header: BatchHeader, cursor: RecordCursor) -> int:
+    return header.max_timestamp if header.log_append_time else header.base_timestamp + cursor.timestamp_delta
 
 
 def _position_before(segment: Segment, timestamp: int, start: int) -> int:
@@ -230,9 +235,10 @@ def largest_in_batch(header: BatchHeader, batch: bytes, start: int) -> LogSteps[
     """The largest timestamp of the batch's records from `start` on."""
     largest = NO_TIMESTAMP
 
-    def note(record: RawRecord) -> None:
+    def note(cursor: RecordCursor) -> None:
         nonlocal largest
-        if record.offset >= start:
-            largest = max(largest, _timestamp_of(header, record))
+        later = None
+        while seek(cursor, start - header.base_offset, later):
+            largest, later = max(largest, _timestamp_of(header, cursor)), cursor.timestamp_delta + 1
 
-    return largest if (yield from _visit(header, batch, note)) else header.largest_timestamp
+    return largest if (yield from _walk(header, batch, note)) else header.largest_timestamp

@@ -1,8 +1,7 @@
 """Validates a batch by its header before a leader appends it.
 
 The order and the error codes follow Kafka's `ProduceRequest.validateRecords`,
-`UnifiedLog.analyzeAndValidateRecords` and `LogValidator`. Only `logstore.preparation` decodes records. Even
-counting them takes 0.22 µs each, more than all other work on a record of 100 bytes.
+`UnifiedLog.analyzeAndValidateRecords` and `LogValidator`. `logstore.record_checks` checks the records.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ which stores the delete horizon of tombstones in the base timestamp.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 from crc32c import crc32c
 
@@ -25,11 +25,11 @@ from kafkawire.batches.header import (
     TRANSACTIONAL,
     BatchHeader,
 )
-from kafkawire.codec.varints import read_varint, read_varlong, zigzag
+from kafkawire.codec.varints import zigzag
 from kafkawire.compression import Compression, compress
-from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.kernels.cursor import RecordCursor
+from kafkawire.kernels.varints import as_int64
 
-_SMALLEST_RECORD = 7
 _NO_TIMESTAMP = -1
 
 
@@ -51,63 +51,28 @@ class RawRecord(NamedTuple):
 def raw_records(header: BatchHeader, payload: bytes | memoryview) -> Iterator[RawRecord]:
     """The records of a batch whose records section decompresses to `payload`.
 
-    Keys and records are pieces of `payload`, and of its type.
-
     Raises KafkaError(INVALID_RECORD) for lengths, counts or offsets that do not fit the batch.
     """
-    size = len(payload)
-    payload = cast("bytes", payload)
-    if not 0 <= header.record_count * _SMALLEST_RECORD <= size:
-        raise _invalid(f"{header.record_count} records do not fit into {size} bytes")
-    base_offset, base_timestamp, last_delta = (
-        header.base_offset,
-        header.base_timestamp,
-        header.last_offset_delta,
-    )
-    position, before = 0, -1
-    for _ in range(header.record_count):
-        start = position
-        try:
-            length, position = read_varint(payload, start)
-            end = position + length
-            timestamp_delta, rest = read_varlong(payload, position + 1)
-            offset_delta, position = read_varint(payload, rest)
-            key_length, position = read_varint(payload, position)
-            key = None
-            if key_length >= 0:
-                key = payload[position : position + key_length]
-                position += key_length
-            value_length, position = read_varint(payload, position)
-        except IndexError:
-            raise _invalid("a record is incomplete") from None
-        after = position + value_length if value_length > 0 else position  # the number of headers
-        if key_length < -1 or not after < end <= size or (payload[after] == 0 and after + 1 != end):
-            raise _invalid(f"a record of {length} bytes")
-        if not before < offset_delta <= last_delta:
-            raise _invalid(f"a record at {offset_delta} of a batch that ends at {last_delta}")
-        before = offset_delta
-        fields = (
-            base_offset + offset_delta,
-            base_timestamp + timestamp_delta,
-            key,
-            value_length < 0,
-            payload[start:end],
-            rest - start,
-        )
-        yield tuple.__new__(RawRecord, fields)
-        position = end
-    if position != size:
-        raise _invalid(f"{size - position} bytes follow the last record")
-
-
-def _int64(value: int) -> int:
-    """Wrap around as Java's long does: a producer chooses both the base timestamp and the delta."""
-    return (value + 2**63) % 2**64 - 2**63
+    cursor = RecordCursor(payload, header.record_count, header.last_offset_delta)
+    base_offset, base_timestamp = header.base_offset, header.base_timestamp
+    while cursor.next_step():
+        while cursor.advance():
+            start = cursor.start
+            encoded, key_at = cursor.piece(start, cursor.end), cursor.key_at - start
+            fields = (
+                base_offset + cursor.offset_delta,
+                base_timestamp + cursor.timestamp_delta,
+                None if cursor.key_length < 0 else encoded[key_at : key_at + cursor.key_length],
+                cursor.value_length < 0,
+                encoded,
+                cursor.offset_delta_at() - start,
+            )
+            yield tuple.__new__(RawRecord, fields)
 
 
 def with_base_timestamp(record: RawRecord, base_timestamp: int) -> bytes:
     """Re-encode the record for a batch with a different base timestamp (ms)."""
-    body = b"\x00" + zigzag(_int64(record.timestamp - base_timestamp)) + record.encoded[record.rest :]
+    body = b"\x00" + zigzag(as_int64(record.timestamp - base_timestamp)) + record.encoded[record.rest :]
     return zigzag(len(body)) + body
 
 
@@ -130,7 +95,7 @@ def shortened_batch(
     if delete_horizon_ms is not None:
         attributes |= DELETE_HORIZON
         base_timestamp = delete_horizon_ms
-    max_timestamp = header.max_timestamp if header.log_append_time else _int64(largest_timestamp)
+    max_timestamp = header.max_timestamp if header.log_append_time else as_int64(largest_timestamp)
     return _seal(header, attributes, base_timestamp, max_timestamp, count, section)
 
 
@@ -197,7 +162,3 @@ def _seal(
         header.base_offset, length, header.partition_leader_epoch, header.magic, crc32c(covered)
     )
     return before + covered
-
-
-def _invalid(reason: str) -> KafkaError:
-    return KafkaError(ErrorCode.INVALID_RECORD, reason)

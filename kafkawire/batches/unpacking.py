@@ -1,17 +1,27 @@
-"""Decompresses whole batches in a thread, without blocking the event loop.
+"""Decompresses whole batches without blocking the event loop.
 
-Python holds the GIL while it fills and copies its buffers: half a second for 128 MB. Here the codecs write
-into mapped memory in pieces, with the GIL released.
+`unpack` is for threads. Python holds the GIL while it fills and copies its buffers: half a second for 128 MB.
+Here the codecs write into mapped memory in pieces, with the GIL released. `unpack_quickly` is for the event
+loop, and gives up on a batch that would take long.
 """
 
 from __future__ import annotations
 
 import mmap
 import zlib
+from itertools import islice
 
 from kafkawire.aliases import Buffer
 from kafkawire.compression import DEFAULT_LIMIT, GZIP_WINDOW, Compression, corrupt, snappy_blocks, too_large
+from kafkawire.errors import KafkaError
 from kafkawire.system.memory import discard_pages
+
+QUICK_BYTES = 1280 * 1024
+"""Decompressed bytes that take about a millisecond. Producers fill their batches up to 1 MiB."""
+_QUICK_GZIP_BYTES = 256 * 1024
+_QUICK_SNAPPY_BLOCKS = 64
+_spare_outputs: list[memoryview] = []
+"""Buffers of QUICK_BYTES. The page faults of a new buffer would cost more than the decompression."""
 
 _PIECE = 256 * 1024
 _INPUT = 64 * 1024
@@ -30,20 +40,28 @@ def unpack(kind: Compression, data: Buffer, limit: int = DEFAULT_LIMIT) -> memor
         if len(view) > limit:
             raise too_large(limit)
         return view
-    output = memoryview(mmap.mmap(-1, limit, access=mmap.ACCESS_COPY))
-    if kind is Compression.GZIP:
-        size = _gunzip(view, output)
-    elif kind is Compression.SNAPPY:
-        size = _unpack_snappy(view, output)
-    else:
-        import cramjam
+    output = _new_output(limit)
+    return output[: _unpack_into(kind, view, output)].toreadonly()
 
-        codec = cramjam.lz4 if kind is Compression.LZ4 else cramjam.zstd
-        try:
-            size = codec.decompress_into(view, output)
-        except cramjam.DecompressionError as error:
-            raise too_large(limit) if _NO_ROOM in str(error) else corrupt(error) from None
-    return output[:size].toreadonly()
+
+def unpack_quickly(codec: int, data: memoryview, limit: int = QUICK_BYTES) -> bytes | None:
+    """Decompress `data` to at most `limit` bytes. None if that takes long or fails; `unpack` tells which."""
+    if codec == Compression.GZIP:
+        return _gunzip_quickly(data, min(limit, _QUICK_GZIP_BYTES))
+    if len(data) > limit:
+        return None
+    try:
+        output = _spare_outputs.pop()
+    except IndexError:
+        output = _new_output(QUICK_BYTES)
+    try:
+        if codec == Compression.SNAPPY and any(islice(snappy_blocks(data), _QUICK_SNAPPY_BLOCKS, None)):
+            return None
+        return bytes(output[: _unpack_into(codec, data, output[:limit])])
+    except KafkaError:
+        return None
+    finally:
+        _spare_outputs.append(output)
 
 
 def give_back(unpacked: memoryview) -> None:
@@ -55,6 +73,35 @@ def give_back(unpacked: memoryview) -> None:
     if isinstance(memory, mmap.mmap):
         for start in range(0, len(unpacked), _FREED_AT_ONCE):
             discard_pages(memory, start, min(_FREED_AT_ONCE, len(memory) - start))
+
+
+def _new_output(size: int) -> memoryview:
+    return memoryview(mmap.mmap(-1, size, access=mmap.ACCESS_COPY))
+
+
+def _unpack_into(codec: int, data: memoryview, output: memoryview) -> int:
+    if codec == Compression.GZIP:
+        return _gunzip(data, output)
+    if codec == Compression.SNAPPY:
+        return _unpack_snappy(data, output)
+    import cramjam
+
+    try:
+        return (cramjam.lz4 if codec == Compression.LZ4 else cramjam.zstd).decompress_into(data, output)
+    except cramjam.DecompressionError as error:
+        raise too_large(len(output)) if _NO_ROOM in str(error) else corrupt(error) from None
+
+
+def _gunzip_quickly(data: memoryview, limit: int) -> bytes | None:
+    """Takes only a single member, whose last four bytes have its size."""
+    if len(data) > limit or int.from_bytes(data[-4:], "little") > limit:
+        return None
+    member = zlib.decompressobj(GZIP_WINDOW)
+    try:
+        unpacked = member.decompress(data, limit)
+    except zlib.error:
+        return None
+    return unpacked if member.eof and not member.unused_data else None
 
 
 def _gunzip(data: memoryview, output: memoryview) -> int:

@@ -12,18 +12,17 @@ window. A record may end beyond its window, and the fields there are read from t
 
 from __future__ import annotations
 
-from types import FunctionType
 from typing import Final, final
 
 from mypy_extensions import i64
 
 from kafkawire.aliases import Buffer
+from kafkawire.kernels import IS_COMPILED
 from kafkawire.kernels.varints import invalid, varint, varlong
 
-IS_COMPILED: Final = type(varint) is not FunctionType
-RECORDS_PER_STEP: Final = 2048 if IS_COMPILED else 64
+RECORDS_PER_STEP: Final = 1000 if IS_COMPILED else 64
 WINDOW_BYTES: Final = 64 * 1024
-ANY_OFFSETS: Final = -1
+ANY_OFFSETS: Final = 1 << 31
 """In place of the last offset delta: the records' offsets are not checked."""
 
 _LONGEST_VARINT: Final = 5
@@ -41,16 +40,19 @@ class RecordCursor:
     The methods raise KafkaError(INVALID_RECORD) for lengths, counts and offsets that do not fit the batch.
     """
 
-    def __init__(self, section: Buffer, count: i64, last_offset_delta: i64) -> None:
+    def __init__(
+        self, section: Buffer, count: i64, last_offset_delta: i64, step: i64 = RECORDS_PER_STEP
+    ) -> None:
         size: i64 = len(section)
         self._section = section
         self._count = count
         self._last_offset_delta = last_offset_delta
         self.window = bytes(section if size <= WINDOW_BYTES else section[:WINDOW_BYTES])
-        self.window_start: i64 = 0
+        self._window_start: i64 = 0
         """The position of the window in the section."""
         self._section_end = size
-        self._step_end: i64 = min(RECORDS_PER_STEP, count)
+        self.step_end: i64 = min(step, count)
+        self._step = step
         self.passed: i64 = 0
         """The number of records up to and including the current one."""
         self.start: i64 = 0
@@ -69,10 +71,11 @@ class RecordCursor:
         The usual varints are read in place, because a call for each would double the uncompiled cost.
         """
         at: i64 = self.end
-        if self.passed >= self._step_end or at > WINDOW_BYTES - _LONGEST_PREFIX:
+        if self.passed >= self.step_end or at > WINDOW_BYTES - _LONGEST_PREFIX:
             return False
         data = self.window
         self.start = at
+        high: i64
         try:
             length: i64 = data[at]
             if not length & _LONG_OR_NEGATIVE:
@@ -86,6 +89,8 @@ class RecordCursor:
             delta: i64 = data[at + 1]  # after the attributes, in which no bit has a meaning
             if not delta & _LONG_OR_NEGATIVE:
                 delta, at = delta >> 1, at + 2
+            elif not delta & 1 and (high := data[at + 2]) < 0x80:
+                delta, at = (delta >> 1) + high * 64 - 64, at + 3
             else:
                 delta, at = varlong(data, at + 1)
             self.timestamp_delta = delta
@@ -125,7 +130,7 @@ class RecordCursor:
 
         if not at < end <= self._section_end:
             raise invalid(f"a record of {length} bytes")
-        header_count: i64 = data[at] if at < WINDOW_BYTES else self._section[self.window_start + at]
+        header_count: i64 = data[at] if at < WINDOW_BYTES else self._section[self._window_start + at]
         if (header_count == 0) != (at + 1 == end):
             raise invalid(f"a record of {length} bytes")
         if (
@@ -151,16 +156,26 @@ class RecordCursor:
             return False
         if self.end > WINDOW_BYTES - _LONGEST_PREFIX:
             self.window = bytes(self.view(self.end, self.end + WINDOW_BYTES))
-            self.window_start += self.end
+            self._window_start += self.end
             self._section_end -= self.end
             self.end = 0
-        self._step_end = min(self._count, self.passed + RECORDS_PER_STEP)
+        self.step_end = min(self._count, self.passed + self._step)
         return True
+
+    def offset_delta_at(self) -> i64:
+        """The position of the current record's offset delta, which follows its timestamp delta."""
+        at = self.end - self.length + 1
+        while self.window[at] >= 0x80:
+            at += 1
+        return at + 1
 
     def length_at(self, at: i64) -> tuple[i64, i64]:
         """The length of the field at `at`, which is -1 or more, and the position of the field's bytes."""
         try:
             if at <= WINDOW_BYTES - _LONGEST_VARINT:
+                length: i64 = self.window[at]
+                if not length & _LONG_OR_NEGATIVE:
+                    return length >> 1, at + 1
                 length, at = varint(self.window, at)
             else:
                 length, width = varint(self.piece(at, at + _LONGEST_VARINT), 0)
@@ -177,7 +192,7 @@ class RecordCursor:
 
     def view(self, start: i64, end: i64) -> memoryview:
         """The bytes between two positions, without a copy."""
-        return memoryview(self._section)[self.window_start + start : self.window_start + end]
+        return memoryview(self._section)[self._window_start + start : self._window_start + end]
 
     def header_count(self) -> tuple[i64, i64]:
         """The number of the current record's headers, and the position of the first."""

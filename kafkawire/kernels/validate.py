@@ -32,7 +32,10 @@ class Validation:
     ) -> None:
         self._cursor = cursor
         self._base_timestamp = base_timestamp
-        self._times = times
+        self._checks_times = times is not None
+        self._earliest, self._latest = (0, 0) if times is None else times
+        self._usual_from = max(self._earliest, 0)
+        """Spares most comparisons with `_earliest`, whose default is too large for a native integer."""
         self._needs_keys = needs_keys
         self._max_record_bytes = max_record_bytes
         self._checks_headers = checks_headers
@@ -82,13 +85,12 @@ class Validation:
 
     def _check_timestamp(self, delta: int) -> bool:
         """The sum is an `int`, because a producer chooses both terms, and 64 bits may not hold it."""
-        timestamp, times = self._base_timestamp + delta, self._times
-        if times is None or timestamp == _NO_TIMESTAMP:
+        timestamp = self._base_timestamp + delta
+        if not self._checks_times or timestamp == _NO_TIMESTAMP:
             return True
-        earliest, latest = times
-        if not earliest <= timestamp <= latest:
+        if timestamp > self._latest or (timestamp < self._usual_from and timestamp < self._earliest):
             self.has_invalid_timestamp = True
-            self._refuse(f"timestamp {timestamp} is not between {earliest} and {latest}")
+            self._refuse(f"timestamp {timestamp} is not between {self._earliest} and {self._latest}")
             return False
         if timestamp > self.largest_timestamp:  # noqa: PLR1730 - `max` is slow when uncompiled
             self.largest_timestamp = timestamp

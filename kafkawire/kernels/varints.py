@@ -49,6 +49,11 @@ def _long_number(data: bytes, at: i64, bits: i64) -> tuple[i64, i64]:
         shift += 7
 
 
+def as_int64(value: int) -> int:
+    """Wrap around as Java's long does: a producer chooses both the base timestamp and the delta."""
+    return (value + (1 << 63)) % (1 << 64) - (1 << 63)
+
+
 def invalid(reason: str) -> KafkaError:
     """The error for malformed records."""
     return KafkaError(ErrorCode.INVALID_RECORD, reason)

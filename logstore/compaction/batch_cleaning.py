@@ -12,60 +12,51 @@
 from __future__ import annotations
 
 from enum import Enum, auto
+from functools import partial
 from typing import NamedTuple, assert_never
 
 from kafkawire.batches.rewriter import shortened_batch
 from kafkawire.compression import Compression, compress
 from kafkawire.errors import KafkaError
-from kafkawire.records import (
-    BatchHeader,
-    RawRecord,
-    empty_batch,
-    placeholder_batch,
-    with_base_timestamp,
-)
+from kafkawire.kernels.filtering import RecordFilter, shift_timestamps
+from kafkawire.kernels.key_map import KeyMap
+from kafkawire.records import BatchHeader, empty_batch, placeholder_batch
 from logstore.compaction.cleaned_transactions import CleanedTransactions
-from logstore.compaction.key_offsets import KeyOffsets
 from logstore.producers.replay import control_of
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.indexes import MAX_TIMESTAMP, NO_TIMESTAMP
-from logstore.segments.stored_records import SMALL_SECTION, visit_payload, visit_records
+from logstore.segments.stored_records import walk_records, walk_section
 from logstore.steps import LogSteps, in_thread
 
-
-class _KeptRecords:
-    """The records of a batch that survive, as one uncompressed section."""
-
-    def __init__(self) -> None:
-        self.section = bytearray()
-        self.count = 0
-        self.largest_timestamp = NO_TIMESTAMP
-        self.has_tombstone = False
-
-    def add(self, record: RawRecord) -> None:
-        self.section += record.encoded
-        self.count += 1
-        self.largest_timestamp = max(self.largest_timestamp, record.timestamp)
-        self.has_tombstone |= record.is_tombstone
+_COMPRESSED_AT_ONCE = 32 * 1024
+"""Limit of a codec's input bytes within a step. Larger input goes to a thread."""
 
 
-def _compressed(kind: Compression, section: bytearray) -> LogSteps[bytes]:
-    if kind is Compression.NONE or len(section) <= SMALL_SECTION:
-        return compress(kind, section)
-    return (yield from in_thread(lambda: compress(kind, section)))
+def _rebuilt(header: BatchHeader, kept: RecordFilter, horizon_ms: int | None = None) -> LogSteps[bytes]:
+    """The batch with only the kept records. A delete horizon takes the place of its base timestamp."""
+    section, kind = kept.section, header.compression
+    if horizon_ms is not None:
+        section = bytearray()
+        shift = partial(shift_timestamps, header.base_timestamp - horizon_ms, section)
+        yield from walk_section(header._replace(record_count=kept.count), kept.section, shift)
+    if kind is Compression.NONE or len(section) <= _COMPRESSED_AT_ONCE:
+        compressed = compress(kind, section)
+    else:
+        compressed = yield from in_thread(lambda: compress(kind, section))
+    largest = max(NO_TIMESTAMP, header.base_timestamp + kept.largest_timestamp_delta)
+    return shortened_batch(header, kept.count, largest, compressed, horizon_ms)
 
 
 def without_records_below(header: BatchHeader, data: bytes, start: int) -> LogSteps[bytes]:
     """A data batch with the same offsets and sequences, and no record below `start`. Raises KafkaError."""
-    kept = _KeptRecords()
+    kept = RecordFilter(header.base_offset, keep_from=start)
     if header.next_offset > start:
-        yield from visit_records(header, data, lambda each: kept.add(each) if each.offset >= start else None)
+        yield from walk_records(header, data, kept.sift)
     if not kept.count:
         return empty_batch(header)
     if kept.count == header.record_count:
         return data
-    section = yield from _compressed(header.compression, kept.section)
-    return shortened_batch(header, kept.count, kept.largest_timestamp, section, None)
+    return (yield from _rebuilt(header, kept))
 
 
 class KeepReason(Enum):
@@ -103,7 +94,7 @@ class BatchCleaner:
 
     def __init__(
         self,
-        keys: KeyOffsets,
+        keys: KeyMap,
         transactions: CleanedTransactions,
         now_ms: int,
         delete_retention_ms: int,
@@ -127,25 +118,23 @@ class BatchCleaner:
         """Clean a batch, keeping at least the parts that `keep_reason` requires; raises KafkaError."""
         if header.is_control:
             return (yield from self._clean_marker(header, data, keep_reason))
-        kept = _KeptRecords()
-
-        def sift(record: RawRecord) -> None:
-            if self._keeps(record, header):
-                kept.add(record)
-
+        purges_tombstones = self.undecodable is None and self._may_purge(header)
+        kept = RecordFilter(header.base_offset, self._keys.end, self._keys, purges_tombstones)
         if not self.transactions.pass_data(header):
             try:
-                yield from visit_records(header, data, sift)
+                yield from walk_records(header, data, kept.sift)
             except KafkaError:
                 if self.undecodable is None:
                     self.undecodable = header.base_offset
                 return CleanedBatch(data)
+        if kept.has_purged:
+            self._purged_to = header.next_offset
         if not kept.count:
             return CleanedBatch(_remainder(header, keep_reason))
         needs_horizon = self._needs_delete_horizon(header) and kept.has_tombstone
         if kept.count == header.record_count and not needs_horizon:
             return CleanedBatch(data)
-        return CleanedBatch((yield from self._rebuild(header, kept, needs_horizon)))
+        return CleanedBatch((yield from _rebuilt(header, kept, self._horizon_ms if needs_horizon else None)))
 
     def _needs_delete_horizon(self, header: BatchHeader) -> bool:
         """Whether `delete.retention.ms` begins now for the batch's tombstones.
@@ -155,21 +144,10 @@ class BatchCleaner:
         """
         return not header.has_delete_horizon and header.next_offset <= self._keys.end
 
-    def _keeps(self, record: RawRecord, header: BatchHeader) -> bool:
-        if record.offset >= self._keys.end:
-            return True
-        if record.key is None or record.offset < self._keys.newest(record.key):
-            return False
-        may_be_purged = record.is_tombstone and self.undecodable is None
-        return not (may_be_purged and self._purges(header))
-
-    def _purges(self, header: BatchHeader) -> bool:
-        """Decide whether the batch loses its tombstones or its marker now, and note a purge."""
+    def _may_purge(self, header: BatchHeader) -> bool:
+        """Whether the batch loses its tombstones or its marker now."""
         is_expired = header.has_delete_horizon and header.base_timestamp <= self._now_ms
-        if not is_expired or header.next_offset > self._purge_below:
-            return False
-        self._purged_to = header.next_offset
-        return True
+        return is_expired and header.next_offset <= self._purge_below
 
     def _clean_marker(
         self, header: BatchHeader, data: bytes, keep_reason: KeepReason
@@ -178,26 +156,15 @@ class BatchCleaner:
         if not is_unneeded:
             return CleanedBatch(data, aborted)
         is_emptied = not header.record_count
-        if keep_reason is not KeepReason.PRODUCER and (is_emptied or self._purges(header)):
+        if keep_reason is not KeepReason.PRODUCER and (is_emptied or self._may_purge(header)):
+            if not is_emptied:
+                self._purged_to = header.next_offset
             return CleanedBatch(_remainder(header, keep_reason))
         if is_emptied or header.has_delete_horizon:
             return CleanedBatch(data)
-        kept = _KeptRecords()
-        yield from visit_records(header, data, kept.add)
-        return CleanedBatch((yield from self._rebuild(header, kept, needs_horizon=True)))
-
-    def _rebuild(self, header: BatchHeader, kept: _KeptRecords, needs_horizon: bool) -> LogSteps[bytes]:
-        section = kept.section
-        if needs_horizon:
-            section = bytearray()
-            yield from visit_payload(
-                header._replace(record_count=kept.count),
-                memoryview(kept.section),
-                lambda record: section.extend(with_base_timestamp(record, self._horizon_ms)),
-            )
-        compressed = yield from _compressed(header.compression, section)
-        horizon_ms = self._horizon_ms if needs_horizon else None
-        return shortened_batch(header, kept.count, kept.largest_timestamp, compressed, horizon_ms)
+        kept = RecordFilter(header.base_offset, keep_from=header.base_offset)
+        yield from walk_records(header, data, kept.sift)
+        return CleanedBatch((yield from _rebuilt(header, kept, self._horizon_ms)))
 
 
 def _remainder(header: BatchHeader, keep_reason: KeepReason) -> bytes | None:

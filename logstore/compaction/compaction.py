@@ -19,15 +19,16 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from kafkawire.batches.unpacking import give_back
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.records import BatchHeader, RawRecord
+from kafkawire.kernels.key_map import KeyMap
+from kafkawire.records import BatchHeader
 from kafkawire.steps import take_while
 from logstore.changes import ChangeKind
 from logstore.compaction.batch_cleaning import BatchCleaner, KeepReason
 from logstore.compaction.cleanable import CleanableRange, find_cleanable, groups
 from logstore.compaction.cleaned_segment import BatchReader
 from logstore.compaction.cleaned_transactions import CleanedTransactions
-from logstore.compaction.key_offsets import KeyOffsets
 from logstore.compaction.last_batches import LastBatches
 from logstore.content import LogContent
 from logstore.disk.storage import DirectoryNames, StorageFullError
@@ -36,10 +37,11 @@ from logstore.producers.expiry import ProducerExpiry
 from logstore.producers.replay import control_of, load_producers, replay_range
 from logstore.rolling import roll
 from logstore.segments.segment import Segment
-from logstore.segments.stored_records import visit_records
-from logstore.steps import LogSteps
+from logstore.segments.stored_records import walk_records
+from logstore.steps import LogSteps, in_thread
 
 DEFAULT_CHUNK = 512 * 1024
+_FREED_AT_ONCE = 4 * 1024 * 1024
 _NO_LIMIT = 2**63 - 1
 
 
@@ -188,12 +190,13 @@ class Compaction:
         memory: int,
         chunk: int = DEFAULT_CHUNK,
         purge_below: int = _NO_LIMIT,
+        secret: bytes = b"",
     ) -> LogSteps[None]:
         """Clean the dirty and synced range in steps (see `logstore.steps`).
 
         `memory` bounds the key map in bytes; if it fills up, the rest stays dirty. Expired tombstones and
         markers are purged only below `purge_below`. Raises CleaningAborted, KafkaError for a corrupt batch,
-        or StorageError. The log is then unchanged or failed.
+        or StorageError. The log is then unchanged or failed. The key map mixes `secret` into its hashes.
         """
         content = self._content
         content.check_usable()
@@ -215,11 +218,16 @@ class Compaction:
         if self.is_behind:
             keep_from, purge_below = self._missed.end, 0
         cleaning = _Cleaning(content, cleanable, now_ms, chunk, purge_below, keep_from)
-        with contextlib.closing(cleaning.steps(memory)) as steps:
+        with contextlib.closing(cleaning.steps(memory, secret)) as steps:
             for step in steps:
                 yield step
                 cleaning.check()
         self.undecodable = cleaning.undecodable
+
+
+def _free(keys: KeyMap) -> LogSteps[None]:
+    if len(keys.memory) > _FREED_AT_ONCE:
+        yield from in_thread(partial(give_back, keys.memory))
 
 
 class _Cleaning:
@@ -255,11 +263,10 @@ class _Cleaning:
         if content.failure is not None or was_truncated or was_repaired:
             raise CleaningAborted
 
-    def steps(self, memory: int) -> LogSteps[None]:
+    def steps(self, memory: int, secret: bytes) -> LogSteps[None]:
         content = self._content
-        keys = KeyOffsets(memory, self._cleanable.first_offset)
         yield from self._find_last_batches()
-        yield from self._collect_decodable(keys)
+        keys = yield from self._collect_decodable(memory, secret)
         keys.end = min(keys.end, self._keep_from)
         cleaner = self._cleaner(keys, 0)
         waiting = self._groups(keys)
@@ -271,16 +278,17 @@ class _Cleaning:
                 waiting = self._groups(keys)
             else:
                 yield from content.sync_names()
+        yield from _free(keys)
         content.cleaned_to = keys.end
         self.undecodable = cleaner.undecodable
 
-    def _groups(self, keys: KeyOffsets) -> list[list[Segment]]:
+    def _groups(self, keys: KeyMap) -> list[list[Segment]]:
         segments = self._content.segments.all
         return groups(
             [segment for segment in segments if segment.base_offset < keys.end], self._content.config
         )
 
-    def _cleaner(self, keys: KeyOffsets, start: int) -> BatchCleaner:
+    def _cleaner(self, keys: KeyMap, start: int) -> BatchCleaner:
         retention_ms = self._content.config.delete_retention_ms
         return BatchCleaner(keys, self._transactions(start), self._now_ms, retention_ms, self._purge_below)
 
@@ -319,20 +327,23 @@ class _Cleaning:
 
     # Collecting keys.
 
-    def _collect_decodable(self, keys: KeyOffsets) -> LogSteps[None]:
+    def _collect_decodable(self, memory: int, secret: bytes) -> LogSteps[KeyMap]:
         """Collect the keys of all batches that can be decoded.
 
         A batch may turn out to be malformed after its first keys are in the map. Consumers cannot read that
         batch, so its records must not replace older records. The collection then starts again without it.
         """
+        start, stop = self._cleanable.first_offset, min(self._cleanable.end, self._keep_from)
         while True:
-            known = len(self._malformed)
+            keys, known = KeyMap(memory, start, stop, secret), len(self._malformed)
+            while keys.allocate():
+                yield None
             yield from self._collect(keys)
             if len(self._malformed) == known:
-                return
-            keys.clear(self._cleanable.first_offset)
+                return keys
+            yield from _free(keys)
 
-    def _collect(self, keys: KeyOffsets) -> LogSteps[None]:
+    def _collect(self, keys: KeyMap) -> LogSteps[None]:
         first, end = self._cleanable.first_offset, self._cleanable.end
         transactions = self._transactions(first)
         for segment in tuple(self._content.segments.all):
@@ -346,7 +357,7 @@ class _Cleaning:
             keys.end = max(keys.end, segment.next_offset)
 
     def _collect_segment(
-        self, keys: KeyOffsets, segment: Segment, transactions: CleanedTransactions
+        self, keys: KeyMap, segment: Segment, transactions: CleanedTransactions
     ) -> LogSteps[bool]:
         """Collect a segment's keys; return False when the key map is full."""
         position = 0
@@ -373,23 +384,17 @@ class _Cleaning:
         if max(end, self._content.local_start) < segment.next_offset:
             raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batches from offset {end} on are missing")
 
-    def _collect_batch(self, keys: KeyOffsets, header: BatchHeader, data: bytes) -> LogSteps[bool]:
+    def _collect_batch(self, keys: KeyMap, header: BatchHeader, data: bytes) -> LogSteps[bool]:
         """Collect a batch's keys; return False when the key map is full."""
-
-        def overflows(record: RawRecord) -> bool:
-            if record.key is None or not self._cleanable.first_offset <= record.offset < self._keep_from:
-                return False
-            return not keys.add(record.key, record.offset)
-
         if header.base_offset in self._malformed:
             return True
         end = keys.end
         try:
-            return not (yield from visit_records(header, data, overflows))
+            yield from walk_records(header, data, partial(keys.collect, header.base_offset))
         except KafkaError:
             if keys.end != end:
                 self._malformed.add(header.base_offset)
-            return True
+        return not keys.is_full
 
     # Copying the surviving records.
 

@@ -9,13 +9,13 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from kafkawire.aliases import Buffer
-from kafkawire.batches.rewriter import empty_batch, raw_records, rebuild_batch
-from kafkawire.compression import compress, decompress
 from kafkawire.errors import KafkaError
-from kafkawire.records import BATCH_OVERHEAD, BatchHeader, headers
+from kafkawire.records import BatchHeader, headers
+from logstore.compaction.batch_cleaning import without_records_below
 from logstore.remote.extents import DamagedObjectError
 from logstore.remote.spans import Span
 from logstore.segments.aborted import AbortedTransactions
+from logstore.steps import run
 
 
 class Remainder(NamedTuple):
@@ -56,9 +56,4 @@ def remainder(span: Span, batches: Buffer, aborted: Buffer, start: int) -> Remai
 def _without_records_below(header: BatchHeader, batch: memoryview, start: int) -> bytes:
     if header.base_offset >= start or not header.record_count:
         return bytes(batch)
-    payload = decompress(header.compression, batch[BATCH_OVERHEAD:])
-    kept = [record for record in raw_records(header, payload) if record.offset >= start]
-    if not kept:
-        return empty_batch(header)
-    section = compress(header.compression, b"".join(record.encoded for record in kept))
-    return rebuild_batch(header, kept, section)
+    return run(without_records_below(header, bytes(batch), start))

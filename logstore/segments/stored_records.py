@@ -1,52 +1,38 @@
-"""Decodes the records of a stored batch in steps: a few kilobytes may decompress to a hundred megabytes."""
+"""Walks the records of a stored batch in steps: a few kilobytes may decompress to a hundred megabytes."""
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable
 
-from kafkawire.batches.unpacking import give_back, unpack
-from kafkawire.compression import Compression
-from kafkawire.errors import KafkaError
-from kafkawire.records import BATCH_OVERHEAD, BatchHeader, RawRecord, raw_records
-from logstore.steps import RECORDS_PER_STEP, BlockingCall, LogSteps, in_thread
+from kafkawire.aliases import Buffer
+from kafkawire.batches.header import COMPRESSION_MASK
+from kafkawire.batches.unpacking import give_back, unpack, unpack_quickly
+from kafkawire.kernels.cursor import RecordCursor
+from kafkawire.records import BATCH_OVERHEAD, BatchHeader
+from logstore.steps import BlockingCall, LogSteps, in_thread
 
-SMALL_SECTION = 32 * 1024
-"""Limit of a codec's input bytes within a step. Larger input goes to a thread."""
-_SMALL_PAYLOAD = 256 * 1024
-"""Limit of the bytes that are decompressed within a step."""
-
-
-def visit_records(
-    header: BatchHeader, batch: bytes, visit: Callable[[RawRecord], bool | None]
-) -> LogSteps[bool]:
-    """Call `visit` with each record until it returns True; return whether it did. Raises KafkaError.
-
-    A record's key and bytes are valid during the call only.
-    """
-    payload = yield from _decompress(header.compression, memoryview(batch)[BATCH_OVERHEAD:])
-    stopped = yield from visit_payload(header, payload, visit)
-    if header.compression is not Compression.NONE and len(payload) > _SMALL_PAYLOAD:
-        yield BlockingCall(lambda: give_back(payload))
-    return stopped
+Kernel = Callable[[RecordCursor], bool | None]
+"""Works on the records of one step. Returns True to end the walk."""
 
 
-def visit_payload(
-    header: BatchHeader, payload: memoryview, visit: Callable[[RawRecord], bool | None]
-) -> LogSteps[bool]:
-    """Like `visit_records`, for a decompressed records section."""
-    for number, record in enumerate(raw_records(header, payload), 1):
-        if visit(record):
-            return True
-        if number % RECORDS_PER_STEP == 0:
-            yield None
-    return False
+def walk_records(header: BatchHeader, batch: bytes, kernel: Kernel) -> LogSteps[bool]:
+    """Run `kernel` over the batch's records, and return whether it ended the walk. Raises KafkaError."""
+    section = memoryview(batch)[BATCH_OVERHEAD:]
+    if not header.attributes & COMPRESSION_MASK:
+        return (yield from walk_section(header, section, kernel))
+    if (small := unpack_quickly(header.compression, section)) is not None:
+        return (yield from walk_section(header, small, kernel))
+    large = yield from in_thread(lambda: unpack(header.compression, section))
+    has_ended = yield from walk_section(header, large, kernel)
+    yield BlockingCall(lambda: give_back(large))
+    return has_ended
 
 
-def _decompress(kind: Compression, section: memoryview) -> LogSteps[memoryview]:
-    if kind is Compression.NONE:
-        return section
-    if len(section) <= SMALL_SECTION:
-        with contextlib.suppress(KafkaError):  # too large or corrupt: the second attempt tells which
-            return unpack(kind, section, _SMALL_PAYLOAD)
-    return (yield from in_thread(lambda: unpack(kind, section)))
+def walk_section(header: BatchHeader, section: Buffer, kernel: Kernel) -> LogSteps[bool]:
+    """Like `walk_records`, for a decompressed records section."""
+    cursor = RecordCursor(section, header.record_count, header.last_offset_delta)
+    while not kernel(cursor):
+        if not cursor.next_step():
+            return False
+        yield None
+    return True

@@ -249,7 +249,7 @@ LOG_MANAGER: Final = (
         "log.cleaner.dedupe.buffer.size",
         _LONG,
         134_217_728,
-        "Memory for keys during compaction. A log with more keys is compacted in several passes.",
+        "Memory for keys during compaction, 24 bytes each. A log with more keys needs several passes.",
         _POSITIVE,
         update=UpdateMode.CLUSTER_WIDE,
     ),
@@ -273,8 +273,9 @@ LOG_MANAGER: Final = (
         "log.validate.all.records",
         ConfigType.BOOLEAN,
         False,
-        "Ours. Decode and check every produced record, as Kafka does, at a much higher CPU cost. Otherwise "
-        "the first batches of each connection and codec, doubtful batches and a sample are decoded.",
+        "Ours. Check every produced record, as Kafka does. With `false`, the broker checks the first batches "
+        "of each connection and codec, doubtful batches and a sample. While the key is not set, a broker "
+        "with compiled record kernels checks every record, and any other broker samples.",
         update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(

@@ -8,6 +8,7 @@ from uuid import UUID
 import pytest
 from msgspec.structs import replace
 
+from kafkawire.kernels import IS_COMPILED
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.log_cleaner import CleanerSettings
 from metadata.image import EMPTY_IMAGE, MetadataImage
@@ -46,6 +47,14 @@ def test_dynamic_configs_take_effect(config: Any, field: str, expected: int) -> 
     configuration = BrokerConfiguration(1, {})
     assert getattr(configuration.log_config(image_with(), "t"), field) != 5
     assert getattr(configuration.log_config(image_with(config), "t"), field) == expected
+
+
+def test_compiled_kernels_validate_all_records_unless_the_key_is_set() -> None:
+    key = "log.validate.all.records"
+    assert BrokerConfiguration(1, {}).log_config(image_with(), "t").validate_all_records is IS_COMPILED
+    assert not BrokerConfiguration(1, {key: "false"}).log_config(image_with(), "t").validate_all_records
+    image = image_with((BROKER, CLUSTER_DEFAULT, key, "true"))
+    assert BrokerConfiguration(1, {}).log_config(image, "t").validate_all_records
 
 
 def test_topics_that_come_and_go_leave_nothing_behind() -> None:

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from kafkawire.batches.reader import parse_records
 from kafkawire.batches.schema_tags import MAX_FOUND, WORK_PER_STEP, other_tags, schema_of
 from kafkawire.errors import KafkaError
+from kafkawire.kernels.tags import MAX_HEADERS
 from kafkawire.records import BATCH_OVERHEAD, build_batch, read_header
 from logstore.steps import run
 from tests.example_counts import scaled
@@ -29,7 +30,7 @@ RECORDS = st.lists(
 
 def scan(records, field="value", known=()):
     section = build_batch(records)[BATCH_OVERHEAD:]
-    return other_tags(section, len(section), len(records), field, known)
+    return other_tags(section, len(records), field, known)
 
 
 def is_valid(record, field):
@@ -44,7 +45,7 @@ def test_the_scan_agrees_with_the_decoder(records, field, damage):
     section = bytearray(batch[BATCH_OVERHEAD:])
     if damage:
         section[damage[0] % len(section)] = damage[1]
-    steps = other_tags(bytes(section), len(section), len(records), field, {ID, GUID})
+    steps = other_tags(bytes(section), len(records), field, {ID, GUID})
     try:
         decoded = list(parse_records(bytes(section), read_header(batch)))
     except KafkaError:
@@ -67,13 +68,14 @@ def test_a_tag_is_an_id_or_a_guid():
 
 def test_no_record_hides_behind_the_count():
     section = build_batch([(0, None, ID), (0, None, b"plain")])[BATCH_OVERHEAD:]
-    with pytest.raises(KafkaError, match="do not fit"):
-        run(other_tags(section, len(section), 1, "value", {ID}))
+    with pytest.raises(KafkaError, match="follow the last record"):
+        run(other_tags(section, 1, "value", {ID}))
 
 
 def test_steps_and_findings_have_limits():
     assert len(list(scan([(0, None, ID)] * (9 * WORK_PER_STEP), known={ID}))) == 8
     assert len(run(scan([(0, None, b"x")] * (MAX_FOUND + 1)))) == MAX_FOUND
-    headers = [("__value_schema_id", ID)] * (WORK_PER_STEP - 1)
-    assert len(list(scan([(0, None, b"", [*headers, (name, None)]) for name in "abc"], known={ID}))) == 2
+    headers = [("__value_schema_id", ID)] * (MAX_HEADERS - 1)
+    names = map(str, range(3 * WORK_PER_STEP // MAX_HEADERS))
+    assert len(list(scan([(0, None, b"", [*headers, (name, None)]) for name in names], known={ID}))) == 2
     assert run(scan([(0, None, ID, headers * 2)], known={ID})) == [(0, b"")]

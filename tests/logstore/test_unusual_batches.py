@@ -98,11 +98,20 @@ def test_a_segment_without_timestamps_is_searched_in_steps() -> None:
 
 
 def test_a_search_starts_again_when_its_segment_is_deleted() -> None:
-    log = closed_log(build_batch([(NOW_MS + number // 200, None, b"") for number in range(201)]))
+    log = closed_log(build_batch([(NOW_MS + number // MANY, None, b"") for number in range(MANY + 1)]))
     search = searching(log)
     next(search)
     assert log.apply_retention(NOW_MS + 2 * WEEK_MS, log.end_offset) == 1
-    assert run(search) == (NOW_MS + 2 * WEEK_MS, 201, 0)
+    assert run(search) == (NOW_MS + 2 * WEEK_MS, MANY + 1, 0)
+
+
+def test_a_batch_that_is_malformed_beyond_a_full_key_map_replaces_no_record() -> None:
+    malformed = bytearray(build_batch([(NOW_MS, key, b"new") for key in (b"a", b"b", b"c")]))
+    malformed[-5] = 0x7E  # the length of the last value
+    stamp_max_timestamp(malformed, 0, read_header(malformed), NOW_MS)
+    log = closed_log(build_batch([(NOW_MS, b"a", b"old")]), malformed)
+    run(log.compaction.clean(log.end_offset, NOW_MS, memory=1))
+    assert next(records(batches_of(log)[0])).value == b"old"
 
 
 def test_tombstones_may_be_kept_for_ever() -> None:

@@ -2,8 +2,8 @@
 
 Codecs release the GIL, so they run in their own threads. Work that needs the GIL runs in turns. Memory is
 bounded across connections: at most two batches of up to USUAL_BYTES decompressed bytes, and one larger batch,
-are prepared at a time. Other batches wait in arrival order. Sampled batches have an extra lane, so that
-ordinary producers do not wait behind recompression.
+are prepared at a time. Other batches wait in arrival order. Topics without rules for their records have an
+extra lane, so that ordinary producers do not wait behind recompression.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class RecordWork:
     def __init__(self, turns: Turns) -> None:
         self._turns = turns
         self._usual = _Lane(USUAL_BYTES, asyncio.Semaphore(_USUAL_CONCURRENCY))
-        self._sampled = _Lane(USUAL_BYTES, asyncio.Semaphore(1))
+        self._ordinary = _Lane(USUAL_BYTES, asyncio.Semaphore(1))
         self._large = _Lane(MAX_DECOMPRESSED_BYTES, asyncio.Semaphore(1))
 
     async def prepare(self, batch: LongPreparation, *, is_trusted: bool) -> Buffer:
@@ -54,7 +54,7 @@ class RecordWork:
         """
         optional = is_trusted and batch.is_sample
         if batch.header.record_count <= USUAL_RECORDS:
-            lane = self._usual if batch.config.decodes_records else self._sampled
+            lane = self._usual if batch.config.has_record_rules else self._ordinary
             if (prepared := await self._prepare(batch, lane, optional=optional)) is not None:
                 return prepared
         prepared = await self._prepare(batch, self._large, optional=optional)

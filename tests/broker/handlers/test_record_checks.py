@@ -9,6 +9,7 @@ import pytest
 
 from kafkawire.compression import Compression, compress
 from kafkawire.errors import ErrorCode
+from kafkawire.kernels.validate import MAX_RECORD_ERRORS
 from kafkawire.produce import ProducePartition, ProduceResult
 from kafkawire.records import BATCH_OVERHEAD, build_batch, read_header, records, stamp_max_timestamp
 from kraft.server.broker.handlers.records.refused_batches import RefusedBatches
@@ -18,7 +19,6 @@ from kraft.server.broker.handlers.records.sampling import (
     SAMPLE_INTERVAL,
 )
 from logstore.preparation import AT_ONCE
-from logstore.record_checks import MAX_RECORD_ERRORS
 from tests import produce_requests
 from tests.counted_calls import calls_of
 from tests.produce_requests import CLOCK, OwnHandler, RecordingConnection, led_partition
@@ -104,6 +104,26 @@ async def test_a_key_asks_for_all_batches_to_be_decoded() -> None:
     client = OneConnection(validate_all_records=True)
     await client.gain_trust()
     assert (await client.produce(unreadable(Compression.NONE))).error_code == ErrorCode.INVALID_RECORD
+
+
+@pytest.mark.parametrize("kind", Compression)
+@pytest.mark.parametrize("size", [10, 300_000])
+async def test_a_malformed_header_of_the_last_record_is_refused(kind: Compression, size: int) -> None:
+    client = OneConnection(validate_all_records=True)
+    await client.gain_trust(kind)
+    rows = [(NOW_MS, None, bytes(size), [("name", None)])] * 2
+    section = build_batch(rows)[BATCH_OVERHEAD:-1] + b"\x02"  # a value of one byte, which is missing
+    header = build_batch(rows, compression=kind)[:BATCH_OVERHEAD]
+    result = await client.produce(sealed(header + compress(kind, section)))
+    assert (result.error_code, indexes(result)) == (ErrorCode.INVALID_RECORD, [1])
+
+
+@pytest.mark.parametrize("size", [10, 300_000])
+async def test_valid_records_do_not_excuse_a_wrong_checksum(size: int) -> None:
+    client = OneConnection(validate_all_records=True)
+    batch = build_batch([(NOW_MS, b"key", bytes(size))]).replace(b"key", b"kex")
+    assert (await client.produce(batch)).error_code == ErrorCode.CORRUPT_MESSAGE
+    assert client.log.end_offset == 0
 
 
 @pytest.mark.parametrize("kind", CODECS)
@@ -197,7 +217,7 @@ def test_names_too_long_for_a_topic_are_not_remembered() -> None:
     assert not refused.by_partition
 
 
-@pytest.mark.parametrize(("policy", "count"), [("delete", 5000), ("compact", 50_001)])
+@pytest.mark.parametrize(("policy", "count"), [("delete", 45_000), ("compact", 50_001)])
 async def test_a_producer_does_not_wait_for_the_long_checks_of_others(policy: str, count: int) -> None:
     client = OneConnection(cleanup_policy=policy)
     client.handler.clock.monotonic = lambda: 0.0

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from chaos.simulation.disk import PowerLossError, PowerLossStorage
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.kernels.key_map import ENTRY_BYTES
 from kafkawire.records import (
     BatchHeader,
     ControlType,
@@ -30,7 +31,6 @@ from kafkawire.records import (
     stamp,
 )
 from logstore.compaction.compaction import CleaningAborted
-from logstore.compaction.key_offsets import ENTRY_BYTES, KeyOffsets
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
@@ -170,17 +170,6 @@ def test_the_next_cleaning_continues_where_the_key_map_was_full(open_log: OpenLo
         seen.append(log.compaction.cleaned_to)
     assert seen == [2, 4, 6, 8, 9, 9, 9, 9, 9]
     assert offsets(log)[-6:] == [6, 7, 8, 9, 10, 11]
-
-
-def test_keys_are_bounded_by_memory() -> None:
-    keys = KeyOffsets(2 * ENTRY_BYTES, 5)
-    assert keys.add(b"a", 5)
-    assert keys.add(b"b", 6)
-    assert not keys.add(b"c", 7)
-    assert keys.add(b"a", 7)
-    assert (len(keys), keys.end) == (2, 8)
-    assert [keys.newest(key) for key in (b"a", b"b", b"c")] == [7, 6, -1]
-    assert KeyOffsets(1, 0).add(b"a" * 10_000, 0), "one key always fits"
 
 
 def test_a_tombstone_stays_for_delete_retention_ms(open_log: OpenLog, do_all: DoAll) -> None:

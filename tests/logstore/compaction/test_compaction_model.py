@@ -13,6 +13,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from chaos.simulation.disk import PowerLossError, PowerLossStorage
 from kafkawire.compression import Compression
+from kafkawire.kernels.key_map import ENTRY_BYTES
 from kafkawire.records import (
     BatchHeader,
     ControlType,
@@ -24,7 +25,6 @@ from kafkawire.records import (
     records,
 )
 from logstore.compaction.compaction import CleaningAborted
-from logstore.compaction.key_offsets import ENTRY_BYTES
 from logstore.config import LogConfig
 from logstore.log import Log, Origin
 from logstore.steps import LogSteps, run

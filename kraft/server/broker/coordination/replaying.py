@@ -8,8 +8,7 @@ from typing import Final, Generic, TypeVar
 from coordinator.checkpoints import CHECKPOINT_KEY, Checkpoint, LiveRecords, decode_checkpoint
 from coordinator.decision import LogRecord, Shard, TransactionMarker
 from kafkawire.batches.reader import parse_records, records_section
-from kafkawire.codec.varints import read_varint
-from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.kernels.decoding import record_starts
 from kafkawire.records import BatchHeader, DecodedRecord, parse_control_record, records
 from kraft.process.clock import Clock
 from kraft.server.stepping.fair_shares import WorkClass
@@ -178,13 +177,8 @@ def _records_including(batch: Batch, offsets: Collection[int]) -> Iterator[Decod
     has_gaps = header.record_count != header.next_offset - header.base_offset
     if has_gaps or len(offsets) >= header.record_count:
         return records(batch.data, header=header)
-    payload, start, selected = records_section(header, batch.data), 0, []
-    try:
-        for offset in range(header.base_offset, max(offsets) + 1):
-            length, body = read_varint(payload, start)
-            if offset in offsets or offset + 1 in offsets:
-                selected.append(payload[start : body + length])
-            start = body + length
-    except IndexError:
-        raise KafkaError(ErrorCode.INVALID_RECORD, "a record is incomplete") from None
+    payload = records_section(header, batch.data)
+    positions = record_starts(payload, 0, max(offsets) + 1 - header.base_offset)
+    numbers = sorted({offset - header.base_offset - back for offset in offsets for back in (0, 1)})
+    selected = [payload[positions[number] : positions[number + 1]] for number in numbers if number >= 0]
     return parse_records(b"".join(selected), header._replace(record_count=len(selected)))

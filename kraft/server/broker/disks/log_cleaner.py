@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import Final
@@ -39,6 +40,7 @@ SHORTEST_BACKOFF = 0.004
 """Seconds. With `log.cleaner.backoff.ms=0`, an idle cleaner would keep a core busy."""
 FULL_BACKLOG_BYTES = 256 * 1024 * 1024
 """The dirty bytes at which the cleaner gets its largest share of the event loop."""
+_KEY_MAP_SECRET: Final = os.urandom(32)
 
 
 class _SettingsChangedError(Exception):
@@ -257,6 +259,7 @@ class LogCleaner(Part):
             memory=settings.memory,
             chunk=settings.chunk,
             purge_below=min(purgeable_end(partition), self._needed_from(partition)),
+            secret=_KEY_MAP_SECRET,
         )
         with contextlib.closing(steps):
             await spread(

@@ -9,22 +9,21 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict, defaultdict
 from collections.abc import Container, Sequence
-from mmap import mmap
 from typing import Final
 
 from coordinator.schemas.errors import RegistryError
 from coordinator.schemas.names import bare
 from kafkawire.aliases import Buffer
-from kafkawire.batches.reader import records_section
+from kafkawire.batches.header import COMPRESSION_MASK
 from kafkawire.batches.schema_tags import WORK_PER_STEP, FoundTags, other_tags, schema_of
-from kafkawire.batches.unpacking import give_back, unpack
+from kafkawire.batches.unpacking import give_back, unpack, unpack_quickly
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
 from kafkawire.steps import Done, advance
 from kraft.process.clock import Clock
 from kraft.server.broker.record_work import RecordWork
 from kraft.server.broker.registry.service import RegistryService
-from logstore.preparation import AT_ONCE, LongPreparation
+from logstore.preparation import LongPreparation
 from logstore.record_checks import InvalidRecordsError
 from logstore.steps import LogSteps, in_thread
 from logstore.validation import check_client_batch, no_batch
@@ -35,8 +34,6 @@ MEMORY_SECONDS: Final = 60.0
 """Time for which a permanently deleted version may still be accepted."""
 MAX_REMEMBERED: Final = 100_000
 LOOKUP_SECONDS: Final = 5.0
-_SCANNED_AT_ONCE: Final = 1024 * 1024
-"""Byte limit of the decompressed records that are validated without a task."""
 
 
 class SchemaValidation:
@@ -75,15 +72,16 @@ class SchemaValidation:
 
     def _is_known(self, replica: LocalReplica, records: Buffer, header: BatchHeader) -> bool:
         """Whether one step shows that all records have tags that were accepted before."""
-        count = header.record_count
+        count, stored = header.record_count, memoryview(records)[BATCH_OVERHEAD:]
+        if count > WORK_PER_STEP:
+            return False
         try:
-            is_slow_to_unpack = header.compression and header.size > 4 * AT_ONCE
-            if count > WORK_PER_STEP or is_slow_to_unpack:
+            is_compressed = header.attributes & COMPRESSION_MASK
+            if (section := unpack_quickly(header.compression, stored) if is_compressed else stored) is None:
                 return False
-            section = records_section(header, records, limit=_SCANNED_AT_ONCE)
             for rule in replica.settings.schema_rules:
                 accepted = self._accepted[replica.topic, rule]
-                if not _finds_nothing_at_once(other_tags(section, len(section), count, rule.field, accepted)):
+                if not _finds_nothing_at_once(other_tags(section, count, rule.field, accepted)):
                     return False
         except KafkaError:
             return False
@@ -132,10 +130,9 @@ def _finds_nothing_at_once(steps: LogSteps[FoundTags]) -> bool:
 def _scan(batch: LongPreparation, field: str, known: Container[bytes]) -> LogSteps[FoundTags]:
     header, stored = batch.header, memoryview(batch.records)[BATCH_OVERHEAD:]
     if not header.compression:
-        return (yield from other_tags(bytes(stored), len(stored), header.record_count, field, known))
+        return (yield from other_tags(stored, header.record_count, field, known))
     unpacked = yield from in_thread(lambda: unpack(header.compression, stored))
-    assert isinstance(unpacked.obj, mmap)
-    found = yield from other_tags(unpacked.obj, len(unpacked), header.record_count, field, known)
+    found = yield from other_tags(unpacked, header.record_count, field, known)
     yield from in_thread(lambda: give_back(unpacked))
     return found
 

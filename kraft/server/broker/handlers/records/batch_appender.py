@@ -10,6 +10,7 @@ from kafkawire.batches.header import COMPRESSION_MASK, FLAGS_AT, TRANSACTIONAL
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.kernels.validate import MAX_RECORD_ERRORS
 from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult, knows_zstd
 from kafkawire.records import BATCH_OVERHEAD
 from kafkawire.versions.transactions import abortable_produce
@@ -27,7 +28,7 @@ from logstore.config import LogConfig
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import Busy, LogAppendInfo, Origin, QueuedAppend
 from logstore.preparation import LongPreparation
-from logstore.record_checks import MAX_RECORD_ERRORS, InvalidRecordsError
+from logstore.record_checks import InvalidRecordsError
 from metadata.configs.validation_keys import SchemaRule
 from replication.leader import ReplicaRole
 from replication.partition import LocalReplica

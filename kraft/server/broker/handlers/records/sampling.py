@@ -1,7 +1,7 @@
-"""Chooses the produced batches whose records are decoded and checked.
+"""Chooses the produced batches whose records are checked, on a broker that does not check all of them.
 
-Decoding every record would cost many times more than the rest of an append. A broken producer is usually
-broken from its first batch, so batches are sampled, separately for each connection and codec:
+With uncompiled kernels, checking every record would cost many times more than the rest of an append. A broken
+producer is usually broken from its first batch, so batches are sampled, for each connection and codec:
 
 1. The first FIRST_BATCHES batches are decoded, or fewer if one of them has ENOUGH_RECORDS records.
 2. After these, one batch in SAMPLE_INTERVAL is decoded.

@@ -12,10 +12,12 @@ from coordinator.share.partition import DeadRecord
 from kafkawire.batches.reader import parse_records
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.records import BatchHeader, DecodedRecord, RawRecord, read_header
+from kafkawire.kernels.cursor import RecordCursor
+from kafkawire.kernels.search import seek
+from kafkawire.records import BatchHeader, DecodedRecord, read_header
 from kafkawire.task_errors import ERROR_HEADER, TRACEBACK_HEADER, error_headers
 from kraft.server.broker.shares.leader.unreadable import can_be_repaired, end_of_unreadable
-from logstore.segments.stored_records import visit_records
+from logstore.segments.stored_records import walk_records
 from logstore.steps import LogSteps
 from replication.committed_reader import CommittedReader, is_remote
 from replication.partition import LocalReplica
@@ -25,6 +27,7 @@ REJECTED: Final = "Offset rejected by client."
 EXHAUSTED: Final = "Offset delivery count exceeded the threshold."
 """Kafka's texts of the header `message`."""
 
+_LETTERS_PER_STEP: Final = 64
 MAX_READ_BYTES: Final = 1024 * 1024
 """Bytes of dead letters after which a read ends."""
 _RECORD_OVERHEAD: Final = 32
@@ -123,16 +126,22 @@ class DeadLetterReader:
         header, dead = read_header(batch), self._dead
         single = header._replace(record_count=1)
 
-        def visit(raw: RawRecord) -> bool:
-            self._add_missing(raw.offset)
-            if dead and dead[0].offset == raw.offset:
-                (record,) = parse_records(bytes(raw.encoded), single)
-                self._add(record, header)
-            return not dead or dead[0].offset >= header.next_offset or self._size >= MAX_READ_BYTES
+        def add_some(cursor: RecordCursor) -> bool:
+            for _ in range(_LETTERS_PER_STEP):
+                if not seek(cursor, dead[0].offset - header.base_offset):
+                    break
+                offset = header.base_offset + cursor.offset_delta
+                self._add_missing(offset)
+                if dead and dead[0].offset == offset:
+                    (record,) = parse_records(cursor.piece(cursor.start, cursor.end), single)
+                    self._add(record, header)
+                if not dead or dead[0].offset >= header.next_offset or self._size >= MAX_READ_BYTES:
+                    return True
+            return False
 
         # A producer has sent records that nobody can decode. Their dead letters still name them.
         with contextlib.suppress(KafkaError):
-            if (yield from visit_records(header, batch, visit)):
+            if (yield from walk_records(header, batch, add_some)):
                 return
         self._add_missing(header.next_offset)
 

@@ -22,9 +22,9 @@ import msgspec
 
 from kafkawire.batches.header import COMPRESSION_MASK, CONTROL, LOG_OVERHEAD
 from kafkawire.batches.rewriter import shortened_batch
-from kafkawire.codec.varints import read_varint
 from kafkawire.compression import decompress
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.kernels.decoding import record_starts
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, headers, read_header
 from kraft.server.broker.shares.leader.unreadable import can_be_repaired, end_of_unreadable
 from logstore.disk.storage import StorageError
@@ -51,21 +51,19 @@ Payload = bytes | memoryview | LogSlice
 class _Records:
     """The decompressed records of a batch, with the positions of as many records as were needed."""
 
-    def __init__(self, section: memoryview) -> None:
-        self.section = section
-        self._positions = array("I", [0])
+    def __init__(self, data: bytes, start: int) -> None:
+        self._data = data
+        self._positions = array("I", [start])
 
-    def between(self, first: int, end: int) -> memoryview:
-        """The records with these numbers. Raises KafkaError, IndexError."""
-        section, positions = self.section, self._positions
-        position = positions[-1]
-        for _ in range(end + 1 - len(positions)):
-            length, position = read_varint(section, position)
-            position += length
-            if length < 0 or position > len(section):
+    def between(self, first: int, end: int) -> bytes:
+        """The records with these numbers. Raises KafkaError."""
+        data, positions = self._data, self._positions
+        if end >= len(positions):
+            starts = record_starts(data, positions[-1], end + 1 - len(positions))
+            if starts[-1] > len(data):
                 raise KafkaError(ErrorCode.INVALID_RECORD)
-            positions.append(position)
-        return section[positions[first] : positions[end]]
+            positions.extend(starts[1:])
+        return data[positions[first] : positions[end]]
 
 
 class StoredBatch(msgspec.Struct, gc=False):
@@ -241,7 +239,7 @@ class StoredBatches:
             section = b"".join(
                 [records.between(first - batch.first, end - batch.first) for first, end in ranges]
             )
-        except (KafkaError, StorageError, IndexError):
+        except (KafkaError, StorageError):
             batch.is_damaged = True
             return batch.data
         plain = header._replace(attributes=header.attributes & ~COMPRESSION_MASK)
@@ -249,20 +247,18 @@ class StoredBatches:
 
     def _open(self, batch: StoredBatch) -> _Records:
         """Read and decompress a batch. Shortening gives a new checksum, so the stored one is checked here."""
-        header, added = batch.header, 0
-        if isinstance(batch.data, LogSlice):
-            data, added = memoryview(batch.data.bytes()), batch.size
-        else:
-            data = batch.data
+        header = batch.header
+        data = bytes(batch.data.bytes() if isinstance(batch.data, LogSlice) else batch.data)
         if not check_crc(data, 0, header):
             raise KafkaError(ErrorCode.CORRUPT_MESSAGE)
-        batch.data = data
-        self._charge(batch, added)
-        section = data[BATCH_OVERHEAD:]
+        batch.data = memoryview(data)
+        self._charge(batch, batch.size)
         if header.attributes & COMPRESSION_MASK:
-            section = memoryview(decompress(header.compression, section, MAX_SHORTENED_BYTES))
+            section = decompress(header.compression, batch.data[BATCH_OVERHEAD:], MAX_SHORTENED_BYTES)
             self._charge(batch, len(section))
-        batch.records = _Records(section)
+            batch.records = _Records(section, 0)
+        else:
+            batch.records = _Records(data, BATCH_OVERHEAD)
         return batch.records
 
     def _charge(self, batch: StoredBatch, size: int) -> None:
