@@ -151,6 +151,8 @@ def test_the_answers_follow_the_rest_specification(lake):
 
     assert answer("/iceberg/v1/namespaces?parent=topics") == {"namespaces": []}
     assert answer("/iceberg/v1/namespaces?parent=other")["error"]["type"] == "NoSuchNamespaceException"
+    changes = answer("/iceberg/v1/namespaces/topics%1Forders/tables/changes")
+    assert changes["error"]["type"] == "NoSuchTableException"
     assert answer("/iceberg/v1/other")["error"]["type"] == "NotFoundException"
     for _ in range(2):
         lake.kraft("produce salaries {}")

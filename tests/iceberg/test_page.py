@@ -21,7 +21,7 @@ def test_the_examples_read_the_table(tmp_path, capsys):
         lake.produce(lake.topic(name="orders"), {"status": "paid"}, {"status": "paid"})
         lake.flush("orders")
         page = (ROOT / "docs/iceberg.md").read_text().replace("http://localhost:9093/iceberg", lake.url())
-        blocks = dict(re.findall(r"(?s)```(\w+)\n(.*?)```", page))
+        blocks = dict(reversed(re.findall(r"(?s)```(\w+)\n(.*?)```", page)))  # each language's first
         exec(blocks["python"], {})
         assert re.search(r'(?s)\[\["paid","paid"\]\].*paid +. 2', capsys.readouterr().out)
         assert database.execute(blocks["sql"]).fetchall() == [("paid", 2)]

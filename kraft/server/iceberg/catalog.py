@@ -161,6 +161,9 @@ class RestCatalog:
                 return _unknown_namespace()
             case ["v1", "namespaces"]:
                 return _json({"namespaces": [] if request.query.get("parent") else [[NAMESPACE]]})
+            case ["v1", "namespaces", namespace, "tables", _, *_] if namespace != NAMESPACE:
+                # Spark resolves `topics.orders.changes` only after a NoSuchTableException.
+                raise HttpRefusalError(404, f"All tables are in the namespace {NAMESPACE}.")
             case ["v1", "namespaces", namespace, *_] if namespace != NAMESPACE:
                 return _unknown_namespace()
             case ["v1", "namespaces", _]:
