@@ -95,17 +95,21 @@ class TopicRestores:
         )
 
     async def _restored_table(
-        self, url: str, saved_image: MetadataImage, topic: str
+        self, own_url: str, saved_image: MetadataImage, topic: str
     ) -> tuple[IcebergTableRecord | None, str | None]:
         """The record of the new topic's Iceberg table, or the reason why the saved table does not return."""
         access, saved = self._access, saved_tables(saved_image).get(topic)
         if saved is None:
             return None, None
-        url = await url_of_files(await access.open(url), saved_image, saved)
+        url = await url_of_files(await access.open(own_url), saved_image, saved)
+        fault = "the cluster needs `kraft features upgrade` for that"
         if allows(access.image, Level.RESTORABLE_TABLES):
-            fault = await table_fault(await access.open(url), saved, {})
-        else:
-            fault = "the cluster needs `kraft features upgrade` for that"
+            try:
+                fault = await table_fault(await access.open(url), saved, {})
+            except BucketError as error:
+                if url == own_url:
+                    raise
+                fault = str(error)  # a former bucket may be gone for good, which must not block the records
         if fault:
             return None, (
                 f"the topic's Iceberg table with {saved.rows:,} rows is not restored: {fault}. "
