@@ -36,7 +36,10 @@ async def _write(side: Side, topic: str, *lines: str) -> None:
 
 
 async def make(directory: Path) -> None:
-    """Write the folders. Only the table has the first record of `events`, and `latest` has a delete file."""
+    """Write the folders. Only the table has the first record of `events`, and `latest` has a delete file.
+
+    Format 15 adds the table of a restored topic, and a kept point with the tables.
+    """
     async with _running(directory) as side:
         await side.kraft("topics create events --partitions 1 -c iceberg.enable=true")
         await side.kraft(
@@ -46,12 +49,21 @@ async def make(directory: Path) -> None:
         await side.kraft("topics truncate events --partition 0 --before-offset 1 --execute --yes")
         await _write(side, "latest", "a=1", "b=2", "c=3", "d=4", "e=5")
         await _write(side, "latest", "a=6")
+        await side.kraft("backups create --execute")
+        await side.kraft("backups restore latest --as restored --execute")
+        await _write(side, "restored")
+        await side.kraft("backups keep tables --execute")
 
 
-async def check(directory: Path) -> None:
+async def check(directory: Path, number: int) -> None:
     """The tables open, and take further records."""
     async with _running(directory) as side:
-        for topic, expected in (("events", [1, 2, 7]), ("latest", [3, 4, 5, 6, 7])):
+        tables = {"events": [1, 2, 7], "latest": [3, 4, 5, 6, 7]}
+        if number >= 15:
+            assert (await side.json("backups verify --at tables"))["warnings"] == []
+            await side.kraft("backups restore events --at tables --as kept --execute")
+            tables |= {"restored": tables["latest"], "kept": tables["events"]}
+        for topic, expected in tables.items():
             await _write(side, topic, "b=7")
             assert [
                 row["n"] for row in await side.json(f"sql 'select n from {topic} order by n'")

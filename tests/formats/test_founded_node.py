@@ -61,7 +61,7 @@ async def test_a_bucket_and_its_clusters_open_whole(number: int, tmp_path: Path)
 @pytest.mark.parametrize("number", [each for each in sorted(WRITERS) if each >= 13])
 async def test_iceberg_tables_open_whole(number: int, tmp_path: Path) -> None:
     unpack(number, tmp_path)
-    await iceberg_sample.check(tmp_path)
+    await iceberg_sample.check(tmp_path, number)
 
 
 @pytest.mark.cluster
