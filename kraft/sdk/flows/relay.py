@@ -18,7 +18,7 @@ import math
 import uuid
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.cluster import describe_topics
@@ -92,6 +92,12 @@ class _Delayed(NamedTuple):
     offset: int
     record: EncodedRecord
 
+    @classmethod
+    def from_fields(cls, name: bytes, offset: int, fields: list[Any]) -> _Delayed:
+        record = EncodedRecord(*fields)
+        headers = [(key, value) for key, value in record.headers or ()]
+        return cls(name, offset, record._replace(headers=headers))
+
 
 class _Term:
     """One membership in the relays' group: waits for partition 0, then delivers until a revocation."""
@@ -161,7 +167,7 @@ class _Term:
                 self._return_to_memory()
         elif timetable.needs_pass:
             if self._may_use_file:
-                self._timetable = TimetableFile()
+                self._timetable = TimetableFile(_Delayed.from_fields)
             else:
                 timetable.begin_pass()
             await self._begin_pass()

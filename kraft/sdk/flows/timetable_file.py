@@ -7,8 +7,10 @@ With this file it reads the topic once. SQLite deletes the file when it is close
 from __future__ import annotations
 
 import math
-import pickle
+from collections.abc import Callable
 from typing import Any, Final, Generic, TypeVar
+
+import msgspec
 
 R = TypeVar("R")
 
@@ -21,9 +23,13 @@ class TimetableFileError(Exception):
 
 
 class TimetableFile(Generic[R]):
-    """Holds all undelivered records. The methods are those of `Timetable`, and raise TimetableFileError."""
+    """Holds all undelivered records. The methods are those of `Timetable`, and raise TimetableFileError.
 
-    def __init__(self) -> None:
+    A record is a tuple. `from_fields` gets its fields back, with lists in the place of tuples.
+    """
+
+    def __init__(self, from_fields: Callable[..., R]) -> None:
+        self._from_fields = from_fields
         try:
             import sqlite3  # some builds of Python lack this module
         except ImportError as error:
@@ -44,7 +50,12 @@ class TimetableFile(Generic[R]):
 
     def add(self, name: bytes, offset: int, due_ms: int, size: int, record: R) -> None:
         self._run(
-            "replace into waiting values (?, ?, ?, ?, ?)", offset, name, due_ms, size, pickle.dumps(record)
+            "replace into waiting values (?, ?, ?, ?, ?)",
+            offset,
+            name,
+            due_ms,
+            size,
+            msgspec.msgpack.encode(record),
         )
 
     def remove(self, name: bytes) -> None:
@@ -55,7 +66,7 @@ class TimetableFile(Generic[R]):
         records = []
         for name, size in self._run(due, now_ms, limit):
             [(stored,)] = self._run("select record from waiting where name = ?", name)
-            records.append(pickle.loads(stored))
+            records.append(self._from_fields(*msgspec.msgpack.decode(stored)))
             self.remove(name)
             most_bytes -= size
             if most_bytes <= 0:

@@ -201,9 +201,11 @@ async def test_a_large_backlog_is_read_twice_unless_the_file_is_full(
         async with kraft.connect("localhost:9092", buffer_memory=10_000) as k:
             await k.topic("orders").create(partitions=1)
             for delay in delays:
-                await k.topic("orders").send(bytes([delay]) * 2000, after=10 + 2 * delay)
+                await k.topic("orders").send(bytes([delay]) * 2000, headers={"h": b"1"}, after=10 + 2 * delay)
             async with k.topic("orders").read() as records:
-                assert [(await anext(records)).value[0] for _ in delays] == sorted(delays)
+                for delay in sorted(delays):
+                    record = await anext(records)
+                    assert (record.value[0], dict(record.headers)) == (delay, {"h": b"1"})
     assert (len(reads) == 2 * len(delays)) == (file_bytes == 2**30)
 
 
