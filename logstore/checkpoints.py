@@ -6,7 +6,8 @@ checkpoint counts as missing, since its content can be rebuilt from the logs.
 
 A wrong digit in an offset would delete records, or let unsynced records pass for synced. So the last entry of
 an offset checkpoint is `#crc32c <checksum> 0`, with 31 bits of the CRC-32C of the other entries' lines. A
-reader that knows no checksum sees a partition that does not exist.
+reader that knows no checksum sees a partition that does not exist. From level 15 on, the leader epochs end
+with such an entry too, `#crc32c <checksum>`.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from crc32c import crc32c
 from kafkawire.aliases import PartitionName
 from logstore.disk.storage import Storage, StorageFullError
 from logstore.epochs import EpochStart
+from logstore.identity_files import read_identity, write_identity
 from logstore.steps import LogSteps, run
 
 META_PROPERTIES = "meta.properties"
@@ -76,19 +78,25 @@ def read_offsets(storage: Storage, log_directory: str, name: str) -> dict[Partit
     if text is None:
         return None
     try:
-        entries = decode_entries(text, 3)
-        if entries and entries[-1][0] == _CHECKSUM:
-            stored = " ".join(entries.pop())
-            if stored != _checksum_line(map(" ".join, entries)):
-                return None
+        entries = _verified(text, 3)
         return {(topic, _number(partition)): _number(offset) for topic, partition, offset in entries}
     except CorruptCheckpointError:
         return None
 
 
-def _checksum_line(lines: Iterable[str]) -> str:
+def _verified(text: str, fields: int) -> list[list[str]]:
+    """As `decode_entries`, without the entry of the checksum. Raises CorruptCheckpointError."""
+    entries = decode_entries(text, fields)
+    if entries and entries[-1][0] == _CHECKSUM:
+        stored = " ".join(entries.pop())
+        if stored != _checksum_line(map(" ".join, entries), fields):
+            raise CorruptCheckpointError("wrong checksum")
+    return entries
+
+
+def _checksum_line(lines: Iterable[str], fields: int) -> str:
     text = "\n".join([*lines, ""])
-    return f"{_CHECKSUM} {crc32c(text.encode()) % 2**31} 0"
+    return f"{_CHECKSUM} {crc32c(text.encode()) % 2**31}" + " 0" * (fields - 2)
 
 
 def encode_offsets(offsets: Mapping[PartitionName, int]) -> LogSteps[str]:
@@ -98,7 +106,7 @@ def encode_offsets(offsets: Mapping[PartitionName, int]) -> LogSteps[str]:
         lines.append(f"{topic} {partition} {offset}")
         if len(lines) % OFFSETS_PER_STEP == 0:
             yield None
-    return _text([*lines, _checksum_line(lines)] if lines else [])
+    return _text([*lines, _checksum_line(lines, 3)] if lines else [])
 
 
 def write_offsets(
@@ -124,7 +132,7 @@ def read_epochs(storage: Storage, directory: str) -> list[EpochStart] | None:
     if text is None:
         return None
     try:
-        entries = [EpochStart(_number(epoch), _number(start)) for epoch, start in decode_entries(text, 2)]
+        entries = [EpochStart(_number(epoch), _number(start)) for epoch, start in _verified(text, 2)]
     except CorruptCheckpointError:
         return None
     ascending = all(
@@ -134,22 +142,37 @@ def read_epochs(storage: Storage, directory: str) -> list[EpochStart] | None:
     return entries if ascending else None
 
 
-def write_epochs(storage: Storage, directory: str, entries: Iterable[EpochStart], *, durable: bool) -> str:
+def epochs_text(entries: Iterable[EpochStart], *, with_checksum: bool) -> str:
+    """The text of a leader epoch checkpoint."""
+    lines = [f"{epoch} {start}" for epoch, start in entries]
+    return _text([*lines, _checksum_line(lines, 2)] if lines and with_checksum else lines)
+
+
+def write_epochs(
+    storage: Storage,
+    directory: str,
+    entries: Iterable[EpochStart],
+    *,
+    durable: bool,
+    with_checksum: bool = False,
+) -> str:
     """Replace the leader epochs of one log and return the file's path; raises StorageError."""
     path = f"{directory}/{LEADER_EPOCHS}"
-    text = encode_entries(entries)
+    text = epochs_text(entries, with_checksum=with_checksum)
     if durable or not _extend(storage, path, text.encode()):
         storage.write_text_atomically(path, text, durable=durable)
     return path
 
 
-def write_epochs_if_room(storage: Storage, directory: str, entries: Iterable[EpochStart]) -> bool:
+def write_epochs_if_room(
+    storage: Storage, directory: str, entries: Iterable[EpochStart], with_checksum: bool
+) -> bool:
     """As `write_epochs` without a sync. On a full disk the checkpoint is removed, and the result is False.
 
     Recovery rebuilds a missing checkpoint from the batches.
     """
     try:
-        write_epochs(storage, directory, entries, durable=False)
+        write_epochs(storage, directory, entries, durable=False, with_checksum=with_checksum)
     except StorageFullError:
         storage.remove(f"{directory}/{LEADER_EPOCHS}")
         return False
@@ -169,7 +192,7 @@ def _extend(storage: Storage, path: str, data: bytes) -> bool:
         old = file.read_at(0, len(data) + 1)
         old_entries = old.split(b"\n", 2)[-1]  # behind the lines of the version and the count
         new_entries = data.split(b"\n", 2)[-1]
-        gains = len(old) <= len(data) and new_entries.startswith(old_entries)
+        gains = len(old) <= len(data) and new_entries.startswith(old_entries.partition(b"#")[0])
         if gains:
             file.write_at(0, data)
         return gains
@@ -191,7 +214,7 @@ class MetaProperties(msgspec.Struct, frozen=True):
     first_release: str = ""
 
 
-class MetaPropertiesError(Exception):
+class MetaPropertiesError(ValueError):
     """`meta.properties` is unreadable, so the directory's owner is unknown."""
 
 
@@ -200,9 +223,11 @@ def read_meta_properties(storage: Storage, log_directory: str) -> MetaProperties
 
     Raises MetaPropertiesError, StorageError.
     """
-    text = storage.read_text(f"{log_directory}/{META_PROPERTIES}")
-    if text is None:
-        return None
+    return read_identity(storage, f"{log_directory}/{META_PROPERTIES}", parse_meta_properties)
+
+
+def parse_meta_properties(text: str) -> MetaProperties:
+    """Raises MetaPropertiesError."""
     lines = (line.strip() for line in text.replace("\\\n", "").splitlines())
     values = dict(line.partition("=")[::2] for line in lines if line and not line.startswith("#"))
     if values.get("version") != "1":
@@ -239,7 +264,7 @@ def write_meta_properties(storage: Storage, log_directory: str, meta: MetaProper
             "refusal=\\",
             f"version={meta.level}, which needs kraft-node {meta.first_release} or later",
         ]
-    storage.write_text_atomically(f"{log_directory}/{META_PROPERTIES}", "\n".join([*lines, ""]))
+    write_identity(storage, f"{log_directory}/{META_PROPERTIES}", "\n".join([*lines, ""]))
 
 
 def mark_clean_shutdown(storage: Storage, log_directory: str, broker_epoch: int) -> None:

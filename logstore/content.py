@@ -453,7 +453,9 @@ class LogContent:
     def saving_epochs(self) -> Generator[Job, None, bool]:
         """Write the epochs' checkpoint, without a sync. False after a full disk: a later sync tries again."""
         entries = self.epochs.entries
-        write = partial(write_epochs_if_room, self.storage, self.directory, entries)
+        write = partial(
+            write_epochs_if_room, self.storage, self.directory, entries, self.config.checksums_epochs
+        )
         had_room = yield from self.changes.in_thread(write)
         self.epochs_unsaved = not had_room or self.epochs.entries != entries
         self.durability.epochs_changed = self.durability.names_changed = True
@@ -576,7 +578,13 @@ class LogContent:
                 self.segments.active.save(durable=True)
                 self.snapshots.save(self.end_offset, self.producers)
                 if self.durability.epochs_changed:
-                    write_epochs(self.storage, self.directory, self.epochs.entries, durable=True)
+                    write_epochs(
+                        self.storage,
+                        self.directory,
+                        self.epochs.entries,
+                        durable=True,
+                        with_checksum=self.config.checksums_epochs,
+                    )
         finally:
             self.fail("the log is closed")
             self.segments.close()

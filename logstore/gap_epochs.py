@@ -10,7 +10,7 @@ import contextlib
 from collections.abc import Sequence
 
 from logstore.changes import Change
-from logstore.checkpoints import LEADER_EPOCHS, encode_entries
+from logstore.checkpoints import LEADER_EPOCHS, epochs_text
 from logstore.content import LogContent
 from logstore.disk.storage import StorageFullError
 from logstore.epochs import EpochCache, EpochStart
@@ -38,5 +38,5 @@ def storing_gap_epochs(
     entries = epochs_with_gaps(content, batches, starts)
     if entries:
         with contextlib.suppress(StorageFullError):
-            text = encode_entries(entries)
+            text = epochs_text(entries, with_checksum=content.config.checksums_epochs)
             yield from content.changes.replace_file(content.storage, content.directory, LEADER_EPOCHS, text)

@@ -31,7 +31,7 @@ from logstore.config import LogConfig
 from logstore.content import NEVER_LARGE, AppendObserver, LogContent
 from logstore.copying import append_copied
 from logstore.disk.storage import Storage, StorageError, Syncable
-from logstore.epochs import EpochEnd, EpochStart
+from logstore.epochs import EpochCache, EpochEnd, EpochStart
 from logstore.erasure import Erasure
 from logstore.invariants import violated
 from logstore.leader_appends import append_for_client, append_for_cluster
@@ -233,6 +233,12 @@ class Log:
         return last
 
     @property
+    def last_checksum(self) -> int | None:
+        """The checksum of the last batch, if this process has appended it or has a summary of the log."""
+        written = self._content.last_written
+        return self.known_checksum(self.end_offset - 1) if written is None else written.crc
+
+    @property
     def producers(self) -> ProducerStates:
         """The state of each producer."""
         return self._content.producers
@@ -357,6 +363,21 @@ class Log:
             if last.previous_end <= content.log_start:
                 content.assign_epoch(epoch, last.previous_end)
         content.assign_epoch(epoch, content.end_offset)
+
+    def correct_epochs(self, starts: Sequence[EpochStart]) -> bool:
+        """Take the last epochs of a replica with the same records. Returns whether this log's differed.
+
+        The verification then corrects the batch that contradicts them. `starts` must not be empty.
+        """
+        content, first = self._content, starts[0]
+        earlier = [entry for entry in content.epochs.entries if entry.start_offset < first.start_offset]
+        corrected = EpochCache([*earlier, *starts])
+        fits = not earlier or earlier[-1].epoch <= first.epoch
+        if not fits or corrected.latest != self.latest_epoch or corrected.entries == content.epochs.entries:
+            return False
+        content.replace_epochs(corrected)
+        self.integrity.mark_all_unverified()
+        return True
 
     # Reading.
 

@@ -15,7 +15,7 @@ from collections.abc import Callable
 
 from logstore.busy import Busy
 from logstore.changes import Change, ChangeKind
-from logstore.checkpoints import LEADER_EPOCHS, encode_entries
+from logstore.checkpoints import LEADER_EPOCHS, epochs_text
 from logstore.content import LogContent
 from logstore.disk.storage import DirectoryNames, StorageError, StorageFullError
 from logstore.epochs import NO_EPOCH, EpochCache
@@ -162,7 +162,10 @@ def taking_remote_head(
     try:
         yield FileSync(storage, content.snapshots.save(end, producers))
         yield from content.changes.replace_file(
-            storage, directory, LEADER_EPOCHS, encode_entries(epochs.entries)
+            storage,
+            directory,
+            LEADER_EPOCHS,
+            epochs_text(epochs.entries, with_checksum=content.config.checksums_epochs),
         )
     except StorageFullError:
         content.snapshots.remove(end)

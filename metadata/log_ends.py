@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 from uuid import UUID
+
+REPORTED_EPOCHS: Final = 8
+"""The last leader epochs of a log that a report lists."""
 
 
 class EpochStart(NamedTuple):
@@ -14,10 +17,10 @@ class EpochStart(NamedTuple):
 
 
 class LastBatch(NamedTuple):
-    """The last batch of a log that was recovered after an unclean stop.
+    """The last batch of a log.
 
     `checksum` does not cover the batch's `base_offset` and leader epoch. The batch before ends at
-    `previous_end`.
+    `previous_end`. Both offsets are the log end if no recovery had to take those fields from the disk.
     """
 
     checksum: int

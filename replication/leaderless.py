@@ -6,18 +6,15 @@ The reports are repeated in rounds until a leader is elected, because the contro
 from __future__ import annotations
 
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import NamedTuple
 from uuid import UUID
 
 from kafkawire.aliases import TopicIdPartition
 from logstore.log import Log
 from metadata.controller.decision import ITEMS_PER_STEP
 from metadata.image import PartitionImage
-from metadata.log_ends import EpochStart, LastBatch, LogEnd
+from metadata.log_ends import REPORTED_EPOCHS, EpochStart, LastBatch, LogEnd
 from replication.partition import LocalReplica
-
-REPORTED_EPOCHS: Final = 8
-"""The last leader epochs of a log that a report lists."""
 
 
 class _Waiting(NamedTuple):
@@ -69,12 +66,14 @@ class LeaderlessReplicas:
         return tuple(_report(key, self._waiting[key], now) for key in keys)
 
     def last_batch(self, report: LogEnd) -> LastBatch | None:
-        """The last batch of a log that was just reported, if the log was recovered."""
+        """The last batch of a log that was just reported, if it is known without a read."""
         replica = self._waiting[report.topic_id.bytes, report.partition].replica
-        last = None if replica is None else replica.log.recovered_end
-        return (
-            None if last is None else LastBatch(last.header.crc, last.header.base_offset, last.previous_end)
-        )
+        if replica is None:
+            return None
+        if (last := replica.log.recovered_end) is not None:
+            return LastBatch(last.header.crc, last.header.base_offset, last.previous_end)
+        checksum = replica.log.last_checksum
+        return None if checksum is None else LastBatch(checksum, report.end_offset, report.end_offset)
 
 
 def _report(key: TopicIdPartition, waiting: _Waiting, now: float) -> LogEnd:

@@ -24,7 +24,7 @@ from logstore.log import Log
 from logstore.steps import LogSteps, run, together
 from metadata.delta import MetadataDelta, PartitionDelta, changes_for
 from metadata.image import EMPTY_IMAGE, INTERNAL_TOPICS, MetadataImage, PartitionImage, TopicsImage
-from metadata.levels import Level, allows
+from metadata.levels import CLUSTER_VERSION, Level, allows, level_of
 from metadata.records import NO_LEADER
 from replication.due_changes import DueChanges, Urgency
 from replication.fetches.fetcher import ReplicaFetcher
@@ -291,7 +291,7 @@ class Replicas:
             self.leaderless.forget(key)
             if key in self._by_key:
                 self._due.want(key, Urgency.GONE).gone = True
-        has_new_level = allows(old, Level.BEST_COPY) != allows(image, Level.BEST_COPY)
+        has_new_level = level_of(old, CLUSTER_VERSION) != level_of(image, CLUSTER_VERSION)
         has_new_bucket = old.bucket.url != image.bucket.url
         if changes.broker_configs or has_new_level or has_new_bucket:
             self._due.reconfigure_all(self._by_key)

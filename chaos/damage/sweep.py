@@ -2,7 +2,7 @@
 
 A `StoppedReplica` is a simulated cluster with one small partition on three brokers. One broker, the victim,
 is down. A trial flips one bit on the victim's disk, and starts the victim. All replicas must then come into
-sync, take one more record, and have exactly the acknowledged records.
+sync, take one more record, and have exactly the acknowledged batches, with their leader epochs.
 
 A trial uses up its cluster. The caller prepares the cluster once, and forks a process for each trial.
 """
@@ -14,7 +14,6 @@ from enum import Enum
 from functools import partial
 from typing import NamedTuple
 
-from chaos.cluster.bit_flips import is_refusal_of, kind_of
 from chaos.cluster.checks.convergence import read_committed, visible_batches
 from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.clients.administrators import create_topic
@@ -41,7 +40,6 @@ from replication.partition import LocalReplica
 TIMEOUT = 60.0
 """Virtual seconds for each wait. A new copy follows only after three refused repairs."""
 _PRODUCER = 7
-_EPOCH = slice(12, 16)
 _LOWEST_BYTES = (7, 15)
 """The last bytes of a batch's base offset and leader epoch. A flip there gives a plausible value."""
 
@@ -68,6 +66,7 @@ class Situation(NamedTuple):
     cleanup_policy: str = "delete"
     has_checkpoint: bool = False
     """Whether the log is one segment with a recovery checkpoint."""
+    others_stop_cleanly: bool = False
 
 
 class Flip(NamedTuple):
@@ -77,14 +76,6 @@ class Flip(NamedTuple):
     byte: int
     bit: int
     is_plausible: bool
-
-
-class Verdict(Enum):
-    """The end of a trial that has lost no record."""
-
-    EQUAL = "all replicas have the original bytes"
-    OTHER_EPOCH = "a batch keeps another leader epoch"
-    REFUSED = "the node refuses a directory whose identity is damaged, and gets an empty one"
 
 
 class _Creator(SimulatedClient):
@@ -100,8 +91,6 @@ class StoppedReplica(ClusterHistory):
     def __init__(self, situation: Situation) -> None:
         self._situation = situation
         self._acknowledged: list[bytes] = []
-        self._flipped = ""
-        self._was_refused = False
         shape = {"min_isr": situation.min_isr, "roll": None, "lag": 10.0, "latency": 0.001}
         scenario = small_cluster(
             {}, index_interval=4096 if situation.has_checkpoint else 1, further_brokers=0, **shape
@@ -132,15 +121,8 @@ class StoppedReplica(ClusterHistory):
         """Only the end of a trial is judged. The nodes' own invariants hold throughout."""
 
     def _failed(self, process: NodeProcess, error: BaseException) -> None:
-        machine = process.machine
-        if machine.process is not process:
-            return
-        if process.node_id != self._victim or not is_refusal_of(kind_of(self._flipped), error):
+        if process.machine.process is process:
             raise ViolationError(f"node {process.node_id} failed: {error!r}") from error
-        self._was_refused = True
-        machine.crash(power_lost=False)
-        machine.replace_disk()
-        machine.start()
 
     # -- the preparation --------------------------------------------------------------------------
 
@@ -167,7 +149,8 @@ class StoppedReplica(ClusterHistory):
         if role is Role.FOLLOWER:
             return
         for broker in (*self._others, self._victim):
-            self._stop(broker, is_clean=is_clean)
+            is_spared = self._situation.others_stop_cleanly and broker != self._victim
+            self._stop(broker, is_clean=is_clean or is_spared)
         if role is Role.RESTARTED:
             return
         for broker in self._others:
@@ -246,14 +229,14 @@ class StoppedReplica(ClusterHistory):
             if path.endswith(LOG):
                 plausible = {start + byte for start, _ in headers(content) for byte in _LOWEST_BYTES}
             elif path.endswith(LEADER_EPOCHS):
-                plausible = {byte for byte, value in enumerate(content) if chr(value).isdigit()}
+                entries = content.partition(b"#")[0]
+                plausible = {byte for byte, value in enumerate(entries) if chr(value).isdigit()}
             for byte in range(len(content)):
                 for bit in range(3, 8) if byte in plausible else (byte % 8,):
                     yield Flip(path, byte, bit, byte in plausible)
 
-    def try_flip(self, flip: Flip) -> Verdict:
+    def try_flip(self, flip: Flip) -> None:
         """Run the cluster's only trial. Raises ViolationError."""
-        self._flipped = flip.path
         self._storage.rot(flip.path, 8 * flip.byte + flip.bit)
         self._machines[self._victim].start()
         if self._situation.role is Role.RESTARTED:
@@ -263,10 +246,8 @@ class StoppedReplica(ClusterHistory):
                 self._machines[broker].start()
         self._await_sync()
         self._write_record()
-        are_equal = [self._check_records(broker) for broker in self._partition.replicas]
-        if self._was_refused:
-            return Verdict.REFUSED
-        return Verdict.EQUAL if all(are_equal) else Verdict.OTHER_EPOCH
+        for broker in self._partition.replicas:
+            self._check_records(broker)
 
     def _await_sync(self) -> None:
         deadline = self.simulator.now + TIMEOUT
@@ -288,8 +269,7 @@ class StoppedReplica(ClusterHistory):
             elif (broker == partition.leader) != isinstance(replica.role, LeaderRole):
                 yield f"broker {broker} is wrong about its role"
 
-    def _check_records(self, broker: int) -> bool:
-        """Check a replica's answers. Returns whether even the leader epochs are the original ones."""
+    def _check_records(self, broker: int) -> None:
         replica, wanted = self._replica_on(broker), self._acknowledged
         assert replica is not None
         log, offsets = replica.log, range(len(wanted))
@@ -301,18 +281,13 @@ class StoppedReplica(ClusterHistory):
                 by_time = [run(log.offset_for_time(time, up_to=len(wanted))) for time in times]
             except KafkaError as error:
                 raise ViolationError(f"broker {broker} cannot read its log: {error}") from error
-        if list(map(_without_epoch, stored)) != list(map(_without_epoch, wanted)):
-            raise ViolationError(f"broker {broker} has other records")
+        if stored != wanted:
+            raise ViolationError(f"broker {broker} has other records or leader epochs")
         if committed != visible_batches(stored):
             raise ViolationError(f"broker {broker} is wrong about the transaction")
         if [found and found.offset for found in by_time] != list(offsets):
             raise ViolationError(f"broker {broker} finds wrong offsets by time")
-        return stored == wanted
 
 
 def _batch_at(log: Log, offset: int) -> bytes:
     return log.read(offset, 1, up_to=log.end_offset).bytes()
-
-
-def _without_epoch(batch: bytes) -> bytes:
-    return batch[: _EPOCH.start] + batch[_EPOCH.stop :]

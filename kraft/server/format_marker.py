@@ -7,14 +7,24 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from kraft.process.events import Events
-from logstore.checkpoints import MetaPropertiesError, read_meta_properties, write_meta_properties
+from logstore.checkpoints import (
+    META_PROPERTIES,
+    MetaPropertiesError,
+    parse_meta_properties,
+    read_meta_properties,
+    write_meta_properties,
+)
 from logstore.disk.storage import Storage, StorageError
+from logstore.identity_files import keep_copy
 from metadata.image import MetadataImage
-from metadata.levels import CLUSTER_VERSION, FIRST_RELEASES, FIRST_STATED_LEVEL, level_of
+from metadata.levels import CLUSTER_VERSION, FIRST_RELEASES, FIRST_STATED_LEVEL, Level, level_of
 
 
 class FormatMarker:
-    """Raises the level in `meta.properties`. Every release may use a directory below FIRST_STATED_LEVEL."""
+    """Raises the level in `meta.properties`, and keeps that file's copy.
+
+    Every release may use a directory below FIRST_STATED_LEVEL.
+    """
 
     def __init__(self, storage: Storage, directories: Sequence[str]) -> None:
         self._storage = storage
@@ -35,6 +45,9 @@ class FormatMarker:
             if meta is not None and meta.level < level:
                 marked = replace(meta, level=level, first_release=FIRST_RELEASES[level])
                 write_meta_properties(self._storage, directory, marked)
+            path = f"{directory}/{META_PROPERTIES}"
+            if level >= Level.RESTORABLE_TABLES and keep_copy(self._storage, path, parse_meta_properties):
+                Events("node").warning("identity.repaired", file=path)
         except (StorageError, MetaPropertiesError) as error:
             # A full or failed disk must not stop the node here. The next start tries again.
             Events("node").warning("directory.not_marked", directory=directory, reason=str(error))

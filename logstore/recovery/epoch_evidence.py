@@ -1,6 +1,6 @@
 """Resolves conflicts between the batches' leader epochs and the epoch checkpoint.
 
-No checksum covers a batch's epoch or the checkpoint, so either may be corrupt. Epochs never decrease along a
+No checksum covers a batch's epoch, or a checkpoint from before level 15. Epochs never decrease along a
 log, so neighbouring batches decide. Suppose that the checkpoint has epoch 3 for three batches in a row. If
 the batches say 3, 7, 3, then the middle batch is corrupt, and its epoch is corrected. If they say 3, 7, 7,
 then two batches agree against the checkpoint, and the epochs are rebuilt from the batches.

@@ -227,7 +227,13 @@ class LogLoader:
     def _save_epochs(self, epochs: EpochCache) -> bool:
         """Write the checkpoint; False on a full disk. Another recovery would find the same epochs."""
         try:
-            write_epochs(self._storage, self._directory, epochs.entries, durable=True)
+            write_epochs(
+                self._storage,
+                self._directory,
+                epochs.entries,
+                durable=True,
+                with_checksum=self._config.checksums_epochs,
+            )
         except StorageFullError:
             return False
         return True

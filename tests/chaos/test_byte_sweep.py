@@ -10,15 +10,14 @@ from collections.abc import Callable
 import pytest
 
 from chaos.cluster.machines.shortcuts import longer_pauses, shared_images
-from chaos.cluster.plan import TOPIC
-from chaos.damage.sweep import Flip, Role, Situation, StoppedReplica, Verdict
-from logstore.checkpoints import LEADER_EPOCHS
+from chaos.damage.sweep import Flip, Role, Situation, StoppedReplica
 from logstore.disk.files import LOG
 from logstore.recovery import checkpoint
 from tests.chaos.children import in_a_child
 
 pytestmark = pytest.mark.cluster
 
+EQUAL = "EQUAL"
 WITH_EACH_BYTE = {
     "stopped leader": Situation(Role.LAST_LEADER, is_clean=True, min_isr=1),
     "killed leader": Situation(Role.LAST_LEADER, is_clean=False),
@@ -31,6 +30,9 @@ WITH_OFFSETS_AND_EPOCHS = {
     "killed follower": Situation(Role.FOLLOWER, is_clean=False),
     "stopped follower": Situation(Role.FOLLOWER, is_clean=True),
     "killed compacted leader": Situation(Role.LAST_LEADER, False, min_isr=1, cleanup_policy="compact"),
+    "killed compacted leader of stopped followers": Situation(
+        Role.LAST_LEADER, False, min_isr=1, cleanup_policy="compact", others_stop_cleanly=True
+    ),
     "killed compacted replica": Situation(Role.OUTDATED, is_clean=False, cleanup_policy="compact"),
 }
 SITUATIONS = WITH_EACH_BYTE | WITH_OFFSETS_AND_EPOCHS
@@ -40,7 +42,8 @@ def outcome_in_a_fork(cluster: StoppedReplica, flip: Flip) -> str:
     reader, writer = os.pipe()
     if not (child := os.fork()):
         try:
-            os.write(writer, cluster.try_flip(flip).name.encode())
+            cluster.try_flip(flip)
+            os.write(writer, EQUAL.encode())
         except Exception as error:  # noqa: BLE001 - any error is the trial's result
             os.write(writer, repr(error).encode())
         finally:
@@ -62,17 +65,9 @@ def sweep(name: str, choose: Callable[[list[Flip]], list[Flip]]) -> dict[Flip, s
         return {flip: outcome_in_a_fork(cluster, flip) for flip in choose(flips)}
 
 
-def is_acceptable(flip: Flip, outcome: str) -> bool:
-    if outcome == Verdict.REFUSED.name:
-        return TOPIC not in flip.path
-    if outcome == Verdict.OTHER_EPOCH.name:
-        return flip.is_plausible and flip.path.endswith((LOG, LEADER_EPOCHS))
-    return outcome == Verdict.EQUAL.name
-
-
 def check(outcomes: dict[Flip, str]) -> None:
     print(len(outcomes), "trials:", dict(Counter(outcomes.values())))
-    failed = [f"{flip}: {outcome}" for flip, outcome in outcomes.items() if not is_acceptable(flip, outcome)]
+    failed = [f"{flip}: {outcome}" for flip, outcome in outcomes.items() if outcome != EQUAL]
     assert outcomes
     assert not failed, "\n".join(failed)
 

@@ -41,6 +41,7 @@ from kraft.server.controller.quorum_entry import EntrySettings
 from kraft.server.controller.quorum_member import QuorumMember, VoterSetup
 from kraft.server.data_directories import DirectoryIds, FormatError, claim_directories, id_text
 from kraft.server.discovery import discover_voters
+from kraft.server.format_marker import FormatMarker
 from kraft.server.object_store.store import ObjectStore
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.storage.disk import DiskJob, DiskWorkDone
@@ -433,7 +434,9 @@ class NodeProcess:
         controller = ControllerConfig.from_settings(site.cluster_id, site.settings)
         controller = replace(controller, name_rules=name_rules(self.storage, LOG_DIR))
         storage, clock = self.storage, self.machine.clock
-        return QuorumMember(setup, controller, storage, clock, self.rng, self._peer, self._fail, _keep_format)
+        return QuorumMember(
+            setup, controller, storage, clock, self.rng, self._peer, self._fail, self._mark_format
+        )
 
     def _claim_directory(self) -> DirectoryIds:
         """Check `meta.properties` as a node does."""
@@ -446,7 +449,9 @@ class NodeProcess:
             network=SimpleNamespace(protocols={}),
             needs_login=False,
         )
-        return claim_directories(self.storage, cast(NodeConfig, config))
+        claimed = claim_directories(self.storage, cast(NodeConfig, config))
+        self._mark_format = FormatMarker(self.storage, tuple(claimed.directory_ids)).note
+        return claimed
 
     def _client_security(self) -> ClientSecurity:
         def image() -> MetadataImage:
@@ -490,16 +495,12 @@ class NodeProcess:
                 open_store=partial(site.open_store, self.node_id),
             ),
             self._fail,
-            _keep_format,
+            self._mark_format,
         )
 
     def _disk_space_changed(self) -> None:
         if self.broker is not None:
             self.broker.disk_space_changed()
-
-
-def _keep_format(_image: MetadataImage) -> None:
-    """Stands for the `FormatMarker`. No older release opens a simulated disk."""
 
 
 async def _run_schema_job(job: bytes) -> bytes:

@@ -84,7 +84,8 @@ def count_files(storage: PowerLossStorage) -> Counts:
         directory = _NUMBER_OR_ID.sub("N", parent)
         counts[f"{directory} files"] += 1
         if name == LEADER_EPOCHS:
-            counts[f"{directory} bytes"] -= BATCH_OVERHEAD * content.count(b" ")  # a space in each entry
+            entries = content.partition(b"#")[0].count(b" ")  # a space in each entry before the checksum
+            counts[f"{directory} bytes"] -= BATCH_OVERHEAD * entries
         elif not name.endswith(DELETED):
             counts[f"{directory} bytes"] += len(content)
     return counts

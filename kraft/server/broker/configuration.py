@@ -79,6 +79,7 @@ class _Resolved(msgspec.Struct, frozen=True):
     log: LogConfig
     log_with_manifest: LogConfig
     log_with_checkpoint: LogConfig
+    log_with_checksum: LogConfig
     replication: ReplicationSettings
     replication_with_bucket: ReplicationSettings
 
@@ -177,6 +178,8 @@ class BrokerConfiguration:
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
         """See `replication.replicas.TopicSettings`."""
         resolved = self._resolve(image, topic)
+        if allows(image, Level.RESTORABLE_TABLES):
+            return resolved.log_with_checksum
         if allows(image, Level.RECORDED_DELETIONS):
             return resolved.log_with_checkpoint
         return resolved.log_with_manifest if allows(image, Level.BEST_COPY) else resolved.log
@@ -248,7 +251,10 @@ class BrokerConfiguration:
         with_bucket = replace(replication, has_bucket=bool(values[BACKUP_ENABLE]))
         with_manifest = replace(log, keeps_manifest=True)
         with_checkpoint = replace(with_manifest, keeps_recovery_checkpoint=True)
-        resolved = _Resolved(sources, log, with_manifest, with_checkpoint, replication, with_bucket)
+        with_checksum = replace(with_checkpoint, checksums_epochs=True)
+        resolved = _Resolved(
+            sources, log, with_manifest, with_checkpoint, with_checksum, replication, with_bucket
+        )
         if len(self._by_overrides) > 2 * len(image.topics) + _MAX_STALE_SETTINGS:
             self._by_overrides.clear()
         self._by_overrides[key] = resolved
@@ -262,8 +268,8 @@ class BrokerConfiguration:
     def _log_config(values: Mapping[str, ConfigValue], layers: ConfigLayers) -> LogConfig:
         settings: dict[str, object] = {}
         for name in LogConfig.__struct_fields__:
-            if name in ("keeps_manifest", "keeps_recovery_checkpoint"):  # these follow the cluster's level
-                continue
+            if name in ("keeps_manifest", "keeps_recovery_checkpoint", "checksums_epochs"):
+                continue  # these follow the cluster's level
             if name in _BROKER_ONLY:
                 settings[name] = value_of(broker_key(_BROKER_ONLY[name]), layers)
                 continue

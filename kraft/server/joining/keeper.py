@@ -27,7 +27,12 @@ from kraft.server.controller.quorum_member import QuorumMember
 from kraft.server.joining.admission import JoinAdmission
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import JOIN_PATH, Granted
-from kraft.server.joining.membership import MembershipFile, read_membership, write_membership
+from kraft.server.joining.membership import (
+    MembershipFile,
+    keep_membership_copy,
+    read_membership,
+    write_membership,
+)
 from kraft.server.joining.secure_layout import ADMIN, MECHANISMS, SecureLayout
 from kraft.server.joining.tokens import MAX_ADDRESSES, TOKEN_FILE, JoinToken, naming
 from kraft.server.security.join_audit import JoinAudit
@@ -36,6 +41,7 @@ from kraft.server.transport.server.server import NodeServer
 from kraft.system.files import has_mode
 from metadata.controller.commands.client_commands import AlterUserScramCredentials, ScramUpsertion
 from metadata.image import MetadataImage, ScramKey
+from metadata.levels import Level, allows
 from metadata.records import ScramMechanism
 
 if TYPE_CHECKING:
@@ -59,6 +65,7 @@ class MembershipKeeper:
         self._member = member
         self._broker = broker
         self._stored = stored
+        self._copied: MembershipFile | None = None
         self._secrets = replace(stored.secrets, link_secret=config.cluster.secret.reveal().decode())
         self._secure: SecureFiles | None = None
         if stored.is_secure:
@@ -191,6 +198,9 @@ class MembershipKeeper:
         if wanted != self._stored:
             write_membership(self._config.metadata_dir, wanted)
             self._stored = wanted
+        if wanted != self._copied and allows(image, Level.RESTORABLE_TABLES):
+            keep_membership_copy(self._config.metadata_dir)
+            self._copied = wanted
 
     def _write_clients(self, image: MetadataImage) -> None:
         assert self._secure is not None

@@ -8,10 +8,12 @@ from typing import Final
 import msgspec
 
 from kraft.credentials.private_files import replace_file
+from kraft.process.events import Events
 from kraft.server.config import Address
 from kraft.server.config.start import MEMBERSHIP_FILE
 from kraft.server.joining.errors import JoinError
 from kraft.server.transport.handshake import mac
+from logstore.identity_files import COPY, copy_of, intact_text
 from metadata.records import JoinTokenRecord
 
 _MAX_FILE_BYTES: Final = 1 << 20
@@ -68,13 +70,12 @@ def read_membership(directory: str) -> MembershipFile | None:
     """The stored membership, or None. Raises JoinError."""
     path = Path(directory, MEMBERSHIP_FILE)
     try:
-        with path.open("rb") as file:
-            return msgspec.json.decode(file.read(_MAX_FILE_BYTES), type=MembershipFile)
+        return _parse(intact_text(_read(path), _read_copy(path), _parse))
     except (FileNotFoundError, NotADirectoryError):
         return None
     except OSError as error:
         raise JoinError(f"cannot read {path}: {error.strerror}. Check its owner and permissions.") from None
-    except (msgspec.MsgspecError, UnicodeError):
+    except ValueError:
         raise JoinError(
             f"{path}: is damaged. Remove the file, and start the node with --join and a current token. "
             "The only node of a cluster starts with --init, and with --secure if it is secure."
@@ -84,4 +85,37 @@ def read_membership(directory: str) -> MembershipFile | None:
 def write_membership(directory: str, membership: MembershipFile) -> None:
     """Replace the file, which only its owner may read. Raises OSError."""
     text = msgspec.json.format(msgspec.json.encode(membership)).decode()
+    Path(directory, MEMBERSHIP_FILE + COPY).unlink(missing_ok=True)
     replace_file(Path(directory, MEMBERSHIP_FILE), text + "\n")
+
+
+def keep_membership_copy(directory: str) -> None:
+    """As `logstore.identity_files.keep_copy`, with files that only their owner may read. Raises OSError."""
+    path = Path(directory, MEMBERSHIP_FILE)
+    text, copy = _read(path), _read_copy(path)
+    if (intact := intact_text(text, copy, _parse)) != text:
+        replace_file(path, intact)
+        Events("node").warning("identity.repaired", file=str(path))
+    elif copy != copy_of(text):
+        replace_file(Path(f"{path}{COPY}"), copy_of(text))
+
+
+def _read(path: Path) -> str:
+    with path.open(encoding="utf-8", errors="replace") as file:
+        return file.read(_MAX_FILE_BYTES)
+
+
+def _read_copy(path: Path) -> str | None:
+    try:
+        return _read(Path(f"{path}{COPY}"))
+    except OSError:
+        return None
+
+
+def _parse(text: str) -> MembershipFile:
+    if "\N{REPLACEMENT CHARACTER}" in text:
+        raise ValueError("not UTF-8")
+    try:
+        return msgspec.json.decode(text, type=MembershipFile)
+    except msgspec.MsgspecError as error:
+        raise ValueError(error) from error

@@ -20,7 +20,7 @@ import msgspec
 
 from metadata.controller.commands.all_commands import BrokerHeartbeat
 from metadata.controller.decision import ITEMS_PER_STEP, TopicRules, View
-from metadata.controller.partitions.doubtful_ends import ReportedLog, without_doubtful
+from metadata.controller.partitions.doubtful_ends import ReportedLog, with_agreed_epochs, without_doubtful
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import (
     Brokers,
@@ -58,7 +58,7 @@ def best_log(partition: PartitionImage, logs: Mapping[int, LogEnd]) -> int:
 
 
 def _winner(partition: PartitionImage, logs: Mapping[int, ReportedLog]) -> int:
-    return best_log(partition, without_doubtful(logs, partition.unclean_elr))
+    return with_agreed_epochs(best_log(partition, without_doubtful(logs, partition.unclean_elr)), logs)
 
 
 class _Reports(msgspec.Struct, frozen=True):

@@ -11,6 +11,9 @@ and lacks nothing if the claim is true after all:
   It also yields to a replica that ends with the same checksum at a lower offset.
 
 A log never yields to a replica that ends before the doubtful batch, so the only copy of a record still leads.
+
+A corrupt epoch may also fit between its neighbours. So the winner is replaced if two other replicas have the
+same records, and agree on other epochs for them.
 """
 
 from __future__ import annotations
@@ -18,15 +21,20 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-from metadata.log_ends import LastBatch, LogEnd
+from metadata.log_ends import REPORTED_EPOCHS, LastBatch, LogEnd
 
 
 class ReportedLog(NamedTuple):
-    """A replica's report. `last` is None for a log that needed no recovery, or from an earlier release."""
+    """A replica's report. `last` is None if the broker does not know the batch without a read."""
 
     end: LogEnd
     last: LastBatch | None
     is_older_copy: bool
+
+    def ends_with(self, batch: LastBatch, end_offset: int) -> bool:
+        """Whether the log ends at `end_offset`, with the same records as in `batch`."""
+        has_checksum = self.last is not None and self.last.checksum == batch.checksum
+        return has_checksum and self.end.end_offset == end_offset
 
 
 def without_doubtful(logs: Mapping[int, ReportedLog], complete: Collection[int]) -> dict[int, LogEnd]:
@@ -39,6 +47,35 @@ def without_doubtful(logs: Mapping[int, ReportedLog], complete: Collection[int])
         if _has_doubtful_epoch(replica, kept, complete) or _has_doubtful_offset(replica, kept, complete):
             del kept[replica]
     return {replica: log.end for replica, log in kept.items()}
+
+
+def with_agreed_epochs(winner: int, logs: Mapping[int, ReportedLog]) -> int:
+    """The `winner`, or a replica with the same records whose leader epochs more replicas share."""
+    copies = [other for other, log in logs.items() if other != winner and _is_copy(log, logs[winner])]
+    voters = [winner, *copies]
+    return max(voters, key=lambda each: sum(_agree(logs[each].end, logs[other].end) for other in voters))
+
+
+def _is_copy(log: ReportedLog, original: ReportedLog) -> bool:
+    """Whether `log` has the records of `original`, from the same start as far as the reports tell.
+
+    A producer may send one batch to two leaders, so the epochs must show that the earlier records agree too.
+    """
+    end, last, _ = original
+    if last is None or log.is_older_copy or not (end.epochs and log.end.epochs):
+        return False
+    has_earlier_records = log.end.shares(end, end.end_offset) or log.end.shares(end, last.previous_end)
+    has_same_start = log.end.epochs[-1].offset == end.epochs[-1].offset
+    lists_all_epochs = len(end.epochs) < REPORTED_EPOCHS
+    return (
+        log.ends_with(last, end.end_offset)
+        and has_earlier_records
+        and (has_same_start or not lists_all_epochs)
+    )
+
+
+def _agree(one: LogEnd, other: LogEnd) -> bool:
+    return all(one.shares(other, start.offset + 1) for start in (*one.epochs, *other.epochs))
 
 
 def _has_doubtful_epoch(replica: int, logs: Mapping[int, ReportedLog], complete: Collection[int]) -> bool:
@@ -67,11 +104,13 @@ def _has_doubtful_offset(replica: int, logs: Mapping[int, ReportedLog], complete
     # The checkpoint of the high watermark has a checksum.
     if last is None or last.base_offset == last.previous_end or end.high_watermark == end.end_offset:
         return False
-    if any(log.last == last for other, log in logs.items() if other != replica):
+    if any(log.ends_with(last, end.end_offset) for other, log in logs.items() if other != replica):
         return False
-    without_gap = last._replace(base_offset=last.previous_end)
+    without_gap = end.end_offset - (last.base_offset - last.previous_end)
     trusted = _trusted(replica, logs, complete)
-    return any(other in trusted or logs[other].last == without_gap for other in _rivals(replica, last, logs))
+    return any(
+        other in trusted or logs[other].ends_with(last, without_gap) for other in _rivals(replica, last, logs)
+    )
 
 
 def _rivals(replica: int, last: LastBatch, logs: Mapping[int, ReportedLog]) -> list[int]:

@@ -15,7 +15,7 @@ from metadata.controller.commands.all_commands import (
     UnregisterBroker,
 )
 from metadata.controller.partitions.best_copy import BRIEF_WAIT, best_log
-from metadata.controller.partitions.doubtful_ends import ReportedLog, without_doubtful
+from metadata.controller.partitions.doubtful_ends import ReportedLog, with_agreed_epochs, without_doubtful
 from metadata.image import PartitionImage
 from metadata.levels import CLUSTER_VERSION, Level
 from metadata.log_ends import EpochStart, LastBatch, LogEnd
@@ -133,6 +133,25 @@ DOUBTS = {
 def test_a_doubtful_last_batch_yields_only_to_a_log_that_lacks_nothing(logs, complete, leader):
     partition = PartitionImage((1, 2, 3), (), NO_LEADER, 50, 50, unclean_elr=complete)
     assert best_log(partition, without_doubtful(logs, complete)) == leader
+
+
+@pytest.mark.parametrize(
+    ("epochs", "checksums", "leader"),
+    [
+        (("0019", "0012", "0012"), (7, 7, 7), 1),
+        (("0112", "0012", "0012"), (7, 7, 7), 1),
+        (("0012", "0019", "0012"), (7, 7, 7), 0),
+        (("0019", "0012", "001"), (7, 7, 6), 0),
+        (("0019", "0012", "0012"), (8, 7, 7), 0),
+        (("0033", "0011", "0011"), (7, 7, 7), 0),
+    ],
+)
+def test_two_copies_of_the_same_records_outvote_the_epochs_of_the_winner(epochs, checksums, leader):
+    logs = [
+        ReportedLog(log_of(each), LastBatch(checksum, len(each) - 1, len(each) - 1), False)
+        for each, checksum in zip(epochs, checksums, strict=True)
+    ]
+    assert with_agreed_epochs(0, dict(enumerate(logs))) == leader
 
 
 @pytest.mark.parametrize(("intact", "leader"), [("0000", 2), ("0", 3)])

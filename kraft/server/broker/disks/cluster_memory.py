@@ -18,7 +18,9 @@ from uuid import UUID
 from kraft.process.events import Events
 from logstore.checkpoints import CorruptCheckpointError, decode_entries, encode_entries
 from logstore.disk.storage import Storage, StorageError, StorageFullError
+from logstore.identity_files import COPY, intact_text, keep_copy, write_identity
 from metadata.image import NO_METADATA_ID, MetadataImage, TopicsImage
+from metadata.levels import Level, allows
 
 CLUSTER_PROPERTIES = "cluster.properties"
 METADATA_CHECKPOINT = "metadata-checkpoint"
@@ -39,6 +41,7 @@ class ClusterMemory:
         self._storage = storage
         self._paths = tuple(paths)
         self._without_id: list[str] = []
+        self._has_copies = False
         self._topics: TopicsImage | None = None
         self._stored: dict[str, str] = {}
         """The text that this process has last written to each directory's checkpoint."""
@@ -50,9 +53,16 @@ class ClusterMemory:
             self._read(path)
 
     def _read(self, path: str) -> None:
-        text = self._storage.read_text(f"{path}/{CLUSTER_PROPERTIES}") or ""
-        if text.startswith(_METADATA_ID):
-            self.metadata_id = _parsed(text.removeprefix(_METADATA_ID).strip(), path)
+        file = f"{path}/{CLUSTER_PROPERTIES}"
+        text = self._storage.read_text(file)
+        if text is not None:
+            text = intact_text(text, self._storage.read_text(file + COPY), _parse)
+        if text is not None and text.startswith(_METADATA_ID):
+            try:
+                self.metadata_id = _parse(text)
+            except ValueError:
+                found = text.removeprefix(_METADATA_ID).strip()[:50]
+                raise StorageError(file, f"{found!r} is not a valid metadata id") from None
         else:
             self._without_id.append(path)
         # The checkpoint is written without a sync, so a power loss may corrupt it.
@@ -81,8 +91,10 @@ class ClusterMemory:
             self.metadata_id = image.metadata_id
         for path in self._without_id:
             text = f"{_METADATA_ID}{self.metadata_id}\n"
-            self._storage.write_text_atomically(f"{path}/{CLUSTER_PROPERTIES}", text)
+            write_identity(self._storage, f"{path}/{CLUSTER_PROPERTIES}", text)
         self._without_id.clear()
+        if not self._has_copies and allows(image, Level.RESTORABLE_TABLES):
+            self._keep_copies()
         if image.topics is self._topics and image.next_producer_id <= self.next_producer_id:
             return
         if 0 < self.leader_epochs_end <= image.leader_epoch_floor and not image.is_floor_for_mirror:
@@ -96,6 +108,13 @@ class ClusterMemory:
                 self._store(path, text)
             except StorageFullError:  # the image may delete a topic
                 self._topics = None  # the next image is stored in any case
+
+    def _keep_copies(self) -> None:
+        for file in (f"{path}/{CLUSTER_PROPERTIES}" for path in self._paths):
+            with contextlib.suppress(StorageFullError):  # the next start tries again
+                if keep_copy(self._storage, file, _parse):
+                    self._events.warning("identity.repaired", file=file)
+        self._has_copies = True
 
     def _store(self, path: str, text: str) -> None:
         """Write `metadata-checkpoint`. A disk writes so few bytes whole or not at all."""
@@ -119,10 +138,5 @@ _ADVICE = (
 )
 
 
-def _parsed(text: str, path: str) -> UUID:
-    try:
-        return UUID(text)
-    except ValueError:
-        raise StorageError(
-            f"{path}/{CLUSTER_PROPERTIES}", f"{text[:50]!r} is not a valid metadata id"
-        ) from None
+def _parse(text: str) -> UUID:
+    return UUID(text.removeprefix(_METADATA_ID).strip())

@@ -302,7 +302,7 @@ class LogDirectories:
             log = yield from self._open_files(f"{parent}/{name}", topic_id, config, known, clean, is_new)
             if parent in self.states.online:
                 self.shortened.note(topic_id, key[1], log, known[RECOVERY_POINTS])
-        self._report_truncation(log, known[RECOVERY_POINTS])
+        self._report_recovery(log, known[RECOVERY_POINTS])
         log.compaction.cleaned_to = min(known[CLEANED_OFFSETS], log.end_offset)
         yield from self.checkpoints.lowering_steps(parent, key, log)
         if known[LOG_STARTS] > self.checkpoints.offsets(parent, LOG_STARTS).get(key, 0):
@@ -457,8 +457,11 @@ class LogDirectories:
         self.shortened.mark(log, synced)
         return log
 
-    def _report_truncation(self, log: Log, synced: int) -> None:
-        lost = log.recovered
+    def _report_recovery(self, log: Log, synced: int) -> None:
+        last, lost = log.recovered_end, log.recovered
+        if last is not None and last.follows_gap and last.header.next_offset > synced:
+            gap = {"offset": last.previous_end, "end": last.header.base_offset}
+            self._events.warning("log.unconfirmed_gap", directory=log.directory, **gap)
         if lost is None and log.end_offset < synced:  # the last batches or segments were missing
             lost = Recovered(log.end_offset, 0, was_synced=True)
         if lost is None:

@@ -9,7 +9,7 @@ from typing import Any
 from kraft.process.clock import Clock
 from kraft.server.broker.part import Part
 from kraft.server.broker.replication.fetch_streams import STREAM, StreamSender
-from kraft.server.broker.replication.fetcher_manager import CHECKSUMS
+from kraft.server.broker.replication.fetcher_manager import CHECKSUMS, EPOCHS
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.loading import when_at_hand
 from kraft.server.stepping.pace import in_turns
@@ -25,6 +25,7 @@ from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.fetches.fetch_messages import decode_as
 from replication.fetches.sessions import ReplicaSessions
 from replication.fetches.streams import ReplyStream
+from replication.recovered_epochs import ComparedRange, leader_epochs
 from replication.replicas import Replicas
 from replication.reused_epochs import ComparedBatch, leader_checksum
 
@@ -59,6 +60,7 @@ class FetchServer(Part):
         """See `Part`."""
         handlers.handle(FETCH, self.calls.fetch)
         handlers.handle(CHECKSUMS, self.checksums)
+        handlers.handle(EPOCHS, self.epochs)
         handlers.handle_channel(STREAM, self.stream)
         handlers.handle_notify(NUDGE, self.calls.nudge)
 
@@ -103,6 +105,11 @@ class FetchServer(Part):
             self._on_storage_failure(error)
             raise
         return CallResult(found)
+
+    async def epochs(self, _link: Link, value: Any) -> CallResult:
+        """Handle `EPOCHS`. Raises KafkaError for a malformed request."""
+        ranges = in_turns(decode_as(value, list[ComparedRange]), self._clock, WorkClass.REPLICATION)
+        return CallResult([leader_epochs(self._replicas.by_key(asked[:2]), asked) async for asked in ranges])
 
     def _checksum(self, batch: ComparedBatch) -> int | EpochEnd | Load:
         leader = self._replicas.up_to_date((batch.topic_id, batch.partition))

@@ -1,0 +1,62 @@
+"""Keeps a copy of each small file that says whose a data directory is, so that damage cannot stop a node.
+
+`NAME.copy` has a line with a CRC-32C, and then the text of `NAME`. An intact copy counts instead of a file
+that cannot be parsed, is truncated, or differs from the copy in a single character. Any other change
+was made on purpose, by a node or an operator. So was the removal of the file.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+from crc32c import crc32c
+
+from logstore.disk.storage import Storage
+
+T = TypeVar("T")
+
+COPY: Final = ".copy"
+
+
+def copy_of(text: str) -> str:
+    """The content of a file's copy."""
+    return f"#crc32c {crc32c(text.encode())}\n{text}"
+
+
+def intact_text(text: str, copy: str | None, parse: Callable[[str], object]) -> str:
+    """A file's `text`, or the text in its `copy` if the file is damaged. `parse` raises ValueError."""
+    copied = (copy or "").partition("\n")[2]
+    if copy != copy_of(copied):
+        return text
+    try:
+        parse(text)
+    except ValueError:
+        return copied
+    is_flipped = len(text) == len(copied) and sum(map(str.__ne__, text, copied)) == 1
+    is_truncated = copied.startswith(text)
+    return copied if is_flipped or is_truncated else text
+
+
+def read_identity(storage: Storage, path: str, parse: Callable[[str], T]) -> T | None:
+    """The parsed file or its copy; None if the file is missing. Raises StorageError, ValueError."""
+    text = storage.read_text(path)
+    return None if text is None else parse(intact_text(text, storage.read_text(path + COPY), parse))
+
+
+def write_identity(storage: Storage, path: str, text: str) -> None:
+    """Replace the file, which then has no copy until `keep_copy`. Raises StorageError."""
+    storage.remove(path + COPY)
+    storage.write_text_atomically(path, text)
+
+
+def keep_copy(storage: Storage, path: str, parse: Callable[[str], object]) -> bool:
+    """Make a file and its copy agree. Returns whether the file was repaired. Raises StorageError."""
+    text, copy = storage.read_text(path), storage.read_text(path + COPY)
+    if text is None:
+        return False
+    if (intact := intact_text(text, copy, parse)) != text:
+        storage.write_text_atomically(path, intact)
+    elif copy != copy_of(text):
+        storage.write_text_atomically(path + COPY, copy_of(text), durable=False)
+    return intact != text
