@@ -32,6 +32,7 @@ from metadata.records import (
     IcebergTableRecord,
     JoinTokenRecord,
     KeptPointRecord,
+    LastCleaningRecord,
     LeaderRecoveryState,
     MirroredTopicRecord,
     MirrorRecord,
@@ -369,6 +370,10 @@ class MetadataImage(msgspec.Struct, frozen=True):
     """By folder, with the tables that have ended and still have files."""
     kept_points: Mapping[str, KeptPointRecord] = msgspec.field(default_factory=dict)
     """By catalog, with the latest releases and the points in earlier buckets."""
+    last_cleanings: Mapping[tuple[bytes, int], LastCleaningRecord] = msgspec.field(default_factory=dict)
+    """By topic id and partition, for topics that were compacted once."""
+    deleted_topics: tuple[UUID, ...] = ()
+    """The ids of the latest deletions. They tell a deleted topic from one that these metadata have lost."""
 
     def live_iceberg_tables(self) -> dict[UUID, IcebergTableRecord]:
         """The Iceberg table of each existing topic that has one, by the topic's id."""

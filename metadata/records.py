@@ -596,6 +596,24 @@ class BucketRecord(msgspec.Struct, frozen=True):
         return number < self.expired_below and catalog != self.restore_point and KEPT_MARK not in catalog
 
 
+class LastCleaningRecord(msgspec.Struct, frozen=True):
+    """A replica had compacted up to `end_offset` when compaction was switched off. Needs level 15.
+
+    `leader_epoch` is the epoch of the record before that offset.
+    """
+
+    topic_id: UUID
+    partition: int
+    end_offset: int
+    leader_epoch: int
+
+
+class DeletedTopicsRecord(msgspec.Struct, frozen=True):
+    """Carries `MetadataImage.deleted_topics` in a snapshot. Needs level 15."""
+
+    topic_ids: tuple[UUID, ...]
+
+
 class KeptPointRecord(msgspec.Struct, frozen=True):
     """The decision to keep a restore point in the bucket `url`, or to release it. Needs level 14."""
 
@@ -764,6 +782,8 @@ MetadataRecord: TypeAlias = (
     | RemoveIcebergTableRecord
     | KeptPointRecord
     | RemoveKeptPointRecord
+    | LastCleaningRecord
+    | DeletedTopicsRecord
     | NoOpRecord
     | PartitionsRecord
     | PartitionsChangeRecord
@@ -814,6 +834,8 @@ RECORD_TYPES: Mapping[int, type[MetadataRecord]] = MappingProxyType(
         1061: RemoveIcebergTableRecord,
         1070: KeptPointRecord,
         1071: RemoveKeptPointRecord,
+        1080: LastCleaningRecord,
+        1081: DeletedTopicsRecord,
     }
 )
 """Record class by its number in the log; Kafka uses no numbers from 1000 on. A number is never reused."""

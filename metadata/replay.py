@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from itertools import repeat
-from typing import Generic, TypeVar, assert_never
+from typing import Final, Generic, TypeVar, assert_never
 from uuid import UUID
 
 from msgspec.structs import replace
@@ -21,7 +21,7 @@ from metadata.image import (
     TopicImage,
     TopicsImage,
 )
-from metadata.levels import DEFAULT_LEVELS
+from metadata.levels import CLUSTER_VERSION, DEFAULT_LEVELS, Level
 from metadata.records import (
     AccessControlEntryRecord,
     AdmitNodeRecord,
@@ -35,11 +35,13 @@ from metadata.records import (
     ControllerMark,
     ControllerMarkRecord,
     DelegationTokenRecord,
+    DeletedTopicsRecord,
     FeatureLevelRecord,
     FreshIdsRecord,
     IcebergTableRecord,
     JoinTokenRecord,
     KeptPointRecord,
+    LastCleaningRecord,
     LeaderEpochFloorRecord,
     MetadataIdRecord,
     MetadataRecord,
@@ -70,6 +72,9 @@ from metadata.records import (
     UserScramCredentialRecord,
     WantedReplicasRecord,
 )
+
+REMEMBERED_DELETIONS: Final = 1000
+"""The limit of `MetadataImage.deleted_topics`."""
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -209,6 +214,8 @@ class _Draft:
         self._mirrors = _Lazy(image.mirrors)
         self._iceberg_tables = _Lazy(image.iceberg_tables)
         self._kept_points = _Lazy(image.kept_points)
+        self._last_cleanings = _Lazy(image.last_cleanings)
+        self._deleted_topics = image.deleted_topics
         self._bucket = image.bucket
         self._restore = image.restore
         self._fresh_ids = image.fresh_ids
@@ -267,6 +274,10 @@ class _Draft:
                 self._iceberg_tables.set(record.folder, record)
             case RemoveIcebergTableRecord():
                 self._iceberg_tables.remove(record.folder)
+            case LastCleaningRecord():
+                self._last_cleanings.set((record.topic_id.bytes, record.partition), record)
+            case DeletedTopicsRecord():
+                self._deleted_topics = record.topic_ids
             case KeptPointRecord():
                 self._kept_points.set(record.catalog, record)
             case RemoveKeptPointRecord():
@@ -355,6 +366,8 @@ class _Draft:
             mirrors=self._mirrors.result,
             iceberg_tables=self._iceberg_tables.result,
             kept_points=self._kept_points.result,
+            last_cleanings=self._last_cleanings.result,
+            deleted_topics=self._deleted_topics,
             bucket=self._bucket,
             restore=self._restore,
             fresh_ids=self._fresh_ids,
@@ -434,7 +447,11 @@ class _Draft:
         topic = self._topic(record.topic_id)
         self._by_id.remove(topic.topic_id)
         self._by_name.remove(topic.name)
-        self._partitions.pop(topic.topic_id, None)
+        partitions = self._partitions.pop(topic.topic_id, topic.partitions)
+        for index in range(len(partitions)) if self._last_cleanings.result else ():
+            self._last_cleanings.remove((topic.topic_id.bytes, index))
+        if (self._features.get(CLUSTER_VERSION) or 0) >= Level.RESTORABLE_TABLES:
+            self._deleted_topics = (*self._deleted_topics, topic.topic_id)[-REMEMBERED_DELETIONS:]
         self._configs.remove(ConfigResource(ConfigResourceType.TOPIC, topic.name))
 
     def _add_partition(self, record: PartitionRecord) -> None:

@@ -27,6 +27,7 @@ from metadata.records import (
     AdmitNodeRecord,
     ClientQuotaRecord,
     ConfigRecord,
+    DeletedTopicsRecord,
     FeatureLevelRecord,
     LeaderEpochFloorRecord,
     MetadataIdRecord,
@@ -113,6 +114,9 @@ def snapshot_records(image: MetadataImage) -> Iterator[MetadataRecord]:
     yield from image.mirrors.values()
     yield from image.iceberg_tables.values()
     yield from image.kept_points.values()
+    yield from image.last_cleanings.values()
+    if image.deleted_topics:
+        yield DeletedTopicsRecord(image.deleted_topics)
     if image.bucket != NO_BUCKET:
         yield image.bucket
     if image.restore.catalog:

@@ -383,6 +383,7 @@ class LocalReplica:
         limit = stable if read_committed else self.high_watermark
         if offset >= limit:
             return ClientRead(EMPTY_SLICE, self.high_watermark, stable, start, [] if read_committed else None)
+        log.compaction.check_not_erased(offset)
         if offset < log.local_start_offset:
             reader = self.outbox.remote_reader(log, self.key)
             records, aborted = reader.fetch(offset, max_bytes, limit, at_least_one, read_committed)

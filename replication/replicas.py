@@ -311,6 +311,10 @@ class Replicas:
             else:
                 due = self._due.want(key, self._urgency(known))
                 due.image, due.gone = change.new, False
+        if image.last_cleanings is not old.last_cleanings:
+            for key, cleaning in image.last_cleanings.items():
+                if key in self._by_key and old.last_cleanings.get(key) != cleaning:
+                    self._note_last_cleaning(self._by_key[key])
         if delta.brokers:
             self._to_reconsider = deque(self._by_key.values())
         counts = {
@@ -454,8 +458,13 @@ class Replicas:
             partition.log.config = self._settings.log_config(self._image, opened.topic)
             place_topic_holds(partition, partition.settings)
             self._note_disk(partition)
+            self._note_last_cleaning(partition)
             self._on_added(partition)
             self._give_role(partition, wanted.new, self._now)
+
+    def _note_last_cleaning(self, partition: LocalReplica) -> None:
+        if (cleaning := self._image.last_cleanings.get(partition.key)) is not None:
+            partition.log.compaction.catch_up_to(cleaning.end_offset, cleaning.leader_epoch)
 
     def _of_topics(self, topics: Iterable[str]) -> Iterator[LocalReplica]:
         return (partition for topic in topics for partition in self.of_topic(topic))

@@ -50,11 +50,11 @@ class CleaningAborted(Exception):  # noqa: N818 - nothing is wrong
 
 
 class _MissedCleaning(NamedTuple):
-    """Another replica's cleaning up to `end`. It counts only until this log's next truncation."""
+    """Another replica's cleaning up to `end`. `epoch` is the leader epoch before that offset."""
 
     end: int
     known_since_ms: int
-    truncations: int
+    epoch: int
 
 
 _NONE_MISSED = _MissedCleaning(0, 0, 0)
@@ -113,16 +113,19 @@ class Compaction:
             return None
         return content.cleaned_to, content.epochs.epoch_at(content.cleaned_to - 1)
 
-    def catch_up_to(self, end: int, epoch: int, now_ms: int) -> None:
-        """Plan to repeat another replica's `last_cleaning`, unless that replica has a different history.
+    def catch_up_to(self, end: int, epoch: int) -> None:
+        """Plan to repeat another replica's `last_cleaning`, whenever this log has the same history.
 
         This is the only cleaning of a log whose compaction is off. It removes only what the other replica has
         removed: records from `end` on stay, and replace no earlier record. Tombstones and markers stay too.
         """
-        content = self._content
-        is_same_history = end <= content.end_offset and content.epochs.epoch_at(end - 1) == epoch
-        if is_same_history and not (self.is_behind and end <= self._missed.end):
-            self._missed = _MissedCleaning(end, now_ms, content.truncations)
+        if not (self.is_behind and end <= self._missed.end):
+            self._missed = _MissedCleaning(end, self._content.now_ms, epoch)
+
+    def check_not_erased(self, offset: int) -> None:
+        """Raise the retriable KAFKA_STORAGE_ERROR if a missed cleaning reaches beyond `offset`."""
+        if offset < self._missed.end and self.is_behind:
+            raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "the replica must repeat a compaction first")
 
     @property
     def is_behind(self) -> bool:
@@ -130,9 +133,9 @@ class Compaction:
         content, missed = self._content, self._missed
         if missed.end <= max(content.cleaned_to, content.local_start):
             return False
-        return missed.truncations == content.truncations and not (
-            content.config.compacts or content.has_remote_head
-        )
+        has_records = missed.end <= content.end_offset
+        is_same_history = has_records and content.epochs.epoch_at(missed.end - 1) == missed.epoch
+        return is_same_history and not (content.config.compacts or content.has_remote_head)
 
     def close_quiet_segment(self, now_ms: int) -> None:
         """Begin a roll if the log has had no write for `max.compaction.lag.ms`. Raises StorageError.

@@ -37,6 +37,7 @@ from metadata.controller.commands.all_commands import (
     ElectLeaders,
     EmptyReply,
     IncrementalAlterConfigs,
+    RecordCleanings,
     RegisterBroker,
     RegisterBrokerReply,
     Reply,
@@ -76,6 +77,7 @@ from metadata.controller.mirrors.mirrors import decide_mirrors
 from metadata.controller.partitions.best_copy import BestCopies
 from metadata.controller.partitions.broken_links import LinkReports, route_around
 from metadata.controller.partitions.isr import alter_partition
+from metadata.controller.partitions.last_cleanings import new_cleanings
 from metadata.controller.partitions.offline_replicas import note_log_dirs
 from metadata.controller.partitions.partitions import (
     balance_leaders,
@@ -252,6 +254,8 @@ class Controller:
                 return (yield from delete_acls(view, command))
             case MarkController():
                 return Decision([command.record], EmptyReply())
+            case RecordCleanings():
+                return Decision(new_cleanings(view.image, command.cleanings), EmptyReply())
             case SettleLevel():
                 return Decision(settle_level(view.image, self.controller_support()), EmptyReply())
             case Tick():

@@ -33,6 +33,8 @@ _TRANSIENT_FIELDS: Final = (
     "controller_marks",
     "bucket",
     "kept_points",
+    "last_cleanings",
+    "deleted_topics",
 )
 """Fields of an image that restarts, elections and the rounds themselves change."""
 

@@ -162,6 +162,8 @@ def test_the_bytes_of_a_record_are_stable():
         1061: "RemoveIcebergTableRecord",
         1070: "KeptPointRecord",
         1071: "RemoveKeptPointRecord",
+        1080: "LastCleaningRecord",
+        1081: "DeletedTopicsRecord",
         1025: "BrokerLogDirsRecord",
     }
 

@@ -56,7 +56,7 @@ from kraft.server.broker.disks.log_moves import LogMoves
 from kraft.server.broker.disks.log_scrubber import LogScrubber, ScrubberSettings
 from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.broker.disks.stalls import StallDetector
-from kraft.server.broker.disks.stray_expiry import expire_strays
+from kraft.server.broker.disks.stray_expiry import StrayRemoval
 from kraft.server.broker.disks.watched_loads import WatchedLoads
 from kraft.server.broker.groups.coordinator import GroupCoordinator
 from kraft.server.broker.groups.wiring import group_coordinator
@@ -576,7 +576,7 @@ class BrokerServer:
             self._liveness.isolation,
             self._coordination.growth,
             Job(Stage.REGISTERED, sizes),
-            Job(Stage.UNFENCED, partial(expire_strays, base)),
+            StrayRemoval(base),
             self.high_watermarks,
             self.context.load,
             self.groups,

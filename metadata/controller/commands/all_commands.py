@@ -77,6 +77,7 @@ from metadata.disk_use import DiskUse
 from metadata.log_ends import LastBatch, LogEnd
 from metadata.records import (
     Endpoint,
+    LastCleaningRecord,
     LeaderRecoveryState,
     PeerEndpoint,
     SecuredListener,
@@ -347,6 +348,12 @@ class AlterPartitionReply(msgspec.Struct, frozen=True):
 # Producer ids
 
 
+class RecordCleanings(msgspec.Struct, frozen=True):
+    """Record how far formerly compacted logs were cleaned. Needs `Level.RESTORABLE_TABLES`."""
+
+    cleanings: tuple[LastCleaningRecord, ...]
+
+
 class AllocateProducerIds(msgspec.Struct, frozen=True):
     """A broker requests a block of producer ids (KIP-730), all above `above`. Raises STALE_BROKER_EPOCH."""
 
@@ -383,6 +390,7 @@ Command: TypeAlias = (
     | ElectLeaders
     | AlterPartitionReassignments
     | AllocateProducerIds
+    | RecordCleanings
     | UpdateFeatures
     | FinalizeFeatures
     | SettleLevel
@@ -454,6 +462,7 @@ def _specs() -> dict[str, CommandSpec]:
         (AlterUserScramCredentials, AlterUserScramCredentialsReply),
         (AdmitNode, AdmitNodeReply),
         (RotateJoinToken, RotateJoinTokenReply),
+        (RecordCleanings, EmptyReply),
         (CreateAcls, AclsReply),
         (DeleteAcls, AclsReply),
         (CreateDelegationToken, DelegationTokenReply),

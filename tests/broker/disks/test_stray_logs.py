@@ -331,6 +331,10 @@ def test_a_log_that_lost_records_is_reported_until_the_controllers_know(storage,
     assert Process(storage, root, orders=ORDERS, other=OTHER).place.shortened.take() == ()
 
 
+async def is_never_erased(_stray, _age):
+    return False
+
+
 async def test_a_stray_log_ends_by_its_own_age_across_restarts_unless_it_is_needed(storage, root):
     process = Process(storage, root, orders=ORDERS, needed=OTHER)
     process.write("orders", 5)
@@ -339,13 +343,15 @@ async def test_a_stray_log_ends_by_its_own_age_across_restarts_unless_it_is_need
     left = []
     for _ in range(3):
         process = Process(storage, root)
-        await StrayExpiry(process.place, lambda stray: stray.topic == "needed").check(300, retention=600)
+        await StrayExpiry(process.place, lambda stray: stray.topic == "needed", is_never_erased).check(
+            300, retention=600
+        )
         left.append(sorted(stray.topic for stray in (await process.place.stray_logs())[root]))
         process.end()
     assert left == [["needed", "orders"], ["needed", "orders"], ["needed"]]
     process = Process(storage, root, orders=ORDERS, needed=OTHER)
     assert [process.logs[name].end_offset for name in ("orders", "needed")] == [0, 5]
-    await StrayExpiry(process.place, lambda _: False).check(300, retention=600)
+    await StrayExpiry(process.place, lambda _: False, is_never_erased).check(300, retention=600)
     assert not storage.exists(f"{root}/{AGES_FILE}")
 
 
@@ -356,7 +362,7 @@ async def test_a_corrupt_age_removes_no_stray_log(storage, root, has_checksum):
     process.write("orders", 5)
     process.end()
     place, path = Process(storage, root).place, f"{root}/{AGES_FILE}"
-    expiry = StrayExpiry(place, lambda _: False)
+    expiry = StrayExpiry(place, lambda _: False, is_never_erased)
     await expiry.check(1, retention=5)
     entry, checksum = storage.read_text(path).splitlines(keepends=True)
     storage.write_text_atomically(path, "8" + entry.removeprefix("0") + checksum * has_checksum)

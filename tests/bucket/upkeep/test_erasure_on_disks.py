@@ -1,11 +1,20 @@
 """Deleted records leave the disks of all replicas in a bounded time, or the status reports the delay."""
 
+import contextlib
+from functools import partial
+from uuid import UUID
+
 import pytest
 
 from chaos.bucket.cluster import scripted_cluster
-from kafkawire.records import headers, records
+from chaos.cluster.machines.nodes import LOG_DIR
+from kafkawire.errors import KafkaError
+from kafkawire.records import build_batch, headers, records, stamp
+from kraft.server.broker.disks import stray_expiry
+from logstore.disk.files import write_whole
+from metadata.controller.commands.all_commands import DeleteTopics
 from tests.bucket.restore.scripts import ask, create
-from tests.bucket.rounds.scripts import forked, problems, restart
+from tests.bucket.rounds.scripts import forked, order, problems, restart
 from tests.bucket.upkeep.test_forgetting import alter, delete_first_record, write
 from tests.mirrors.sides import Side
 
@@ -13,6 +22,7 @@ pytestmark = pytest.mark.cluster
 
 SECRET = b"the secret address"
 SETTINGS = {"backup.interval.ms": "2000", "log.segment.delete.delay.ms": "0"}
+CLEANER = {"log.cleaner.enable": "true", "log.cleaner.backoff.ms": "500"}
 SEGMENT_SECONDS = 30
 CHECKS_SECONDS = 8
 """Two checks of the eraser, and the removal of the old file."""
@@ -85,7 +95,7 @@ def test_a_power_loss_of_all_replicas_does_not_undo_an_acknowledged_deletion():
 @pytest.mark.parametrize("tiered", ["false", "true"])
 @forked
 def test_a_replica_that_missed_the_last_cleaning_repeats_it_and_keeps_all_later_records(tiered):
-    cluster = scripted_cluster(SETTINGS | {"log.cleaner.enable": "true", "log.cleaner.backoff.ms": "500"})
+    cluster = scripted_cluster(SETTINGS | CLEANER)
     create(cluster, "people", factor=3, configs={"cleanup.policy": "compact", "retention.ms": "-1"})
     write(cluster, "people", (b"person", SECRET), (b"other", b"first"), (b"person", None))
     absent = cluster.machines[cluster.image.topics.partition("people", 0).replicas[-1]]
@@ -100,6 +110,81 @@ def test_a_replica_that_missed_the_last_cleaning_repeats_it_and_keeps_all_later_
     cluster.world.run_for(20.0)
     assert not files_with_secret(cluster)
     assert [stored_offsets(log) for log in logs(cluster)] == [[1, 2, 3, 4, 5]] * 3
+
+
+@forked
+def test_a_replica_that_leads_alone_before_it_has_repeated_the_last_cleaning_serves_no_erased_value():
+    cluster = scripted_cluster(SETTINGS | CLEANER, brokers=2)
+    configs = {
+        "cleanup.policy": "compact",
+        "unclean.leader.election.enable": "true",
+        "min.insync.replicas": "1",
+    }
+    create(cluster, "people", factor=2, configs=configs)
+    write(cluster, "people", (b"person", SECRET), (b"person", None))
+    cleaned, absent = cluster.image.topics.partition("people", 0).replicas
+    cluster.machines[absent].crash(power_lost=False)
+    cluster.world.run_for(10.0)
+    alter(cluster, "people", {"max.compaction.lag.ms": "100"})
+    cluster.world.until("no cleaning", lambda: len(files_with_secret(cluster)) == 1)
+    alter(cluster, "people", {"cleanup.policy": "delete"})
+    cluster.world.run_for(0.5)
+    cluster.machines[cleaned].crash(power_lost=False)
+    cluster.machines[absent].start()
+
+    def serves():
+        with contextlib.suppress(KafkaError):
+            broker = cluster.broker(absent)
+            data = broker._base.replicas.find("people", 0).read(0, 10_000).records.bytes() if broker else b""
+            assert SECRET not in data
+            return bool(data)
+
+    cluster.world.until("the new leader does not serve", serves)
+    cluster.world.until("the value stays", lambda: not files_with_secret(cluster))
+
+
+def add_stray(cluster, broker_id, topic_id, data, suffix):
+    storage, directory = (
+        cluster.machines[broker_id].disk.storage,
+        f"{LOG_DIR}/people-0.{topic_id.hex}{suffix}",
+    )
+    storage.make_directory(directory)
+    write_whole(storage, f"{directory}/{0:020}.log", data)
+    return partial(storage.exists, directory)
+
+
+@pytest.mark.parametrize("broker_id", [1, 2])
+@forked
+def test_a_stray_log_follows_an_erasure_unless_it_may_be_the_only_copy_of_other_records(broker_id):
+    vars(stray_expiry)["CHECK_INTERVAL"] = 1
+    cluster = scripted_cluster(SETTINGS, brokers=2)
+    create(cluster, "people", configs={"segment.ms": "2000", "retention.ms": "-1"})
+    write(cluster, "people", (None, SECRET), (None, b"a neighbour"))
+    topic_id, log = cluster.image.topics.by_name["people"].topic_id, logs(cluster)[0]
+    same = log.read(0, 10_000, up_to=2).bytes()
+    short, other = (bytearray(build_batch([(0, None, b"lost")] * count)) for count in (1, 2))
+    for batch in (short, other):
+        stamp(batch, 0, 0, log.epoch_at(0))
+    strays = {
+        "same records": add_stray(cluster, broker_id, topic_id, same, ".old-stray"),
+        "deleted offsets": add_stray(cluster, broker_id, topic_id, short, ".cut-stray"),
+        "other records": add_stray(cluster, broker_id, topic_id, other, ".1.cut-stray"),
+        "damaged": add_stray(cluster, broker_id, topic_id, short + other[:-1], ".2.cut-stray"),
+        "unknown topic": add_stray(cluster, broker_id, UUID(int=7), same, "-stray"),
+    }
+
+    def left():
+        cluster.world.run_for(4.0)
+        return [name for name, exists in strays.items() if exists()]
+
+    assert left() == list(strays)
+    delete_first_record(cluster)
+    assert left() == ["other records", "damaged", "unknown topic"]
+    cluster.machines[broker_id].crash(power_lost=False)
+    cluster.world.run_for(5.0)
+    order(cluster, DeleteTopics(("people",)))
+    cluster.machines[broker_id].start()
+    assert left() == ["unknown topic"]
 
 
 def stored_offsets(log):

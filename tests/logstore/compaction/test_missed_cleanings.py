@@ -35,7 +35,7 @@ def filled(storage):
 @pytest.mark.parametrize("end", range(1, 7))
 def test_a_missed_cleaning_changes_nothing_from_its_end_on(end):
     log = filled(storage := MemoryStorage(random.Random(0)))
-    log.compaction.catch_up_to(end, EPOCH, NOW_MS)
+    log.compaction.catch_up_to(end, EPOCH)
     assert log.compaction.was_due_before(NOW_MS + 1)
     log.compaction.close_quiet_segment(NOW_MS)
     log.sync()
@@ -53,8 +53,8 @@ def test_a_cleaning_of_another_history_is_not_repeated():
     log = filled(MemoryStorage(random.Random(0)))
     assert log.compaction.last_cleaning() is None
     for end, epoch in ((4, EPOCH + 1), (END + 1, EPOCH)):
-        log.compaction.catch_up_to(end, epoch, NOW_MS)
+        log.compaction.catch_up_to(end, epoch)
         assert not log.compaction.is_behind
-    log.compaction.catch_up_to(4, EPOCH, NOW_MS)
+    log.compaction.catch_up_to(4, EPOCH)
     log.truncate_to(2)
     assert not log.compaction.is_behind

@@ -77,7 +77,7 @@ async def plan_stray_removal(
 
 
 async def erasure_warnings(target: Target, topics: Collection[str] = ()) -> list[str]:
-    """A warning if stray logs of `topics`, or of any topic, exist. No deletion or compaction reaches them."""
+    """A warning if stray logs of `topics`, or of any topic, exist. A deletion may not reach them."""
     try:
         found = await plan_stray_removal(target, topics=topics)
     except OperationError:  # Apache Kafka, or a user who may not describe the cluster

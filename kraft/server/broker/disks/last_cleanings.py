@@ -1,8 +1,11 @@
 """Tells the other replicas how far a log was compacted before its topic's compaction was switched off.
 
 Each replica compacts on its own schedule, so a slower one would keep erased values for good, and serve them
-as a leader. It therefore repeats the cleaning: see `Compaction.catch_up_to`. Nothing is stored for this. A
-broker repeats its announcement for as long as it has the compacted segments.
+as a leader. It therefore repeats the cleaning: see `Compaction.catch_up_to`. Until then, it serves no
+consumer from that range.
+
+The metadata record the furthest cleaning, so a replica knows of it before it can lead. At level 14, a broker
+instead announces its cleanings to the other brokers, for as long as it has the compacted segments.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ import asyncio
 import contextlib
 from collections.abc import Sequence
 from typing import Any, Final
+from uuid import UUID
 
 from kafkawire.errors import KafkaError
 from kraft.server.broker.base import BrokerBase
@@ -19,20 +23,23 @@ from kraft.server.stepping.pace import in_turns
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
+from metadata.controller.commands.all_commands import RecordCleanings
+from metadata.controller.partitions.last_cleanings import new_cleanings
 from metadata.delta import MetadataDelta
 from metadata.levels import Level, allows
+from metadata.records import LastCleaningRecord
 
 CLEANED_TO: Final = "log.cleaned_to"
 CALL_TIMEOUT: Final = 5.0
 PAUSE: Final = 2.0
-"""Seconds before each announcement. While no replica is behind, a retention check's interval is added."""
+"""Seconds between two attempts."""
 
 _Cleaned = tuple[bytes, int, int, int]
 """A topic id, a partition, the end of its last cleaning, and the leader epoch before that offset."""
 
 
 class LastCleanings(Part):
-    """Sends and receives the announcements. A broker without formerly compacted logs sends nothing."""
+    """Records or announces the cleanings. A broker without formerly compacted logs sends nothing."""
 
     runs_from = Stage.UNFENCED
 
@@ -54,12 +61,29 @@ class LastCleanings(Part):
         interval = self._base.configuration.seconds("log.retention.check.interval.ms")
         while True:
             self._configured.clear()
-            await asyncio.sleep(PAUSE)
-            announcements = await self._announcements()
-            if all(await asyncio.gather(*(self._tell(*each) for each in announcements.items()))):
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(interval):
-                        await self._configured.wait()
+            is_recorded = allows(self._base.metadata.image, Level.RESTORABLE_TABLES)
+            is_done = await (self._record() if is_recorded else self._announce())
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(interval if is_done else PAUSE):
+                    await self._configured.wait()
+
+    async def _record(self) -> bool:
+        """Returns whether the metadata had all cleanings of this broker already."""
+        base = self._base
+        cleanings = [
+            LastCleaningRecord(UUID(bytes=replica.key[0]), replica.index, *last)
+            async for replica in in_turns(base.replicas, base.clock)
+            if (last := replica.log.compaction.last_cleaning())
+        ]
+        if unrecorded := new_cleanings(base.metadata.image, cleanings):
+            with contextlib.suppress(KafkaError):
+                await base.controller.call(RecordCleanings(tuple(unrecorded)), CALL_TIMEOUT)
+        return not unrecorded
+
+    async def _announce(self) -> bool:
+        """Returns whether all other replicas have caught up."""
+        announcements = await self._announcements()
+        return all(await asyncio.gather(*(self._tell(*each) for each in announcements.items())))
 
     async def _announcements(self) -> dict[int, list[_Cleaned]]:
         base = self._base
@@ -90,6 +114,6 @@ class LastCleanings(Part):
             if replica is None or replica.log.config.compacts or replica.high_watermark < offset:
                 has_caught_up = False
             else:
-                replica.log.compaction.catch_up_to(offset, epoch, base.directories.expiry.now_ms())
+                replica.log.compaction.catch_up_to(offset, epoch)
                 has_caught_up &= not replica.log.compaction.is_behind
         return CallResult(has_caught_up)

@@ -1,4 +1,4 @@
-"""Keeps a copy of the committed records that a truncation removes, until an operator removes the copy.
+"""Keeps a copy of the committed records that a truncation removes, until an operator or an erasure ends it.
 
 The copy is a stray log `topic-partition.<topic id>.cut-stray` with one segment file. The directory has no
 file with a topic id, so no release takes it for a replica's log.

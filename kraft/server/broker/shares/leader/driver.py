@@ -213,6 +213,7 @@ class SharePartitionDriver:
         core.note_demand(member, end, now)
         if not core.supply(end):
             return None
+        self.replica.log.compaction.check_not_erased(core.start)
         batches.begin(end, read_committed=core.settings.read_committed)
         acquisition = Acquisition(batches, allowance)
         core.acquire(member, acquisition, now)
