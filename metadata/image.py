@@ -375,6 +375,11 @@ class MetadataImage(msgspec.Struct, frozen=True):
     deleted_topics: tuple[UUID, ...] = ()
     """The ids of the latest deletions. They tell a deleted topic from one that these metadata have lost."""
 
+    def has_given_up(self, catalog: str, number: int) -> bool:
+        """Whether a catalog has expired or was released, so that its objects may go at any time."""
+        point = self.kept_points.get(catalog)
+        return self.bucket.has_expired(catalog, number) or (point is not None and point.is_released)
+
     def live_iceberg_tables(self) -> dict[UUID, IcebergTableRecord]:
         """The Iceberg table of each existing topic that has one, by the topic's id."""
         return {

@@ -15,7 +15,7 @@ from logstore.remote.remote_log import RemoteLog
 from metadata.image import SHARE_GROUP_STATE
 from metadata.records import BucketRecord
 from replication.backups.catalog import Catalog
-from replication.backups.kept_points import holds_dropped_records
+from replication.backups.kept_points import needs_person
 from replication.backups.names import CatalogName, data_number
 
 _SHARE_SNAPSHOT = b"\x00\x00"
@@ -61,7 +61,7 @@ class CatalogJudge:
     def _stored(self, url: str, name: str) -> None:
         self._since_expiry.add(name)
         stored = CatalogName.parse(name)
-        if url != self._url or stored is None or holds_dropped_records(stored.kept_as):
+        if url != self._url or stored is None or needs_person(stored.kept_as):
             return  # a point with dropped records is the plain copy of a judged catalog
         catalog, copies = catalog_in(self._world.stores.ever_put, name), {}
         for topic_id, topic in catalog.topics.items():

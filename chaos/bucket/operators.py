@@ -23,7 +23,7 @@ from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlte
 from kafkawire.protocol.records.delete_records import DeleteRecordsRequest
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
-from replication.backups.kept_points import holds_dropped_records
+from replication.backups.kept_points import needs_person
 from replication.backups.names import CatalogName
 
 REVIVED = "revived"
@@ -78,9 +78,9 @@ async def delete_restored_topic(own: JudgedCluster, cluster: ClusterClient) -> N
 
 
 def dropped_points(own: JudgedCluster) -> list[str]:
-    """The names of the points that the brokers keep for dropped records."""
+    """The names of the points that the brokers keep for dropped records, or at a fork."""
     catalogs = filter(None, map(CatalogName.parse, own.store.objects))
-    return [name.kept_as for name in catalogs if holds_dropped_records(name.kept_as)]
+    return [name.kept_as for name in catalogs if needs_person(name.kept_as)]
 
 
 async def release_dropped_points(own: JudgedCluster, cluster: ClusterClient) -> None:

@@ -9,6 +9,8 @@ import msgspec
 from kafkawire.access.acls import AclOperation
 from kafkawire.private.call import Nothing, PrivateCall
 
+KEPT_FAULT: Final = "the kept point"
+"""The beginning of each problem about a kept point that is damaged, lost, or cannot be checked."""
 OVERDUE_ERASURE: Final = "erasure from the disk is overdue"
 """The beginning of each problem that concerns a broker's disks, and not the bucket."""
 

@@ -59,6 +59,21 @@ def holds_dropped_records(name: str) -> bool:
     return re.fullmatch("dropped-[0-9]+", name) is not None
 
 
+def fork_name(number: int) -> str:
+    """The name under which a point is kept because the bucket has a catalog that the metadata do not know."""
+    return f"forked-at-{number}"
+
+
+def marks_fork(name: str) -> bool:
+    """Whether this is a `fork_name`."""
+    return re.fullmatch("forked-at-[0-9]+", name) is not None
+
+
+def needs_person(name: str) -> bool:
+    """Whether the cluster has kept this point by itself, and reports it until its release."""
+    return holds_dropped_records(name) or marks_fork(name)
+
+
 def check_new_name(name: str) -> None:
     """Raise BucketError unless a user may keep a point under this name."""
     if not is_point_name(name):
@@ -68,8 +83,8 @@ def check_new_name(name: str) -> None:
         )
     if is_scheduled(name):
         raise BucketError(f"names that begin with {name.partition('-')[0]}- belong to the schedule")
-    if holds_dropped_records(name):
-        raise BucketError(f"names like {name} belong to the points that keep dropped records")
+    if needs_person(name):
+        raise BucketError(f"names like {name} belong to the points that keep dropped records, or mark a fork")
 
 
 def recorded_points(image: MetadataImage) -> set[CatalogName]:

@@ -96,6 +96,9 @@ class ForeignSigns:
 
     def __init__(self, broker_id: int) -> None:
         self.present: frozenset[Sign] = frozenset()
+        self.suggest_clone = False
+        """Whether a sign with this broker's id came after the first listing, and its writer may live."""
+        self._has_listed = False
         self._broker_id = broker_id
         self._quiet_since: float | None = None
         self._sightings = 0
@@ -109,9 +112,13 @@ class ForeignSigns:
         if new or self._quiet_since is None:
             self._quiet_since = now
         self._sightings += bool(new)
-        self._sightings_of_own_id += any(sign.broker_id == self._broker_id for sign in new)
+        has_own_id = any(sign.broker_id == self._broker_id for sign in new)
+        self._sightings_of_own_id += has_own_id
+        self.suggest_clone |= has_own_id and self._has_listed
+        self._has_listed = True
         if self.are_silent(now):
             self._sightings = self._sightings_of_own_id = 0
+            self.suggest_clone = False
 
     def store_failed(self) -> None:
         """Start the wait again. A store that fails here may have refused the other copy's signs too."""

@@ -19,7 +19,7 @@ from kafkawire.private.restore_points import KeptPoint, PointChoice, PointQuery
 from kraft.admin.operations.backups.changes import OnLook, create_restore_point, wait_until_restored
 from kraft.admin.operations.backups.kept import keep_point, kept_points, release_point, require_kept
 from kraft.admin.operations.backups.points import BrokerReader, PointReader, Verification, verify_point
-from kraft.admin.operations.backups.repair import ask_for_repair
+from kraft.admin.operations.backups.repair import ask_for_repair, kept_faults
 from kraft.admin.operations.backups.status import (
     ask,
     backup_status,
@@ -333,9 +333,11 @@ async def repair(session: Invocation, topics: options.Topics = None, wait: optio
         left = await _verify(session, reader, PointChoice(point.number), topics)
         report = await ask_for_repair(target, point, left.damages, validate_only=True)
         report = replace(report, repaired=max(0, found.damage_count - left.damage_count))
+    report = replace(report, kept_faults=await kept_faults(target))
+    session.warn(*report.kept_faults)
     names = sorted({damage.object_name for damage in (*report.repairable, *report.lost)})
     session.show(report, lambda: views.repair(report, is_preview=session.is_preview), names)
-    return FAILURE if names and not session.is_preview else 0
+    return FAILURE if report.kept_faults or (names and not session.is_preview) else 0
 
 
 @noun.command(

@@ -146,7 +146,7 @@ def _restore_one(
         return view, ()
     check_not_internal(topic.name)
     check_new_name(image, topic.name, TakenNames(image.topics.by_name, view.config.name_rules))
-    if source.urls[0] != image.bucket.url or image.bucket.has_expired(source.catalog, source.number):
+    if source.urls[0] != image.bucket.url or image.has_given_up(source.catalog, source.number):
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"The restore point {source.number} has expired.")
     added = Additions(view, image.leader_epochs_end)  # above each epoch in the restored batches
     topic_id = topics.new_id()

@@ -25,3 +25,17 @@ async def test_a_lost_kept_point_fails_its_verification_and_the_advice_ends_the_
         await cluster.kraft("backups verify --at again")
         await cluster.kraft(re.search("`kraft (backups release .*)`", status.stdout)[1])
         await cluster.kraft("backups status")
+
+
+async def test_a_repair_fails_while_a_kept_point_is_lost(tmp_path):
+    async with bucket_cluster(tmp_path) as cluster:
+        await cluster.kraft("backups keep audit --execute")
+        lost = list(cluster.folder.glob("catalogs/*"))
+        await cluster.kraft("topics create later")
+        await cluster.kraft("backups create --execute")
+        for catalog in lost:
+            catalog.unlink()
+        repaired = await cluster.kraft("backups repair --execute", status=1)
+        assert "audit has lost its catalog" in repaired.stderr
+        await cluster.kraft("backups release audit --execute")
+        await cluster.kraft("backups repair --execute")

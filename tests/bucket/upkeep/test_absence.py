@@ -13,6 +13,7 @@ from kafkawire.private.restore_points import KEEP_POINT, RELEASE_POINT, KeepPoin
 from kraft.client.admin import Admin
 from logstore.remote.extents import BucketError
 from metadata.controller.commands.bucket_commands import UpdateKeptPoints
+from replication.backups.kept_points import marks_fork
 from tests.bucket.rounds.scripts import back_up, forked, order, points, problems, restart, setting
 from tests.bucket.tiers.scenes import TOPIC, VALUE, Scene
 from tests.bucket.upkeep.test_kept_points import call, keep, kept, put_kept_copy, refusal
@@ -47,9 +48,17 @@ def hide_from_listings(part):
 
 def in_a_clone(scene, work):
     """Work on a copy of the machines, and start the originals again. Only the bucket remembers the work."""
-    images = {machine: machine.storage.contents() for machine in scene.machines.values()}
+    images = disk_images(scene)
     work(scene)
     back_up(scene.cluster)
+    start_from(scene, images)
+
+
+def disk_images(scene):
+    return {machine: machine.storage.contents() for machine in scene.machines.values()}
+
+
+def start_from(scene, images):
     scene.stop(*scene.machines)
     scene.cluster._metadata = CommittedMetadata(scene.world.simulator.checks, lambda *_: None)
     for machine, image in images.items():
@@ -101,7 +110,71 @@ def test_old_disk_images_go_on_from_a_catalog_whose_removals_the_retention_expla
 
     scene = offloaded({}, retention_ms=4000)
     in_a_clone(scene, outlast_the_retention)
+    release_forks(scene)
     assert (scene.remote.end_offset, problems(scene.cluster)) == (5, "")
+
+
+def release_forks(scene):
+    assert "this cluster has no record of" in problems(scene.cluster)
+    for name in filter(marks_fork, kept(scene)):
+        assert call(scene, RELEASE_POINT, ReleasePoint(name)).is_done
+
+
+def produce(scene):
+    scene.produce([4])
+
+
+def truncate_and_expire(scene):
+    last = scene.cluster.image.bucket.catalog
+    truncate(scene)
+    scene.world.until("nothing expires", lambda: last not in scene.cluster.store.objects)
+    scene.world.run_for(1)
+
+
+@pytest.mark.parametrize(("work", "points_left"), [(produce, 2), (truncate_and_expire, 1)])
+@forked
+def test_an_original_reports_the_work_of_a_clone_until_a_person_has_seen_it(work, points_left):
+    scene = offloaded()
+    in_a_clone(scene, work)
+    restart(scene.cluster, *scene.machines)
+    assert len(kept(scene)) == points_left
+    release_forks(scene)
+    assert problems(scene.cluster) == ""
+
+
+@forked
+def test_a_clone_from_an_older_image_cannot_expire_the_last_point_of_a_stopped_original():
+    scene = offloaded()
+    clone = disk_images(scene)
+    scene.produce([4])
+    scene.until_all_logs_have(start=0, local_start=5, end=5)
+    original = disk_images(scene)
+    start_from(scene, clone)
+    truncate_and_expire(scene)
+    start_from(scene, original)
+    assert scene.read(0) == [*range(5)]
+
+
+@forked
+def test_a_release_after_a_restart_counts_at_once_and_deletes_only_when_no_clone_can_live():
+    scene = offloaded({"backup.interval.ms": "200", "backup.retention.ms": "40000"})
+    keep(scene, "audit")
+    restart(scene.cluster, 1)
+    assert call(scene, RELEASE_POINT, ReleasePoint("audit")).is_done
+    objects = scene.cluster.store.objects
+    assert (kept(scene), any("audit" in name for name in objects)) == ({}, True)
+    scene.world.run_for(17)
+    assert not any("audit" in name for name in objects)
+
+
+@forked
+def test_a_requested_point_leaves_a_clone_that_has_signed_only_once():
+    cluster = offloaded({}).cluster
+    back_up(cluster)
+    shared = cluster.image.bucket.catalog
+    cluster.store.objects["alive/1-60000-clone"] = b""
+    back_up(cluster)
+    assert cluster.image.bucket.catalog != shared
 
 
 @forked

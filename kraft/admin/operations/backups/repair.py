@@ -8,9 +8,9 @@ from typing import Final
 
 import msgspec
 
-from kafkawire.private.backups import RestorePoint
+from kafkawire.private.backups import KEPT_FAULT, RestorePoint
 from kafkawire.private.restore_points import REPAIR_BACKUP, Damage, Repair
-from kraft.admin.operations.backups.status import ask
+from kraft.admin.operations.backups.status import ask, checked_status
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import fetch_topics
@@ -26,6 +26,14 @@ class RepairReport(msgspec.Struct, frozen=True):
     repairable: tuple[Damage, ...] = ()
     lost: tuple[Damage, ...] = ()
     repaired: int = 0
+    kept_faults: tuple[str, ...] = ()
+    """The known faults of kept points, which no upload can repair."""
+
+
+async def kept_faults(target: Target) -> tuple[str, ...]:
+    """The problems of kept points, after a broker has looked for their catalogs."""
+    messages = (problem.message for problem in (await checked_status(target)).problems)
+    return tuple(dict.fromkeys(message for message in messages if message.startswith(KEPT_FAULT)))
 
 
 async def ask_for_repair(

@@ -1,12 +1,18 @@
-"""Knows the kept points, and reports those that need a person: they have dropped records, or are damaged."""
+"""Knows the kept points, and reports those that need a person: dropped records, forks and damage."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from typing import Final, Protocol
 
+from kafkawire.private.backups import KEPT_FAULT
 from metadata.image import EMPTY_IMAGE, MetadataImage
-from replication.backups.kept_points import holds_dropped_records, recorded_points, released_points
+from replication.backups.kept_points import (
+    holds_dropped_records,
+    marks_fork,
+    recorded_points,
+    released_points,
+)
 from replication.backups.names import CatalogName
 
 MAX_NAMED: Final = 5
@@ -60,6 +66,7 @@ class KeptList:
 
     def _report(self) -> None:
         self._note_problem("dropped records", self._dropped_line(), delays_backup=False)
+        self._note_problem("fork", self._fork_line(), delays_backup=False)
         self._note_problem("kept points", self._damage_line(), delays_backup=False)
 
     def _dropped_line(self) -> str | None:
@@ -74,6 +81,18 @@ class KeptList:
             f"and then run `kraft backups release {names[0]} --execute`"
         )
 
+    def _fork_line(self) -> str | None:
+        names = [point.kept_as for point in sorted(self.points) if marks_fork(point.kept_as)]
+        if not names:
+            return None
+        return (
+            "the bucket had restore points that this cluster has no record of. Either a clone has used the "
+            "bucket, this cluster is a clone, or it has returned to old disk images. Tiered topics may have "
+            "gained or lost records, and older points may have expired. "
+            f"Compare the topics with {_listed(names)}, "
+            f"and then release each, as with `kraft backups release {names[0]} --execute`"
+        )
+
     def _damage_line(self) -> str | None:
         damaged = sorted(self.points.intersection(self._faults))
         if not damaged:
@@ -81,7 +100,7 @@ class KeptList:
         first, *others = (point.kept_as for point in damaged)
         also = f" Also damaged: {_listed(others)}." if others else ""
         return (
-            f"the kept point {first} is damaged: {self._faults[damaged[0]]}.{also} "
+            f"{KEPT_FAULT} {first} is damaged: {self._faults[damaged[0]]}.{also} "
             f"Put the object back, or run `kraft backups release {first} --execute`"
         )
 

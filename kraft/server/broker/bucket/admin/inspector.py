@@ -31,7 +31,7 @@ from kraft.server.object_store.inspection import Inspection
 from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
 from metadata.controller.settings.tiering import is_tiered
 from metadata.records import BucketDamage
-from replication.backups.kept_points import recorded_points
+from replication.backups.kept_points import recorded_points, released_points
 from replication.backups.names import CatalogName
 
 CONCURRENT_CALLS = 2
@@ -70,11 +70,11 @@ class Inspector:
             listed = await inspection.list_points(query)
         visible = tuple(topic for topic in listed.deleted_topics if is_visible(topic.name))
         known = sorted(recorded_points(self._access.image) | self._access.kept_list.points, reverse=True)
-        points = (
-            KeptPoint(name.kept_as, RestorePoint(name.number, name.time_ms, name.is_whole)) for name in known
-        )
+        points = list(map(_kept_point, known))
+        released = set(map(_kept_point, released_points(self._access.image))).difference(points)
+        present = (point for point in listed.kept if point not in released)
         lost = (point for point in points if point not in listed.kept)
-        return replace(listed, deleted_topics=visible, kept=(*listed.kept, *lost))
+        return replace(listed, deleted_topics=visible, kept=(*present, *lost))
 
     async def describe(
         self, choice: PointChoice, is_visible: Callable[[str], bool], timeout: float
@@ -142,3 +142,7 @@ def _finding(damage: Damage) -> BucketDamage:
     return BucketDamage(
         UUID(damage.topic_id), damage.partition, *offsets, damage.object_name[:200], damage.reason
     )
+
+
+def _kept_point(name: CatalogName) -> KeptPoint:
+    return KeptPoint(name.kept_as, RestorePoint(name.number, name.time_ms, name.is_whole))

@@ -15,6 +15,7 @@ from functools import partial
 from math import inf
 from typing import Final, NamedTuple
 
+from kafkawire.private.backups import KEPT_FAULT
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.checks.scrubber import FIRST_SCAN_AFTER
 from kraft.server.broker.bucket.store.listings import exists
@@ -147,7 +148,7 @@ async def missing_point_line(access: BucketAccess) -> str | None:
         for point in sorted(points.difference(await list_catalogs(store, with_kept=True))):
             if not await exists(store, str(point)) and point in recorded_points(access.image):
                 return (
-                    f"the kept point {point.kept_as} has lost its catalog {point}, so nothing expires. "
+                    f"{KEPT_FAULT} {point.kept_as} has lost its catalog {point}, so nothing expires. "
                     f"Put the object back, or run `kraft backups release {point.kept_as} --execute`"
                 )
     return None

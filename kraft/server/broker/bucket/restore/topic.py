@@ -132,6 +132,6 @@ class TopicRestores:
         newest = await self._access.current_catalog()
         bucket = self._access.image.bucket
         listing = await list_catalogs(store, with_kept=True)
-        unexpired = [name for name in listing if not bucket.has_expired(str(name), name.number)]
+        unexpired = [name for name in listing if not self._access.image.has_given_up(str(name), name.number)]
         committed = [name for name in unexpired if name.number < bucket.next_number]
         return await TopicSearch(store, committed, newest, asked).choose()

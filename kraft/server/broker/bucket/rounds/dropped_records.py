@@ -59,7 +59,7 @@ async def keep_dropped_records(
 ) -> None:
     """Keep `before` until a person releases it, and log the ranges. Raises BucketError, KafkaError."""
     if allows(access.image, Level.CHECKED_BACKUPS):
-        await _keep(access, calls, before)
+        await keep_unchanged(access, calls, before, dropped_name(before.name.number))
     for dropped in ranges:
         Events("broker").error(
             "backup.records_dropped",
@@ -71,8 +71,9 @@ async def keep_dropped_records(
         )
 
 
-async def _keep(access: BucketAccess, calls: Calls, before: Catalog) -> None:
-    store, name = await access.store(), dropped_name(before.name.number)
+async def keep_unchanged(access: BucketAccess, calls: Calls, before: Catalog, name: str) -> None:
+    """Keep a catalog as `name`, without repacking. Raises BucketError, KafkaError."""
+    store = await access.store()
     catalogs = await list_catalogs(store, with_kept=True)
     copies = {catalog for catalog in catalogs if catalog.kept_as == name} - released_points(access.image)
     if not copies:  # a failed round may have kept the point

@@ -115,6 +115,7 @@ class RoundRunner:
         self._has_left_clone &= self._guard.sees_clone
         if ticket:  # the point must have each change of the metadata from before the request
             await self._calls.command(ConfirmMetadata())
+            await self._guard.look()
         await access.check_marker(again=bool(ticket))
         before = await self._predecessor()
         image = access.image

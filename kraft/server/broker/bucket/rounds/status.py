@@ -11,7 +11,14 @@ from typing import Final
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.backups import BackupProblem, BackupStatus, CreatedBackup, RestorePoint, TopicInBucket
+from kafkawire.private.backups import (
+    KEPT_FAULT,
+    BackupProblem,
+    BackupStatus,
+    CreatedBackup,
+    RestorePoint,
+    TopicInBucket,
+)
 from kafkawire.steps import Steps
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
@@ -117,7 +124,7 @@ class BackupState:
                 async with asyncio.timeout(STATUS_TIMEOUT):
                     line = await missing_point_line(self._access)
         except BucketError as error:
-            line = f"the kept points cannot be checked: {error}"
+            line = f"{KEPT_FAULT}s cannot be checked: {error}"
         return [BackupProblem(self._base.identity.node_id, line)] if line else []
 
     async def describe(self, is_visible: IsVisible, *, asks_others: bool = True) -> BackupStatus:

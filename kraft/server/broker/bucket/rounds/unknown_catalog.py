@@ -1,12 +1,17 @@
 """Combines the committed catalog with a newer one that this cluster has not announced.
 
 `replication.backups.adoption` has the rule. If each catalog has tiered records that the other lacks, the
-catalog that is not followed is kept until a person releases it. Coroutines raise BucketError, KafkaError.
+catalog that is not followed is kept until a person releases it.
+
+The cluster may be an original that finds its clone's catalog, or a clone that finds its original's. So both
+catalogs are kept, and reported until their release. A clone then cannot expire the last point of a stopped
+original, and the original goes on from that kept point. Coroutines raise BucketError, KafkaError.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -16,19 +21,25 @@ from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.announcing import announce
 from kraft.server.broker.bucket.rounds.calls import REMAINS, Calls, Remains, serving_brokers
-from kraft.server.broker.bucket.rounds.dropped_records import DroppedRange, keep_dropped_records
+from kraft.server.broker.bucket.rounds.dropped_records import (
+    DroppedRange,
+    keep_dropped_records,
+    keep_unchanged,
+)
 from kraft.server.broker.bucket.rounds.lost_catalog import is_lost
-from kraft.server.object_store.reading import read_catalog
+from kraft.server.object_store.reading import list_catalogs, read_catalog
 from kraft.server.object_store.secrets import split_metadata
 from kraft.server.stepping.pace import in_turns
-from logstore.remote.extents import DamagedObjectError, MissingObjectError
+from logstore.remote.extents import DamagedObjectError, MissingObjectError, StoreFullError
 from logstore.remote.remote_log import RemoteLog
 from logstore.retention_policy import RetentionPolicy
 from metadata.controller.commands.bucket_commands import CommitCatalog
 from metadata.image import MetadataImage
+from metadata.levels import Level, allows
 from replication.backups import adoption, rounds
 from replication.backups.catalog import Catalog, encode_catalog
 from replication.backups.deleted_topics import deleted_topics
+from replication.backups.kept_points import fork_name
 from replication.backups.lineage import successor_mark
 from replication.backups.moments import judge
 from replication.backups.names import CatalogName
@@ -36,18 +47,39 @@ from replication.backups.names import CatalogName
 
 async def reconcile(access: BucketAccess, calls: Calls, image: MetadataImage, unknown: CatalogName) -> bool:
     """Commit a catalog that keeps the records which `unknown` lacks. False if `unknown` can be adopted."""
-    own = await _read_unless_lost(access, image.bucket.catalog) if image.bucket.catalog else None
+    if (committed := CatalogName.parse(image.bucket.catalog)) is None:
+        return False
+    own = await _own_catalog(access, committed)
+    remains, _ = await calls.ask_each(REMAINS, dict.fromkeys(serving_brokers(image), ""))
+    if own is not None and _has_offloaded_beyond(own, image, remains):
+        return False
+    other = await _read_unless_lost(access, str(unknown))
+    Events("broker").warning("backup.forked", catalog=str(unknown), is_own_lost=own is None)
+    await _keep_fork(access, calls, own, other)
     if own is None:
         return False
-    remains, _ = await calls.ask_each(REMAINS, dict.fromkeys(serving_brokers(image), ""))
-    if _has_offloaded_beyond(own, image, remains):
-        return False
-    other = await _read_unless_lost(access, str(unknown)) or replace(own, name=unknown, topics={})
+    other = other or replace(own, name=unknown, topics={})
     retained = await _retained_logs(access, calls, image, own, other, remains)
     if retained:
         await _commit(access, calls, image, own, other, retained)
         Events("broker").warning("backup.foreign_catalog", catalog=str(unknown), partitions=len(retained))
     return bool(retained)
+
+
+async def _own_catalog(access: BucketAccess, name: CatalogName) -> Catalog | None:
+    """The committed catalog, or else a kept copy of it."""
+    listed = await list_catalogs(await access.store(), with_kept=True)
+    for source in dict.fromkeys((name, *filter(name.is_same_point, listed))):
+        if (catalog := await _read_unless_lost(access, str(source))) is not None:
+            return catalog
+    return None
+
+
+async def _keep_fork(access: BucketAccess, calls: Calls, own: Catalog | None, other: Catalog | None) -> None:
+    if allows(access.image, Level.RESTORABLE_TABLES):
+        for catalog in filter(None, (own, other)):
+            with contextlib.suppress(StoreFullError):  # a full store must not stop the elections
+                await keep_unchanged(access, calls, catalog, fork_name(catalog.name.number))
 
 
 async def _read_unless_lost(access: BucketAccess, name: str) -> Catalog | None:

@@ -57,9 +57,15 @@ class DeletionGuard(Part):
         await self._list(await self._access.store())
         return self._foreign.are_silent(self._now())
 
+    async def look(self) -> None:
+        """Bring `sees_clone` up to date, if the store answers."""
+        if allows(self._access.image, Level.CHECKED_BACKUPS):
+            with contextlib.suppress(BucketError):
+                await self._list(await self._access.store())
+
     @property
     def sees_clone(self) -> bool:
-        return self._foreign.show_clone
+        return self._foreign.suggest_clone
 
     def _duty(self) -> tuple[str, int, int]:
         """The bucket that needs this broker's signs, if any; their period; and the backup's retention."""

@@ -122,19 +122,26 @@ class Expiry:
                 ExpireCatalogs(store.url, plan.oldest, bucket.revivals, revivals)
             )
             # The kept points are listed after the commit: see `keeping`.
-            listed, kept = await self._keeping.list_points(store)
+            listed, kept = await self._list_points(store)
             reached |= await self._reached(store, sorted(map(str, kept)), known_pages)
-            if undeleted := released_points(image).intersection(listed):
-                await store.delete(sorted(map(str, undeleted)))
             check = partial(check_deletion, bucket=image.bucket, in_use=await self._objects_in_use())
             await _delete(store, plan, reached, check)
             await self._tables.run(store, image, (*roots, *map(str, kept)), listed)
+        elif released_points(self._access.image):
+            await self._list_points(store)
         young = (
             name.time_ms
             for name in names
             if name.time_ms > (kept_from_ms if name.is_whole else partial_from_ms)
         )
         self._listed_catalog, self._next_catalog_ms = bucket.catalog, min(young, default=None)
+
+    async def _list_points(self, store: ObjectStore) -> tuple[list[CatalogName], set[CatalogName]]:
+        """As `Keeping.list_points`, after the deletion of the catalogs that releases have left behind."""
+        listed, kept = await self._keeping.list_points(store)
+        if undeleted := released_points(self._access.image).intersection(listed):
+            await store.delete(sorted(map(str, undeleted)))
+        return [name for name in listed if name not in undeleted], kept
 
     async def _reached(
         self, store: ObjectStore, catalogs: Sequence[str], known_pages: set[Extent]

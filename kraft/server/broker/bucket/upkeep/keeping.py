@@ -283,9 +283,10 @@ class Keeping(Part):
 
     async def _check_unexpired(self, store: ObjectStore, source: CatalogName, object_number: int) -> None:
         """Raise _ExpiredError if some expiry may delete the source's objects, or the copy's new objects."""
-        bucket = (await self._calls.command(ConfirmMetadata())).bucket
+        image = await self._calls.command(ConfirmMetadata())
+        bucket = image.bucket
         is_released = source.kept_as and not await exists(store, str(source))
-        has_expired = bucket.has_expired(str(source), source.number) or bucket.expired_below >= object_number
+        has_expired = image.has_given_up(str(source), source.number) or bucket.expired_below >= object_number
         if is_released or has_expired or bucket.url != store.url:
             raise _ExpiredError(f"restore point {source.number} has expired meanwhile")
 
@@ -295,7 +296,8 @@ class Keeping(Part):
             if topic.restored and topic.restored.catalog in catalogs:
                 raise BucketError(f"the topic {topic.name} is being restored from that point")
         if points:
-            if not await self._guard.may_delete():
+            may_delete = await self._guard.may_delete()
+            if not may_delete and not allows(self._access.image, Level.RECORDED_DELETIONS):
                 raise BucketError(
                     "no point is released while another copy of this cluster may be running. "
                     "After the backup coordinator restarts or changes, it needs up to 30 minutes to rule "
@@ -303,7 +305,8 @@ class Keeping(Part):
                 )
             self.has_released = True
             await record_released(self._access, self._calls, store.url, *points)
-            await store.delete(catalogs)
+            if may_delete:  # otherwise the next expiry deletes the catalogs
+                await store.delete(catalogs)
             self._access.kept_list.remove(points)
         for point in points:
             self._events.info("backup.released", name=point.kept_as, point=point.number)
