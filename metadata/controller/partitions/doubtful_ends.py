@@ -19,6 +19,7 @@ same records, and agree on other epochs for them.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from itertools import permutations
 from typing import NamedTuple
 
 from metadata.log_ends import REPORTED_EPOCHS, LastBatch, LogEnd
@@ -42,11 +43,32 @@ def without_doubtful(logs: Mapping[int, ReportedLog], complete: Collection[int])
 
     `complete` are the replicas that had all committed records until their unclean stop.
     """
-    kept = dict(logs)
-    for replica in logs:
+    disputed = _with_disputed_epoch(logs, complete)
+    kept = {replica: log for replica, log in logs.items() if replica not in disputed}
+    for replica in tuple(kept):
         if _has_doubtful_epoch(replica, kept, complete) or _has_doubtful_offset(replica, kept, complete):
             del kept[replica]
     return {replica: log.end for replica, log in kept.items()}
+
+
+def _with_disputed_epoch(logs: Mapping[int, ReportedLog], complete: Collection[int]) -> set[int]:
+    """The logs that could win only if a last batch has the lower of two epochs that replicas claim for it.
+
+    Two replicas have committed a batch in epoch 1, and one of them now reads epoch 0. The deposed leader of
+    epoch 0 has other, uncommitted records from that offset on, and would seem to have that batch and more.
+    The log with the higher epoch leads instead, since it has the batch whichever epoch is true.
+    """
+    for (low, lower), (high, higher) in permutations(logs.items(), 2):
+        if not (_is_copy(higher, lower) and higher.end.is_ahead_of(lower.end)):
+            continue
+        end = lower.end.end_offset
+        longer = {
+            each for each, log in logs.items() if log.end.end_offset > end and log.end.shares(lower.end, end)
+        }
+        trusted = _trusted(low, logs, complete) & _trusted(high, logs, complete)
+        if longer and all(each not in trusted and logs[each].end.high_watermark < end for each in longer):
+            return {low, *longer}
+    return set()
 
 
 def with_agreed_epochs(winner: int, logs: Mapping[int, ReportedLog]) -> int:

@@ -98,6 +98,10 @@ def recovered(epochs: str, committed: int = 0, *, gap: int = 0, is_older_copy: b
     )
 
 
+def ending_with(checksum: int, epochs: str) -> ReportedLog:
+    return ReportedLog(log_of(epochs), LastBatch(checksum, len(epochs) - 1, len(epochs) - 1), False)
+
+
 def starting_at(offset: int) -> ReportedLog:
     return ReportedLog(LogEnd(NO_TOPIC, 0, 0, offset + 1, offset, (EpochStart(0, offset),)), None, False)
 
@@ -116,6 +120,21 @@ DOUBTS = {
         {3: recovered("01"), 2: recovered("000"), 1: recovered("000")},
         (3,),
         3,
+    ),
+    "epoch that has fallen to a deposed leader's": (
+        {3: ending_with(7, "00"), 2: ending_with(7, "01"), 1: recovered("000", 1)},
+        (2, 3),
+        2,
+    ),
+    "disputed epoch below a committed end": (
+        {3: ending_with(7, "00"), 2: ending_with(7, "01"), 1: recovered("000", 3)},
+        (2, 3),
+        1,
+    ),
+    "disputed epoch against a complete log": (
+        {3: ending_with(7, "00"), 2: ending_with(7, "01"), 1: recovered("000", 1)},
+        (1, 3),
+        1,
     ),
     "epoch of the only copy": ({3: recovered("00"), 2: recovered("001")}, (2, 3), 2),
     "epoch of two batches": ({3: recovered("0000"), 2: recovered("011")}, (2, 3), 2),
@@ -147,10 +166,7 @@ def test_a_doubtful_last_batch_yields_only_to_a_log_that_lacks_nothing(logs, com
     ],
 )
 def test_two_copies_of_the_same_records_outvote_the_epochs_of_the_winner(epochs, checksums, leader):
-    logs = [
-        ReportedLog(log_of(each), LastBatch(checksum, len(each) - 1, len(each) - 1), False)
-        for each, checksum in zip(epochs, checksums, strict=True)
-    ]
+    logs = map(ending_with, checksums, epochs)
     assert with_agreed_epochs(0, dict(enumerate(logs))) == leader
 
 
