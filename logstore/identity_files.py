@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 
 from crc32c import crc32c
 
-from logstore.disk.storage import Storage
+from logstore.disk.storage import Storage, StorageError
 
 T = TypeVar("T")
 
@@ -38,10 +38,18 @@ def intact_text(text: str, copy: str | None, parse: Callable[[str], object]) -> 
     return copied if is_flipped or is_truncated else text
 
 
+def read_copy(storage: Storage, path: str) -> str | None:
+    """The content of a file's copy; None if the copy is missing or unreadable."""
+    try:
+        return storage.read_text(path + COPY)
+    except StorageError:
+        return None
+
+
 def read_identity(storage: Storage, path: str, parse: Callable[[str], T]) -> T | None:
     """The parsed file or its copy; None if the file is missing. Raises StorageError, ValueError."""
     text = storage.read_text(path)
-    return None if text is None else parse(intact_text(text, storage.read_text(path + COPY), parse))
+    return None if text is None else parse(intact_text(text, read_copy(storage, path), parse))
 
 
 def write_identity(storage: Storage, path: str, text: str) -> None:
@@ -52,7 +60,7 @@ def write_identity(storage: Storage, path: str, text: str) -> None:
 
 def keep_copy(storage: Storage, path: str, parse: Callable[[str], object]) -> bool:
     """Make a file and its copy agree. Returns whether the file was repaired. Raises StorageError."""
-    text, copy = storage.read_text(path), storage.read_text(path + COPY)
+    text, copy = storage.read_text(path), read_copy(storage, path)
     if text is None:
         return False
     if (intact := intact_text(text, copy, parse)) != text:

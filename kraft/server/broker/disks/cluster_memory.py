@@ -18,7 +18,7 @@ from uuid import UUID
 from kraft.process.events import Events
 from logstore.checkpoints import CorruptCheckpointError, decode_entries, encode_entries
 from logstore.disk.storage import Storage, StorageError, StorageFullError
-from logstore.identity_files import COPY, intact_text, keep_copy, write_identity
+from logstore.identity_files import intact_text, keep_copy, read_copy, write_identity
 from metadata.image import NO_METADATA_ID, MetadataImage, TopicsImage
 from metadata.levels import Level, allows
 
@@ -56,7 +56,7 @@ class ClusterMemory:
         file = f"{path}/{CLUSTER_PROPERTIES}"
         text = self._storage.read_text(file)
         if text is not None:
-            text = intact_text(text, self._storage.read_text(file + COPY), _parse)
+            text = intact_text(text, read_copy(self._storage, file), _parse)
         if text is not None and text.startswith(_METADATA_ID):
             try:
                 self.metadata_id = _parse(text)
