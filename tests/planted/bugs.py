@@ -23,7 +23,7 @@ BUGS = {
     # A stale leader destroys the only copy.
     "dropped-records-expire": PlantedEdit(
         "kraft.server.broker.bucket.rounds.dropped_records:keep_dropped_records",
-        "await _keep(access, calls, before)",
+        "await keep_unchanged(access, calls, before, dropped_name(before.name.number))",
         "pass",
         "bucket/tiers/test_stale_leaders.py",
         "test_the_preview_says_what_waiting_saves_and_the_dropped_records_stay_until_their_release",

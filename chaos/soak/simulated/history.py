@@ -36,6 +36,7 @@ from chaos.soak.simulated.growth import UNCOUNTED, Census, grown, revived
 from kraft.server.controller import service
 from kraft.server.quorum.storage import entry_offsets, stored
 from logstore.producers import producers
+from metadata import replay
 from metadata.image import MetadataImage
 from metadata.quotas import buckets
 
@@ -78,6 +79,7 @@ SETTINGS: Final = short_expiries(EXPIRY, RETENTION) | {
 QUORUM: Final = ClusterShape.quorum() | {"snapshot_interval_records": 6}
 """The metadata log stays so short that its length at a census cannot pass for growth."""
 SHORTER_LIMITS: Final = (
+    (replay, "REMEMBERED_DELETIONS", 2),
     (producers, "SPARED_PRODUCERS", 2),
     (buckets, "IDLE_EXPIRY", EXPIRY),
     (service, "MAX_RECENT_BATCHES", 20),
