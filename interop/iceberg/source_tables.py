@@ -84,7 +84,7 @@ COLUMNS: Final = (
         "hstore",
         ("a=>1", "b=>NULL", *_large(lambda numbers: f'long=>"{numbers}"')),
         "hstore_to_json({})",
-        "{}::json",
+        "{}::json::map(varchar, varchar)",
     ),
     _time("date", "2024-02-29", "1600-01-01", "infinity", "-infinity"),
     _time("timestamp(3)", *_MOMENTS),

@@ -27,6 +27,8 @@ CAPTURED: Final = "_captured_at"
 """The column with an envelope's `ts_us`, the time at which the connector has processed the change."""
 _OLD_KEY: Final = "__debezium.oldkey"
 _DELETED: Final = "__deleted"
+_NAME_CHARACTERS: Final = 128
+"""Each snapshot repeats the names of the source's columns. PostgreSQL and MySQL allow half as many."""
 _NUMERIC: Final = pa.decimal128(38, 18)
 _QUOTIENT: Final = pa.decimal128(38, 24)
 """The types for NUMERIC without a scale. PostgreSQL's divisions often give 20 or 24 decimal places."""
@@ -99,7 +101,7 @@ def open_events(
 
 def _layout(row: pa.DataType, json: Payloads | None, *, is_envelope: bool) -> Layout | None:
     """The source's columns, or None without a schema. With the registry, any column may have a default."""
-    names = tuple(field.name for field in row)
+    names = tuple(field.name[:_NAME_CHARACTERS] for field in row)
     if json is None:
         return Layout(names, names)
     if json.schema is None:
@@ -108,7 +110,7 @@ def _layout(row: pa.DataType, json: Payloads | None, *, is_envelope: bool) -> La
     if is_envelope:
         fields = _struct_fields(fields.get("after", {}))
     filled = (name for name, field in fields.items() if "default" in field or field.get("optional") is False)
-    return Layout(names, tuple(filled))
+    return Layout(names, tuple(name for name in filled if name in names))
 
 
 def _struct_fields(schema: Any) -> dict[str, Any]:

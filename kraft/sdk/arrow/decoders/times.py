@@ -21,8 +21,8 @@ _INFINITE_NUMBERS: Final = {
     2**63 - 1: _LAST_MOMENT,
     -(2**63): -_LAST_MOMENT,
 }
-_INFINITE_DAYS: Final = {-2147472692: _LAST_DAY, -2147472691: -_LAST_DAY}
-"""Debezium's codes for PostgreSQL's `infinity` and `-infinity`."""
+_INFINITE_DAYS: Final = {2146033979: _LAST_DAY, -2147472692: _LAST_DAY, -2147472691: -_LAST_DAY}
+"""Debezium's codes for PostgreSQL's `infinity` and `-infinity`, which vary with its version and settings."""
 
 
 def _microseconds(numbers: pa.Array, unit: str) -> pa.Array:
