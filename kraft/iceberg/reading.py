@@ -102,19 +102,32 @@ class TopicReader:
         absent = [
             it for it, position in progress.positions.items() if position.offset and it not in partitions
         ]
-        if begins_upserts and absent:  # no later round would know that this partition has replaced rows
+        if absent and (begins_upserts or settings.opens_envelopes):  # both need all partitions in one round
             raise TableError(f"{self._topic}-{absent[0]} has no leader")
         epochs = {TopicPartition(self._topic, it): progress.of(it).epoch for it in partitions}
         async with asyncio.timeout(PATIENCE):
             ends = await self._lookup.epoch_ends({key: it for key, it in epochs.items() if it >= 0})
             purges = await self.purges(partitions) if settings.has_upserts else {}
             starts = await self._offsets(partitions, EARLIEST)
+
+        def end_of(partition: int) -> Found:
+            return ends.get(TopicPartition(self._topic, partition), Found(*progress.of(partition)[:2]))
+
+        def is_contradicted(partition: int) -> bool:
+            position, end = progress.of(partition), end_of(partition)
+            is_truncated = end.offset < position.offset or end.epoch != position.epoch
+            return is_truncated or position.has_missed_tombstones(purges.get(partition, 0))
+
+        outdated = {
+            partition
+            for partition in partitions
+            if progress.of(partition).offset and is_contradicted(partition)
+        }
+        if outdated and settings.opens_envelopes:  # an event may have removed rows of any partition
+            outdated, draft.source = set(partitions), draft.source.before_second_reading()
         for partition in partitions:
-            position, purged_to = progress.of(partition), purges.get(partition, 0)
-            end = ends.get(TopicPartition(self._topic, partition), Found(*position[:2]))
-            has_epoch = end.epoch == position.epoch
-            is_truncated = end.offset < position.offset or not has_epoch
-            is_outdated = is_truncated or position.has_missed_tombstones(purged_to)
+            position, purged_to, end = progress.of(partition), purges.get(partition, 0), end_of(partition)
+            has_epoch, is_outdated = end.epoch == position.epoch, partition in outdated
             if position.offset and (is_outdated or begins_upserts):
                 is_exact = has_epoch and not (settings.has_upserts or progress.has_transactions)
                 again = end if is_exact else Found(min(starts[partition], position.offset))

@@ -62,6 +62,8 @@ class TableWriter:
             await self.commit(aligned)
             return True
         is_complete = await reader.read(draft, settings, ends, ROUND_BYTES)
+        if is_complete and draft.progress == self.table.progress:
+            draft.source = draft.source.aged(began_ms * 1000)
         if draft.progress == self.table.progress and self.table.name and not must_commit:
             if not is_complete:
                 raise TableError("the topic's records do not arrive")
