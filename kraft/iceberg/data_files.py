@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import pyarrow as pa
@@ -22,6 +22,11 @@ from kraft.sdk.arrow.raw_columns import row_numbers
 
 ROW_GROUP_BYTES: Final = 16 << 20
 """Bytes of rows in memory at which they are encoded."""
+LARGE_FILE: Final = 32 << 20
+"""Bytes at which a draft begins another file. Files of this size are not merged."""
+_COMPACT: Final = {"compression": "zstd"}
+_FAST: Final = {"compression": "none", "dictionary_pagesize_limit": 64 << 10}
+"""The encoding of a query's temporary files, which takes a third of the time."""
 _CELLS_AT_ONCE: Final = 2_000_000
 """Rows times fields that a merge converts at once. Each null of a later column takes memory too."""
 _DELETES: Final = pa.schema(
@@ -32,10 +37,40 @@ _DELETES: Final = pa.schema(
 )
 
 
+class NewFile:
+    """A data file that grows by row groups."""
+
+    def __init__(self, schema: pa.Schema, encoding: Mapping[str, object]) -> None:
+        self.schema = schema
+        self.rows = 0
+        self._nans: Counter[int] = Counter()
+        self._sink = pa.BufferOutputStream()
+        self._writer = pq.ParquetWriter(
+            self._sink, schema, store_decimal_as_integer=True, store_schema=False, **encoding
+        )
+
+    @property
+    def is_large(self) -> bool:
+        return bool(self._sink.tell() >= LARGE_FILE)
+
+    def write(self, group: pa.Table) -> None:
+        """Add a row group."""
+        self._writer.write_table(group)
+        self.rows += len(group)
+        self._nans += count_nans(self.schema, group.columns)
+
+    def finish(self) -> tuple[pa.Buffer, Statistics]:
+        """The file's bytes, and the statistics of its columns."""
+        self._writer.close()
+        data = self._sink.getvalue()
+        return data, statistics_of(pq.read_metadata(pa.BufferReader(data)), self.schema, self._nans)
+
+
 class DataFiles:
     """`data` and `deletes` have the live files, both by the location of the data file."""
 
-    def __init__(self, files: Files, base: Table) -> None:
+    def __init__(self, files: Files, base: Table, *, is_temporary: bool = False) -> None:
+        self._encoding = _FAST if is_temporary else _COMPACT
         self.base = base
         self.data: dict[str, DataFile] = {}
         self.deletes: dict[str, DataFile] = {}
@@ -134,19 +169,23 @@ class DataFiles:
 
     def store_rows(self, batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> None:
         """Add a data file, unless there are no rows."""
-        sink, count = pa.BufferOutputStream(), 0
-        nans: Counter[int] = Counter()
-        options = {"compression": "zstd", "store_decimal_as_integer": True, "store_schema": False}
-        with pq.ParquetWriter(sink, schema, **options) as writer:
-            for group in _row_groups(batches):
-                writer.write_table(group)
-                count += len(group)
-                nans += count_nans(schema, group.columns)
-        if count:
-            data = sink.getvalue()
-            statistics = statistics_of(pq.read_metadata(pa.BufferReader(data)), schema, nans)
-            file = self._store(data, DataFileContent.DATA, count, statistics)
-            self.data[file.file_path] = file
+        file = self.new_file(schema)
+        for group in _row_groups(batches):
+            file.write(group)
+        self.add(file)
+
+    def new_file(self, schema: pa.Schema) -> NewFile:
+        """A data file in memory, for `add`."""
+        return NewFile(schema, self._encoding)
+
+    def add(self, new: NewFile) -> str | None:
+        """Store a data file and return its location, unless there are no rows."""
+        data, statistics = new.finish()
+        if not new.rows:
+            return None
+        file = self._store(data, DataFileContent.DATA, new.rows, statistics)
+        self.data[file.file_path] = file
+        return file.file_path
 
     def _store(
         self, data: pa.Buffer, content: DataFileContent, count: int, statistics: Statistics

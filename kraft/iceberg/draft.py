@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import pyarrow as pa
 import pyarrow.compute as pc
 from msgspec.structs import replace
 
-from kraft.iceberg.data_files import ROW_GROUP_BYTES, DataFiles
+from kraft.iceberg.data_files import ROW_GROUP_BYTES, DataFiles, NewFile
 from kraft.iceberg.debezium import CAPTURED, Events, event_times
 from kraft.iceberg.files import Files
 from kraft.iceberg.fitting import Fitting
@@ -17,13 +19,16 @@ from kraft.iceberg.upserts.identity import KeyDecoder
 from kraft.iceberg.upserts.source import OLD_TYPES, Source, Truncation
 from kraft.iceberg.upserts.unchanged import with_placeholders_named
 
+_GROWTH: Final = 7
+"""The records of a full round of upserts, for each stored row."""
+
 
 class Draft:
     """`data` and `deletes` have the live files, both by the location of the data file."""
 
-    def __init__(self, files: Files, base: Table) -> None:
+    def __init__(self, files: Files, base: Table, *, is_temporary: bool = False) -> None:
         self.base = base
-        self.stored = DataFiles(files, base)
+        self.stored = DataFiles(files, base, is_temporary=is_temporary)
         self.data, self.deletes = self.stored.data, self.stored.deletes
         self.fitting = Fitting(base.columns())
         self.columns = self.fitting.columns
@@ -31,6 +36,7 @@ class Draft:
         self._files = files
         self._taken_bytes = self._taken_records = 0
         self._earlier_rows = sum(file.record_count for file in self.data.values())
+        self._file: NewFile | None = None
         self._waiting: list[pa.RecordBatch] = []
         self._waiting_bytes = 0
         self._upserts: Upserts | None = None
@@ -54,7 +60,7 @@ class Draft:
         """
         if self._taken_bytes < limit or (self._has_events and len(self.progress.positions) > 1):
             return False
-        return not self.progress.has_upserts or self._taken_records >= 3 * self._earlier_rows
+        return not self.progress.has_upserts or self._taken_records >= _GROWTH * self._earlier_rows
 
     def append(self, rows: Rows, keys: KeyDecoder | None = None) -> None:
         """Add rows, with `keys` if they are Debezium's. `finish` removes the rows that upserts replace."""
@@ -73,13 +79,13 @@ class Draft:
 
     def finish(self, *, is_merge: bool = False) -> Change:
         """Store the remaining rows, and apply the upserts."""
-        self._store_waiting()
+        self._store_file()
         upserts, self._upserts = self._upserts, None
         if upserts is not None:
             if self._has_events and not self.source.has_decoded_keys:
                 self._note_old_types()
             source = upserts.apply(self.progress, self.columns.schema, self._add)
-            self._store_waiting()
+            self._store_file()
             self.source = without_settled_warnings(self.stored, remove_truncated(self.stored, source))
         progress = self.progress.counting(self.fitting.bad_records)
         return self.stored.change(self.columns, progress, is_merge=is_merge)
@@ -107,20 +113,30 @@ class Draft:
             self.source = self.source.with_doubt(OLD_TYPES, max((last for _, last in bounds), default=0))
 
     def _add(self, batch: pa.RecordBatch) -> None:
-        if self._waiting and not self._waiting[0].schema.equals(batch.schema):
-            self._store_waiting()
+        if self._file is not None and (self._file.is_large or not self._file.schema.equals(batch.schema)):
+            self._store_file()
+        if self._file is None:
+            self._file = self.stored.new_file(batch.schema)
         self._waiting.append(batch)
         self._waiting_bytes += batch.nbytes
         self._taken_bytes += batch.nbytes
         if self._waiting_bytes >= ROW_GROUP_BYTES:
-            self._store_waiting()
+            self._write_waiting(self._file)
 
-    def _store_waiting(self) -> None:
+    def _write_waiting(self, file: NewFile) -> None:
         waiting, self._waiting, self._waiting_bytes = self._waiting, [], 0
         if any(map(len, waiting)):
-            self.stored.store_rows(waiting, waiting[0].schema)
             if self._upserts is not None:
-                self._upserts.add_file(next(reversed(self.data)), waiting)
+                self._upserts.add_rows(waiting, file.rows)
+            file.write(pa.Table.from_batches(waiting))
+
+    def _store_file(self) -> None:
+        file, self._file = self._file, None
+        if file is not None:
+            self._write_waiting(file)
+            path = self.stored.add(file)
+            if path is not None and self._upserts is not None:
+                self._upserts.end_file(path)
 
 
 def _records_of(rows: Rows) -> pa.RecordBatch:

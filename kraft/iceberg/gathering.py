@@ -109,7 +109,7 @@ class TopicRows:
         files, table = _OverlaidFiles(cluster, topic.name, scratch), new_table(topic.topic_id.hex())
         if opened.metadata:
             table = await asyncio.to_thread(load_table, files, opened.folder, opened.metadata)
-        return cls(topic.name, opened, files, Draft(files, table))
+        return cls(topic.name, opened, files, Draft(files, table, is_temporary=True))
 
     async def read(self, reader: TopicReader, ends: Mapping[int, int]) -> None:
         """Add the records between the snapshot and the ends."""

@@ -28,6 +28,7 @@ _MAX_DECODERS: Final = 100
 _MAX_MISSING: Final = 200
 """Missing schemas of one round. Binary values that begin with a zero byte would each cost a request."""
 _LAST_MS: Final = (2**63 - 1) // 1000
+_NO_HEADERS: Final = pa.array([], OWN_COLUMNS["_headers"].value_type)
 _NO_PREFIX: Final = pa.scalar(b"", pa.binary())
 
 
@@ -71,8 +72,10 @@ class Chunk:
         """The bytes that name each value's schema: empty without a schema, and null without a value."""
         if is_framed.true_count:
             self.bodies = pc.if_else(is_framed, pc.binary_replace_slice(self.stored, 0, 5, b""), self.stored)
-        headers = [[]] * len(self.stored) if not raw.may_have_headers else self._take_headers(spans)
-        self.own["_headers"] = pa.array(headers, OWN_COLUMNS["_headers"])
+        if raw.may_have_headers:
+            self.own["_headers"] = pa.array(self._take_headers(spans), OWN_COLUMNS["_headers"])
+        else:
+            self.own["_headers"] = pa.ListArray.from_arrays(pa.repeat(0, len(self.stored) + 1), _NO_HEADERS)
 
     def _take_headers(self, spans: Sequence[Span]) -> list[list[tuple[str, bytes | None]]]:
         """A header may name the value's schema, in place of a prefix."""

@@ -10,6 +10,7 @@ from typing import Any, Final
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from kraft.iceberg.data_files import LARGE_FILE
 from kraft.iceberg.draft import Draft
 from kraft.iceberg.table import Table
 
@@ -17,8 +18,6 @@ MAX_SNAPSHOTS: Final = 100
 SNAPSHOT_MS: Final = 3_600_000
 """The time for which a replaced snapshot stays, so that running queries keep their files."""
 DAY_MS: Final = 86_400_000
-LARGE_FILE: Final = 32 << 20
-"""Files of this many bytes are not merged."""
 FILES_PER_MERGE: Final = 8
 _TINY_FILE: Final = 16 << 10
 _MOST_DELETED: Final = 0.3

@@ -17,6 +17,7 @@ from kafkawire.batches.builder import build_batch
 from kafkawire.batches.header import BATCH_OVERHEAD, read_header
 from kafkawire.private.iceberg import TableSettings
 from kraft.client.consuming.lazy_records import FetchedBatch, LazyRecords
+from kraft.client.consuming.offset_lookup import Found
 from kraft.iceberg.draft import Draft
 from kraft.iceberg.files import MissingFileError
 from kraft.iceberg.reading import TopicReader
@@ -25,6 +26,7 @@ from kraft.iceberg.table import Position, new_table, write_version
 from kraft.iceberg.upserts import source, versions
 from kraft.iceberg.upserts.unchanged import PLACEHOLDER
 from kraft.sdk.schemas.api import RegistryApi
+from tests.iceberg.queries import QueriedTopic
 from tests.iceberg.test_upkeep import MemoryFiles
 
 
@@ -130,9 +132,11 @@ class Captured:
 @pytest.mark.parametrize(
     "seed", [*range(3), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(3, 40))]
 )
-async def test_random_changes_in_any_partitions_give_the_rows_of_the_source(seed):
+async def test_random_changes_in_any_partitions_give_the_rows_of_the_source(seed, monkeypatch):
     """With odd seeds, partitions also lag behind each other, and updates are complete."""
     chance, table, model = random.Random(seed), Captured(3, a="string", b="string"), {}
+    monkeypatch.setattr("kraft.iceberg.draft.ROW_GROUP_BYTES", 3000)
+    monkeypatch.setattr("kraft.iceberg.data_files.LARGE_FILE", 3000)
     lags = bool(seed % 2)
     for step in range(150):
         key, other, to = chance.randrange(12), chance.randrange(12), chance.randrange(3)
@@ -343,6 +347,24 @@ async def test_a_compacted_topic_reports_a_key_in_two_partitions():
     assert table.warnings == [source.SPREAD_KEYS]
 
 
+async def test_a_loss_in_one_partition_makes_the_table_read_all_partitions_again():
+    table, log = Captured(2), QueriedTopic()
+    table.change("c", 0, id=1)
+    table.change("t", 1)
+    await table.commit()
+    draft, log.epoch_end = Draft(table.files, table.table), Found(0, 0)
+    draft.progress = draft.progress.at(1, Position(1, epoch=0))
+    await log.reader.align(draft, table.settings, [0, 1])
+    assert [position.offset for position in draft.progress.positions.values()] == [0, 0]
+    assert not draft.source.truncations
+
+
+async def test_a_query_says_that_events_were_not_opened():
+    await (topic := QueriedTopic()).write({"schema": struct({"id": "int32"}), "payload": {"id": 1}})
+    assert topic.select("payload.id") == [1]
+    assert "iceberg.debezium.enable=true" in topic.warnings[0]
+
+
 async def test_a_missing_file_fails_the_commit():
     table = Captured()
     table.change("c", id=1)
@@ -355,7 +377,7 @@ async def test_a_missing_file_fails_the_commit():
 
 async def test_rounds_grow_with_the_table_so_that_a_first_load_is_linear():
     table = Captured()
-    for count, is_full in ((2, True), (5, False), (21, True)):
+    for count, is_full in ((2, True), (5, False), (49, True)):
         for _ in range(count):
             table.change("c", id=table.time % 10**6)
         draft = await table.drafted()

@@ -234,6 +234,13 @@ def test_a_compacted_topic_keeps_the_last_row_of_each_key(lake):
     assert [row["n"] for row in lake.sql(f"select n from {topic} order by n")] == expected
 
 
+def test_a_compacted_topic_may_have_a_field_like_duckdbs_positions_and_warns_before_more_partitions(lake):
+    topic = lake.topic("cleanup.policy=compact")
+    lake.produce(topic, *((key, {"file_row_number": n}) for key, n in ((b"a", 7), (b"b", 0), (b"a", 8))))
+    assert lake.sql(f"select file_row_number as n from {topic} order by 1") == [{"n": 0}, {"n": 8}]
+    assert "keep the old row" in lake.kraft("topics alter --partitions 2 --execute --yes", topic).stderr
+
+
 def test_debezium_envelopes_become_the_rows_of_the_database(lake):
     """redpanda connect 4427: the annotations of times."""
     columns = [

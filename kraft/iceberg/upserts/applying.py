@@ -17,7 +17,14 @@ from kraft.iceberg.debezium import CAPTURED, capture_times, event_times, old_key
 from kraft.iceberg.files import Files, MissingFileError, read_whole, store_new
 from kraft.iceberg.table import Progress
 from kraft.iceberg.upserts.identity import KeyDecoder
-from kraft.iceberg.upserts.source import SPREAD_KEYS, UNORDERED, Deletions, Source, Truncation
+from kraft.iceberg.upserts.source import (
+    DELETIONS_MICROSECONDS,
+    SPREAD_KEYS,
+    UNORDERED,
+    Deletions,
+    Source,
+    Truncation,
+)
 from kraft.iceberg.upserts.unchanged import Completion, lacking_columns
 from kraft.iceberg.upserts.versions import DELETION, EVENT_VERSIONS, PLACES_PER_FILE, PLAIN_VERSIONS, Versions
 from kraft.sdk.arrow.raw_columns import row_numbers
@@ -41,10 +48,14 @@ class Upserts:
         self._deletion_bytes = 0
         self._has_deletions = self._has_placeholders = False
 
-    def add_file(self, path: str, batches: Sequence[pa.RecordBatch]) -> None:
-        """Note the rows of a new data file."""
+    def add_rows(self, batches: Sequence[pa.RecordBatch], position: int) -> None:
+        """Note rows of the next data file. Decoded keys are too costly to be read a second time."""
+        add = self._versions.announce if self._keys is None else self._versions.add_new
+        add(self._from_place(len(self._paths) * PLACES_PER_FILE + position, batches, ()))
+
+    def end_file(self, path: str) -> None:
+        """Note the location of the file that has the latest rows."""
         self._paths.append(path)
-        self._versions.add_new(self._of_file(len(self._paths) - 1, batches))
 
     def add_deletions(self, records: pa.RecordBatch) -> None:
         """Note records that delete their keys."""
@@ -62,11 +73,14 @@ class Upserts:
         source = progress.source
         with closing(self._versions) as versions:
             versions.add_new(self._deletions)
+            earlier = self._read(range(self._earlier_files))
             if self._keys is not None and not source.has_decoded_keys:
-                versions.add_new(self._earlier_rows())
-            else:
-                versions.add_stored(self._earlier_rows())
-            if self._keys is not None and len(progress.positions) > 1:
+                versions.add_new(earlier)
+            elif self._earlier_files:
+                versions.add_stored(earlier)
+            if self._keys is None:
+                versions.add_announced(self._read(range(self._earlier_files, len(self._paths))))
+            elif len(progress.positions) > 1:
                 source = self._with_recent_deletions(source)
             versions.choose_winners()
             source = self._checked_order(source)
@@ -99,6 +113,8 @@ class Upserts:
                 self._files, self._stored.base.version + 1, "parquet", sink.getvalue().to_pybytes()
             )
             deletions = Deletions(name, newest, max(forgotten, deletions.forgotten))
+        elif first is not None and first > deletions.newest + DELETIONS_MICROSECONDS:
+            deletions = deletions.all_forgotten()
         return replace(source, deletions=deletions)
 
     def _checked_order(self, source: Source) -> Source:
@@ -112,14 +128,18 @@ class Upserts:
             source = source.with_doubt(UNORDERED, source.borrowed)
         return source
 
-    def _earlier_rows(self) -> Iterator[pa.RecordBatch]:
+    def _read(self, files: range) -> Iterator[pa.RecordBatch]:
         columns = ["_key", *_ORDER] if self._keys is None else ["_key", *_ORDER, "_error", "_headers"]
-        for number, path in enumerate(self._paths[: self._earlier_files]):
-            yield from self._of_file(number, self._stored.batches(path, columns))
+        for number in files:
+            path = self._paths[number]
+            batches, deleted = self._stored.batches(path, columns), self._stored.deleted(path)
+            yield from self._from_place(number * PLACES_PER_FILE, batches, deleted)
 
-    def _of_file(self, number: int, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        for rows, positions in _live_rows(batches, self._stored.deleted(self._paths[number])):
-            yield self._as_versions(rows, pc.add(positions, number * PLACES_PER_FILE))
+    def _from_place(
+        self, first: int, batches: Iterable[pa.RecordBatch], deleted: pa.Array
+    ) -> Iterator[pa.RecordBatch]:
+        for rows, positions in _live_rows(batches, deleted):
+            yield self._as_versions(rows, pc.add(positions, first))
 
     def _as_versions(self, rows: pa.RecordBatch, places: pa.Array) -> pa.RecordBatch:
         order = [rows["_kafka_partition"], rows["_offset"], rows["_timestamp"].cast(pa.int64()), places]

@@ -1,6 +1,6 @@
 """Finds the replaced versions of rows, in a temporary DuckDB database that spills to disk.
 
-A version is a row or a deletion. The database has all versions of a draft, and the stored rows with the same
+A version is a row or a deletion. The database has the versions of a draft, and the stored rows with the same
 keys. It has only digests of the keys, so that all versions are equally small and no key reaches the disk.
 """
 
@@ -50,8 +50,13 @@ class Versions:
         spill = Path(tempfile.gettempdir(), f"kraft-upserts-{os.urandom(8).hex()}")
         settings: Any = {"threads": 1, "memory_limit": MEMORY_LIMIT, "temp_directory": str(spill)}
         self._database = duckdb.connect(config=settings | {"autoinstall_known_extensions": False})
+        # Each join builds its hash table from its right side. The planner would take a stream for tiny.
+        self._run("SET disabled_optimizers = 'join_order,build_side_probe_side'")
         self._run("SET enable_progress_bar = false")
         self._load("CREATE TABLE versions AS", [], "false", is_new=True)
+        self._run("""
+            CREATE TABLE announced (hash UBIGINT);
+            CREATE VIEW hashes AS SELECT hash FROM versions UNION ALL FROM announced""")
 
     def close(self) -> None:
         """Free the memory and the temporary files."""
@@ -63,13 +68,21 @@ class Versions:
 
     def add_stored(self, batches: Iterable[pa.RecordBatch]) -> None:
         """Add those of the stored rows that the new versions may concern."""
-        wanted = "hash(key) IN (SELECT hash FROM versions)"
+        wanted = "hash(key) IN (FROM hashes)"
         if self._are_events:
             wanted += " OR lacking IS NOT NULL"
-        # The planner takes a stream for tiny, and would build its hash table from all stored rows.
-        self._run("SET disabled_optimizers = 'join_order,build_side_probe_side'")
         self._load("INSERT INTO versions", batches, wanted, is_new=False)
-        self._run("RESET disabled_optimizers")
+
+    def announce(self, batches: Iterable[pa.RecordBatch]) -> None:
+        """Note only short hashes of new rows. That is all the work for a key that occurs once."""
+        self._stream(batches, "INSERT INTO announced SELECT hash(key) FROM incoming WHERE key IS NOT NULL")
+
+    def add_announced(self, batches: Iterable[pa.RecordBatch]) -> None:
+        """Add those of the announced rows whose keys may have other versions. Call this last."""
+        self._run("CREATE TABLE repeated AS SELECT hash FROM hashes GROUP BY hash HAVING count(*) > 1")
+        if self._number("SELECT count(*) FROM repeated"):
+            self._load("INSERT INTO versions", batches, "hash(key) IN (FROM repeated)", is_new=True)
+        self._run("DROP TABLE repeated; DROP TABLE announced")
 
     def add_deletions(self, deletions: pa.Table) -> None:
         """Add an earlier result of `recent_deletions`."""
@@ -79,18 +92,25 @@ class Versions:
             SELECT * REPLACE (id::UHUGEINT AS id), {DELETION} AS place, false AS is_new FROM deletions""")
 
     def choose_winners(self) -> None:
-        """Decide which version of each key stays: by offset within a partition, and by time between them."""
+        """Decide which version of each key stays: by offset within a partition, and by time between them.
+
+        `moved` gets the versions of the keys that are in several partitions, and `spread` the latest of these
+        in each partition.
+        """
         self._run(f"""
-            CREATE TABLE contested AS FROM versions
-            WHERE id IN (SELECT id FROM versions GROUP BY id HAVING count(*) > 1);
-            CREATE TABLE latest AS
-            SELECT id, part, arg_max(place, record) AS place, bool_or(is_new) AS is_new,
-                {_LATEST_TIME if self._are_events else "coalesce(max(sent), 0)"} AS time
-            FROM contested GROUP BY id, part;
+            CREATE TABLE followed AS
+            SELECT place, if(next_part = part, NULL, id) AS spread_id FROM (
+                SELECT id, part, place, lead(part) OVER (PARTITION BY id ORDER BY part, record) AS next_part
+                FROM versions)
+            WHERE next_part IS NOT NULL;
+            CREATE TABLE replaced AS SELECT place FROM followed WHERE spread_id IS NULL ORDER BY place;
+            CREATE TABLE moved AS
+            FROM versions WHERE id IN (SELECT spread_id FROM followed WHERE spread_id IS NOT NULL);
             CREATE TABLE spread AS
-            SELECT *, row_number() OVER (PARTITION BY id ORDER BY time DESC, part DESC) AS rank FROM latest
-            WHERE id IN (SELECT id FROM latest GROUP BY id HAVING count(*) > 1);
-            CREATE TABLE replaced AS SELECT place FROM contested ANTI JOIN latest USING (place)""")
+            SELECT *, row_number() OVER (PARTITION BY id ORDER BY time DESC, part DESC) AS rank FROM (
+                SELECT id, part, arg_max(place, record) AS place,
+                    {_LATEST_TIME if self._are_events else "coalesce(max(sent), 0)"} AS time
+                FROM moved GROUP BY id, part)""")
         if self._are_events:
             self._run("INSERT INTO replaced SELECT place FROM spread WHERE rank > 1")
 
@@ -117,7 +137,7 @@ class Versions:
     def first_overtaken(self) -> int | None:
         """The time of the oldest new row whose key has a newer stored row in another partition."""
         return self._number(f"""
-            WITH rows AS (SELECT id, part, is_new, {_TIME} AS time FROM contested WHERE place <> {DELETION})
+            WITH rows AS (SELECT id, part, is_new, {_TIME} AS time FROM moved WHERE place <> {DELETION})
             SELECT min(late.time) FROM (FROM rows WHERE is_new) AS late
             JOIN (FROM rows WHERE NOT is_new) AS stored USING (id)
             WHERE late.part <> stored.part AND late.time < stored.time""")
@@ -164,10 +184,11 @@ class Versions:
                 QUALIFY place <> {DELETION} OR lag(place) OVER (PARTITION BY id ORDER BY step) <> {DELETION})
             GROUP BY id, time;
             CREATE TABLE key_changes AS  -- an ASOF JOIN crashes DuckDB 1.5.5 here
-            SELECT moved.place, endings.id,
+            SELECT new.place, endings.id,
                 arg_max(endings.part, endings.time) AS part, arg_max(endings.step, endings.time) AS step
-            FROM history AS moved JOIN endings ON endings.id = moved.old_id AND endings.time <= moved.time
-            GROUP BY moved.place, endings.id HAVING arg_max(deletions, endings.time) = 1""")
+            FROM endings JOIN (FROM history WHERE old_id IS NOT NULL) AS new
+                ON endings.id = new.old_id AND endings.time <= new.time
+            GROUP BY new.place, endings.id HAVING arg_max(deletions, endings.time) = 1""")
         for _ in range(_MAX_KEY_CHANGES):
             if not self._number("SELECT count(*) FROM wanted"):
                 break
@@ -195,6 +216,19 @@ class Versions:
             yield from some
 
     def _load(self, statement: str, batches: Iterable[pa.RecordBatch], wanted: str, *, is_new: bool) -> None:
+        columns = (
+            f"hash(key) AS hash, md5_number($1 || key) AS id, part, record, sent, place, {is_new} AS is_new"
+        )
+        if self._are_events:
+            columns += ", captured, lacking, md5_number($1 || old_key) AS old_id"
+        self._stream(
+            batches,
+            f"{statement} SELECT {columns} FROM incoming WHERE key IS NOT NULL AND ({wanted})",
+            self._salt,
+        )
+
+    def _stream(self, batches: Iterable[pa.RecordBatch], statement: str, *parameters: object) -> None:
+        """Run a statement that reads the batches once, as the table `incoming`."""
         failures: list[Exception] = []
 
         def guarded() -> Iterator[pa.RecordBatch]:
@@ -205,20 +239,17 @@ class Versions:
 
         stream = pa.RecordBatchReader.from_batches(self._schema, guarded())
         self._database.register("incoming", stream.__arrow_c_stream__())
-        columns = (
-            f"hash(key) AS hash, md5_number($1 || key) AS id, part, record, sent, place, {is_new} AS is_new"
-        )
-        if self._are_events:
-            columns += ", captured, lacking, md5_number($1 || old_key) AS old_id"
-        self._run(
-            f"{statement} SELECT {columns} FROM incoming WHERE key IS NOT NULL AND ({wanted})", self._salt
-        )
+        self._run(statement, *parameters)
         self._database.unregister("incoming")
         if failures:
             raise failures[0]
 
     def _run(self, statements: str, *parameters: object) -> duckdb.DuckDBPyConnection:
-        return self._database.execute(statements, parameters)
+        try:
+            return self._database.execute(statements, parameters)
+        except (duckdb.IOException, duckdb.OutOfMemoryException) as error:
+            reason = str(error).partition("\n")[0]
+            raise OSError(f"upserts need room in {tempfile.gettempdir()}: {reason}") from None
 
     def _number(self, query: str) -> int | None:
         row = self._run(query).fetchone()

@@ -30,6 +30,7 @@ _ZERO, _ONE, _TWO = (pa.scalar(number, pa.int64()) for number in range(3))
 _NO_INDEX = pa.scalar(None, pa.int64())
 _NO_BITS, _LOW_BITS = (pa.scalar(bits, pa.uint8()) for bits in (0, 127))
 _SHIFTS = tuple(pa.scalar(shift, pa.int64()) for shift in range(7, 56, 7))
+_FIRST_NUMBERS = pa.array(range(1 << 14), pa.int64())
 _KINDS = pa.int64(), pa.int64(), pa.binary(), pa.binary()
 
 
@@ -71,6 +72,8 @@ def decoded_columns(spans: Iterable[Span]) -> Iterable[Columns]:
 
 def row_numbers(count: int) -> pa.Array:
     """The numbers from 0 to `count` - 1."""
+    if count <= len(_FIRST_NUMBERS):
+        return _FIRST_NUMBERS.slice(0, count)
     return pc.subtract(pc.cumulative_sum(pa.repeat(_ONE, count)), _ONE)
 
 
