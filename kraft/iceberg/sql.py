@@ -82,7 +82,7 @@ class Query:
                 self._text,
                 partial(self._has_row, stored),
                 parses_times=parses_times,
-                has_numeric_booleans=rows.settings.opens_envelopes,
+                follows_database=rows.settings.opens_envelopes,
             )
             self._create_view(parts, f"SELECT {view.select_list()} FROM {stored}")
             of_source = rows.draft.source.warnings(rows.draft.columns.schema.names)

@@ -65,14 +65,14 @@ class View:
         has_row: Callable[[str], bool],
         *,
         parses_times: bool,
-        has_numeric_booleans: bool,
+        follows_database: bool,
     ) -> None:
         self.warnings: list[str] = []
         self._columns = columns
         self._query = query.casefold()
         self._has_row = has_row
         self._parses_times = parses_times
-        self._has_numeric_booleans = has_numeric_booleans
+        self._follows_database = follows_database
         self._variables = (f"item{number}" for number in itertools.count())
 
     def select_list(self) -> str:
@@ -149,6 +149,10 @@ class View:
 
     def _field(self, struct: _Value, family: Sequence[pa.Field]) -> str:
         values = [self._stored(struct, column) for column in family]
+        if len(family) > 1 and self._follows_database:  # a former type ends with the last row that has it
+            values = [
+                value for value in values if self._has_row(value.for_row(f"{value.sql} IS NOT NULL"))
+            ] or values
         if len(family) > 1:
             return f"coalesce({', '.join(self._in_one_type(values))})"
         origin, (sql,) = self._columns.origin(family[0]), self._in_one_type(values)
@@ -242,7 +246,7 @@ class View:
         kinds = {value.kind for value in values}
         if len(kinds) == 1:
             return [value.sql for value in values]
-        if self._has_numeric_booleans and any(map(is_number, kinds)):  # MySQL's BOOLEAN is a TINYINT
+        if self._follows_database and any(map(is_number, kinds)):  # MySQL's BOOLEAN is a TINYINT
             kinds.discard(pa.bool_())
         common = _common_type(kinds)
         if common is None:

@@ -365,6 +365,18 @@ async def test_a_query_says_that_events_were_not_opened():
     assert "iceberg.debezium.enable=true" in topic.warnings[0]
 
 
+async def test_a_field_has_its_new_type_once_all_rows_are_replaced():
+    table, topic = Captured(price="string"), QueriedTopic(has_upserts=True, opens_envelopes=True)
+    table.change("r", id=1, price="BOI=")
+    await table.commit()
+    table.columns["price"] = decimal(5, 2)
+    table.change("r", id=1, price="BOI=")
+    await table.commit()
+    topic.files.update(table.files)
+    topic.writer.table = table.table
+    assert topic.select("price") == [Decimal("12.50")]
+
+
 async def test_a_missing_file_fails_the_commit():
     table = Captured()
     table.change("c", id=1)
