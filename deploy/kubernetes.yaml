@@ -130,7 +130,7 @@ spec:
             - {name: tmp, mountPath: /tmp}
       volumes:
         - name: tmp
-          emptyDir: {sizeLimit: 64Mi}
+          emptyDir: {sizeLimit: 16Gi}  # large upserts into Iceberg tables spill here
   volumeClaimTemplates:
     - metadata:
         name: data
