@@ -3,6 +3,8 @@
 import os
 import re
 import signal
+import subprocess
+import sys
 import urllib.request
 from pathlib import Path
 
@@ -112,3 +114,10 @@ def test_a_lost_file_fails_a_flush_until_its_advice_is_followed(lake):
     assert "kraft iceberg drop" in lake.kraft("sql", f"from {topic}", status=None).stderr
     lake.kraft(advice, "--execute", "--yes")
     assert lake.column(topic, "n") == [1, 2, 2.5]
+
+
+def test_the_writer_starts_although_the_brokers_working_directory_is_gone(tmp_path):
+    (gone := tmp_path / "gone").mkdir()
+    program = "import os; os.rmdir(os.getcwd()); import kraft.server.iceberg.child"
+    environment = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
+    subprocess.run([sys.executable, "-P", "-c", program], cwd=gone, env=environment, check=True)

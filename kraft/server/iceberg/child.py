@@ -10,7 +10,13 @@ import sys
 import threading
 from collections import deque
 from collections.abc import Callable
+from pathlib import Path
 from typing import Final
+
+try:
+    Path.cwd()
+except FileNotFoundError:  # the broker's directory was removed, and the import of PyIceberg needs one
+    os.chdir(os.sep)
 
 import msgspec
 import pyarrow as pa
