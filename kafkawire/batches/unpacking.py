@@ -86,8 +86,9 @@ def _unpack_into(codec: int, data: memoryview, output: memoryview) -> int:
         return _unpack_snappy(data, output)
     import cramjam
 
+    library = cramjam.lz4 if codec == Compression.LZ4 else cramjam.zstd
     try:
-        return (cramjam.lz4 if codec == Compression.LZ4 else cramjam.zstd).decompress_into(data, output)
+        return int(library.decompress_into(data, output))
     except cramjam.DecompressionError as error:
         raise too_large(len(output)) if _NO_ROOM in str(error) else corrupt(error) from None
 
