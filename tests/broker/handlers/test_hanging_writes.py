@@ -128,3 +128,31 @@ async def test_later_batches_queue_behind_a_write_and_other_requests_wait(tmp_pa
         stored = hanging.read_bytes()
     assert all(check_crc(stored, *each) for each in headers(stored))
     assert [next(records(stored, position)).value for position, _ in headers(stored)] == [b"first", *values]
+
+
+async def test_a_larger_request_that_arrives_with_a_batch_leaves_that_batch_intact(tmp_path: Path) -> None:
+    data, may_go_on = tmp_path / "data", threading.Event()
+    values = [b"a" * LARGE, b"b" * 3 * LARGE]
+    async with contextlib.AsyncExitStack() as stack:
+        nodes = OwnNodes(plan_cluster(1, 1, tmp_path), stack, tmp_path, {"log.dirs": str(data)})
+        await nodes.start(nodes.plan.nodes)
+        stack.callback(may_go_on.set)
+        async with ClusterClient(nodes.plan.bootstrap) as client:
+            await Admin(client).create_topic("t", partitions=2)
+        producer = await connect(stack, nodes.plan.nodes[0].kafka_port)
+        for index in range(2):
+            await until(lambda index=index: producer.produce(index, b"first"), lambda code: code == 0)
+        for _ in range(FIRST_BATCHES + 10):  # enlarges the buffers, so that one read gets more than a batch
+            await producer.produce(1, bytes(LARGE + LARGE // 2))
+        (hanging,), (healthy,) = ((data / f"t-{index}").glob("*.log") for index in range(2))
+        size_before = healthy.stat().st_size
+        nodes.disks[1].before_write = lambda path: "/t-0/" in path and may_go_on.wait()
+
+        for index, value in enumerate(values):
+            producer.send(index, value)
+        await until(lambda: healthy.stat().st_size > size_before)
+        may_go_on.set()
+        for _ in values:
+            assert not decode_produce_response(VERSION, await producer.receive()).results[0].error_code
+        is_intact = values[0] in hanging.read_bytes()
+    assert is_intact

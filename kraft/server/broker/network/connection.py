@@ -208,8 +208,6 @@ class ClientConnection(asyncio.BufferedProtocol):
     def get_buffer(self, sizehint: int) -> memoryview:
         if self._frames.is_lent:
             self.keep_frame()
-        elif self._frames.in_writing:
-            self._frames.avoid_writes()
         return self._frames.get_buffer(sizehint)
 
     def buffer_updated(self, nbytes: int) -> None:

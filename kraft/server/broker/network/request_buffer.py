@@ -226,8 +226,14 @@ class RequestBuffer(FrameReader):
         api_key = self._view[self._read + 4 : self._read + 6]
         return len(self.in_writing) >= MAX_WRITES or (self.has_frame and api_key != _PRODUCE)
 
-    def avoid_writes(self) -> None:
-        """Before a read, leave a buffer that a thread uses. A new one would cost as much as its write."""
+    def get_buffer(self, sizehint: int = -1) -> memoryview:
+        """As in `FrameReader`, but the frames that are `in_writing` stay valid."""
+        if self.in_writing:
+            self._avoid_writes()
+        return FrameReader.get_buffer(self, sizehint)
+
+    def _avoid_writes(self) -> None:
+        """Leave a buffer that a thread uses. A new one would cost as much as its write."""
         used, left = {id(each) for each in self.in_writing}, self._view
         if id(left) not in used:
             return
