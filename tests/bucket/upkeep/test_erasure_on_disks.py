@@ -1,6 +1,7 @@
 """Deleted records leave the disks of all replicas in a bounded time, or the status reports the delay."""
 
 import contextlib
+import logging.handlers
 from functools import partial
 from uuid import UUID
 
@@ -12,7 +13,8 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import build_batch, headers, records, stamp
 from kraft.server.broker.disks import stray_expiry
 from logstore.disk.files import write_whole
-from metadata.controller.commands.all_commands import DeleteTopics
+from metadata.controller.commands.all_commands import DeleteTopics, RecordCleanings
+from metadata.records import LastCleaningRecord
 from tests.bucket.restore.scripts import ask, create
 from tests.bucket.rounds.scripts import forked, order, problems, restart
 from tests.bucket.upkeep.test_forgetting import alter, delete_first_record, write
@@ -141,6 +143,24 @@ def test_a_replica_that_leads_alone_before_it_has_repeated_the_last_cleaning_ser
 
     cluster.world.until("the new leader does not serve", serves)
     cluster.world.until("the value stays", lambda: not files_with_secret(cluster))
+
+
+@forked
+def test_brokers_warn_when_compaction_ends_and_while_a_missed_cleaning_stops_consumers():
+    settings = {"log.cleaner.enable": "false", "log.retention.check.interval.ms": "1000"}
+    cluster = scripted_cluster(SETTINGS | settings, brokers=1)
+    logger = logging.getLogger("kraft")
+    logger.setLevel(logging.WARNING)
+    logger.addHandler(handler := logging.handlers.BufferingHandler(1000))
+    create(cluster, "people", factor=1, configs={"cleanup.policy": "compact", "retention.ms": "-1"})
+    write(cluster, "people", (b"person", SECRET), (b"person", None))
+    alter(cluster, "people", {"cleanup.policy": "delete"})
+    topic_id, (log,) = cluster.image.topics.by_name["people"].topic_id, logs(cluster)
+    order(cluster, RecordCleanings((LastCleaningRecord(topic_id, 0, 2, log.epoch_at(1)),)))
+    cluster.world.run_for(3.0)
+    events = [entry.getMessage() for entry in handler.buffer]
+    assert events.count("log.compaction_ended") == 1
+    assert events.count("log.cleaning_missed") > 1
 
 
 def add_stray(cluster, broker_id, topic_id, data, suffix):

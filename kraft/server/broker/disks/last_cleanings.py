@@ -12,11 +12,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections import Counter
 from collections.abc import Sequence
 from typing import Any, Final
 from uuid import UUID
 
 from kafkawire.errors import KafkaError
+from kraft.process.events import Events
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.pace import in_turns
@@ -28,11 +30,15 @@ from metadata.controller.partitions.last_cleanings import new_cleanings
 from metadata.delta import MetadataDelta
 from metadata.levels import Level, allows
 from metadata.records import LastCleaningRecord
+from replication.partition import LocalReplica
 
 CLEANED_TO: Final = "log.cleaned_to"
 CALL_TIMEOUT: Final = 5.0
 PAUSE: Final = 2.0
 """Seconds between two attempts."""
+
+_VALUES_STAY: Final = "replaced and erased values stay, unless a surviving replica has compacted them"
+_READS_WAIT: Final = "this broker serves no consumer from the compacted range until its cleaner has caught up"
 
 _Cleaned = tuple[bytes, int, int, int]
 """A topic id, a partition, the end of its last cleaning, and the leader epoch before that offset."""
@@ -46,10 +52,18 @@ class LastCleanings(Part):
     def __init__(self, base: BrokerBase) -> None:
         self._base = base
         self._configured = asyncio.Event()
+        self._compacted: set[bytes] = set()
+        """The ids of the topics that were compacted at the last look."""
+        self._events = Events("log")
 
     def register(self, handlers: Handlers) -> None:
         """See `Part`."""
         handlers.handle(CLEANED_TO, self._answer)
+
+    def replica_added(self, replica: LocalReplica) -> None:
+        """See `Part`."""
+        if replica.log.config.compacts:
+            self._compacted.add(replica.key[0])
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """See `Part`."""
@@ -61,11 +75,34 @@ class LastCleanings(Part):
         interval = self._base.configuration.seconds("log.retention.check.interval.ms")
         while True:
             self._configured.clear()
+            is_configured = await self._review_replicas()
             is_recorded = allows(self._base.metadata.image, Level.RESTORABLE_TABLES)
             is_done = await (self._record() if is_recorded else self._announce())
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(interval if is_done else PAUSE):
+                async with asyncio.timeout(interval if is_done and is_configured else PAUSE):
                     await self._configured.wait()
+
+    async def _review_replicas(self) -> bool:
+        """Warn of the logs that may keep erased values or refuse consumers.
+
+        Returns False if the end of a topic's compaction has yet to reach a log: settings apply in steps.
+        """
+        base, was_compacted, self._compacted = self._base, self._compacted, set()
+        behind: Counter[str] = Counter()
+        is_configured = True
+        async for replica in in_turns(base.replicas, base.clock):
+            topic_id = replica.key[0]
+            if replica.log.config.compacts:
+                self._compacted.add(topic_id)
+                is_configured &= base.configuration.log_config(base.replicas.image, replica.topic).compacts
+            elif topic_id in was_compacted:
+                was_compacted.remove(topic_id)
+                self._events.warning("log.compaction_ended", topic=replica.topic, effect=_VALUES_STAY)
+            if replica.log.compaction.is_behind:
+                behind[replica.topic] += 1
+        for topic, count in behind.items():
+            self._events.warning("log.cleaning_missed", topic=topic, partitions=count, effect=_READS_WAIT)
+        return is_configured
 
     async def _record(self) -> bool:
         """Returns whether the metadata had all cleanings of this broker already."""
