@@ -219,6 +219,18 @@ async def test_rows_that_were_compared_by_bytes_lose_their_doubles_at_the_next_c
     assert await table.rows("id", "n") == [(1, 3), (2, 2), (3, 4)]
 
 
+async def test_rows_with_undecoded_types_are_reported_until_they_are_replaced():
+    table = Captured(blob="bytes")
+    table.settings = replace(table.settings, opens_envelopes=False)
+    table.send({"id": 1}, {"id": 1, "blob": "AP8="})
+    await table.commit()
+    table.settings, table.time = replace(table.settings, opens_envelopes=True), table.time + 10**6
+    for key, warnings in ((2, [source.OLD_TYPES]), (1, [])):
+        table.change("r", id=key, blob="AP8=")
+        await table.commit()
+        assert table.warnings == warnings
+
+
 async def test_each_form_of_the_placeholder_keeps_the_value():
     texts = {"type": "array", "items": {"type": "string"}}
     forms = {
