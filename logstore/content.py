@@ -296,8 +296,7 @@ class LogContent:
 
     def update_manifest(self, *, after_roll: bool = False) -> None:
         """Queue a write of the `requested_listing`, unless one has yet to begin. Raises StorageError."""
-        # The cleaner replaces segments without a write of the manifest, and the next roll lists them.
-        self._has_only_rolled = after_roll and not self._is_manifest_queued and not self.config.compacts
+        self._has_only_rolled = after_roll and not self._is_manifest_queued
         if not self._is_manifest_queued:
             self._is_manifest_queued = True
             self.changes.submit(self._recording_requested(), ChangeKind.BACKGROUND)
