@@ -22,6 +22,7 @@ from kafkawire.frames import FrameError, FrameReader
 from kafkawire.frequent.client_messages import decode_client_response, encode_client_request, throttle_ms_of
 from kafkawire.frequent.client_versions import ApiVersionsRequest, BrokerVersions
 from kafkawire.frequent.client_versions import ApiVersionsResponse as ApiVersionsResponse  # noqa: PLC0414
+from kraft.client.dialing import connect_to_host
 from kraft.client.security.options import PLAINTEXT, SaslMechanism, Security
 from kraft.system.sockets import KEEPALIVE_IDLE_OPTION, error_text
 
@@ -102,7 +103,7 @@ def silence(seeds: Sequence[str], reasons: Mapping[str, str]) -> DisconnectedErr
 
 async def dial_tcp(make: Callable[[], Connection], host: str, port: int) -> None:
     """A `Dial` over the running event loop."""
-    transport, _ = await asyncio.get_running_loop().create_connection(make, host, port)
+    transport = await connect_to_host(make, host, port)
     if (opened := transport.get_extra_info("socket")) is not None:
         with suppress(OSError):  # the broker may have closed the connection already
             opened.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

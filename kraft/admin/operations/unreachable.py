@@ -12,6 +12,7 @@ from kafkawire.frequent.client_versions import ApiVersionsRequest
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.client.cluster import ClusterOptions, NoMetadataError, parse_bootstrap
 from kraft.client.connections import CONNECTION_FAILURES, ControllerAddressError, failure_reason
+from kraft.client.dialing import connect_to_host
 from kraft.client.security.options import Security
 
 _NO_BROKER: Final = (
@@ -61,19 +62,21 @@ async def _probe_listener(host: str, port: int, timeout: float) -> bytes | None:
 
 
 async def _exchange(host: str, port: int, request: bytes, timeout: float) -> bytes | None:
+    reader = asyncio.StreamReader()
     try:
-        reader, writer = await asyncio.wait_for(asyncio.open_connection(host, port), timeout)
+        async with asyncio.timeout(timeout):
+            transport = await connect_to_host(lambda: asyncio.StreamReaderProtocol(reader), host, port)
     except CONNECTION_FAILURES:
         return None
     try:
-        writer.write(request)
+        transport.write(request)
         return await asyncio.wait_for(reader.readexactly(8), timeout)
     except asyncio.IncompleteReadError as error:
         return error.partial
     except CONNECTION_FAILURES:
         return b""
     finally:
-        writer.transport.abort()
+        transport.abort()
         await asyncio.sleep(0)  # the socket closes in the loop's next pass
 
 
