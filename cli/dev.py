@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import shlex
 import shutil
-import socket
 import sys
 import tempfile
 import time
@@ -18,7 +17,7 @@ import msgspec
 from cli.output import announce
 from kraft.admin.operations.safe_text import counted
 from kraft.credentials.secret_keys import is_secret_key
-from kraft.launch.children import ManagedProcess, StartError
+from kraft.launch.children import ManagedProcess, StartError, reserve_port
 from kraft.launch.local_cluster import (
     DEVELOPMENT_SETTINGS,
     HOST,
@@ -34,15 +33,18 @@ from kraft.process.bind_errors import bind_failure
 from kraft.process.complaints import MISUSE, complain, complaints_in
 from kraft.server.config import ConfigError
 from kraft.server.config.sources import from_assignments
+from kraft.server.transport.binding import LOOPBACKS, bind_addresses
 from kraft.system import loops
 from kraft.system.children import describe_exit
 from kraft.system.signals import stop_signals
-from kraft.system.sockets import ignore_old_connections
 from logstore.checkpoints import META_PROPERTIES, MetaPropertiesError, read_meta_properties
 from logstore.disk.storage import LocalStorage, StorageError
 
 SLOW_START_SECONDS = 30.0
 """Time after which a start says where its logs are."""
+CONSOLE_PORT_DISTANCE = 1000
+"""The console's port is this far below `--port`. The ports above belong to further brokers."""
+_FIRST_USER_PORT = 1024
 
 
 class DevOptions(msgspec.Struct, frozen=True):
@@ -71,6 +73,8 @@ def run_dev(options: DevOptions) -> int:
             given = {"http.api.enable": "true", **given}
         kept = _kept_cluster(plan)
         _check_ports(plan)
+        plan = _with_console_port(plan, options.port - CONSOLE_PORT_DISTANCE)
+        plan = msgspec.structs.replace(plan, listening_host="localhost")
         _check_security(plan, secure=options.secure, has_data=bool(kept))
         plan.directory.mkdir(parents=True, exist_ok=True)
         cluster = LocalCluster(plan, {**DEVELOPMENT_SETTINGS, **kept, **given}, secure=options.secure)
@@ -137,22 +141,33 @@ def _check_security(plan: ClusterPlan, *, secure: bool, has_data: bool) -> None:
 
 
 def _check_ports(plan: ClusterPlan) -> None:
-    """Raise StartError if a port is in use, before any node starts."""
+    """Raise StartError if a port is in use on either loopback address, before any node starts."""
     ports = [(node.kafka_port, "--port") for node in plan.nodes]
     ports += [(node.registry_port, "--registry-port") for node in plan.nodes]
     ports += [(node.rest_port, "--rest-port") for node in plan.nodes]
     for port, flag in ports:
         if port is None:
             continue
-        with socket.socket() as probe:
-            ignore_old_connections(probe)
-            try:
-                probe.bind((HOST, port))
-            except OverflowError:
-                raise ValueError(f"port {port}: out of range. Choose a {flag} up to 65535.") from None
-            except OSError as error:
-                reason = bind_failure(f"port {port}", error)
-                raise StartError(f"{reason}. Choose another with {flag}.") from None
+        if port not in range(65536):
+            raise ValueError(f"port {port}: out of range. Choose a {flag} up to 65535.")
+        try:
+            for probe in bind_addresses(LOOPBACKS, port):
+                probe.close()
+        except OSError as error:
+            reason = bind_failure(f"port {port}", error)
+            raise StartError(f"{reason}. Choose another with {flag}.") from None
+
+
+def _with_console_port(plan: ClusterPlan, port: int) -> ClusterPlan:
+    """Move the first node's HTTP port to `port` if that is free, so that a bookmark outlasts a restart."""
+    planned = {each for it in plan.nodes for each in (it.node_port, it.registry_port, it.rest_port)}
+    if port < _FIRST_USER_PORT or port in planned:
+        return plan
+    try:
+        first = msgspec.structs.replace(plan.nodes[0], node_port=reserve_port(HOST, port))
+    except OSError:
+        return plan
+    return msgspec.structs.replace(plan, nodes=(first, *plan.nodes[1:]))
 
 
 async def _supervise(cluster: LocalCluster, *, kept: bool) -> int:

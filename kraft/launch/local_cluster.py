@@ -89,6 +89,8 @@ class ClusterPlan(msgspec.Struct, frozen=True):
     """The advertised host of the Kafka ports. Any host but HOST needs a proxy."""
     has_second_disks: bool = False
     """Whether each broker has a second log directory, which lies in the first."""
+    listening_host: str = HOST
+    """The host that the ports for clients bind. With `localhost`, they serve ::1 as well."""
 
     def log_dirs(self, node: NodePlan) -> tuple[Path, ...]:
         """The data directories of a node."""
@@ -257,14 +259,15 @@ def _arguments(plan: ClusterPlan, node: NodePlan, listener: str, settings: Mappi
     arguments += ["--log-dirs", ",".join(map(str, plan.log_dirs(node)))]
     if node.kafka_port is not None:
         plain = "" if node.plain_port is None else f",PLAINTEXT://{HOST}:{node.plain_port}"
-        arguments += ["--listeners", f"{listener}://{HOST}:{node.kafka_port}{plain}"]
+        arguments += ["--listeners", f"{listener}://{plan.listening_host}:{node.kafka_port}{plain}"]
     if node.registry_port is not None:
-        arguments += ["--set", f"schema.registry.listener={HOST}:{node.registry_port}"]
+        arguments += ["--set", f"schema.registry.listener={plan.listening_host}:{node.registry_port}"]
     if node.rest_port is not None:
-        arguments += ["--set", f"http.api.listener={HOST}:{node.rest_port}"]
+        arguments += ["--set", f"http.api.listener={plan.listening_host}:{node.rest_port}"]
     if node.reached_at is not None:
         arguments += ["--set", f"advertised.node.listener={HOST}:{node.public_node_port}"]
-    if node.reached_at is not None and node.serves:
+    advertises_other_address = node.reached_at is not None or plan.listening_host != plan.client_host
+    if advertises_other_address and node.serves and "advertised.listeners" not in settings:
         arguments += [
             "--set",
             f"advertised.listeners={listener}://{plan.client_host}:{node.public_kafka_port}",

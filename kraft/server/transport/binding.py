@@ -14,18 +14,24 @@ from kraft.system.sockets import ignore_old_connections
 _UNAVAILABLE: Final = frozenset({errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL})
 """A name may resolve to an IPv6 address on a machine without IPv6."""
 _ATTEMPTS: Final = 5
+LOOPBACKS: Final = ((socket.AF_INET, ("127.0.0.1", 0)), (socket.AF_INET6, ("::1", 0)))
+"""The addresses of `localhost`. A client may use either, whatever this machine's hosts file says."""
 
 
 async def bind_host(host: str, port: int) -> list[socket.socket]:
     """Bind one port on every usable address of `host`; "" is all interfaces. Raises OSError."""
-    loop = asyncio.get_running_loop()
-    found = await loop.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-    addresses = list(dict.fromkeys((each[0], each[4]) for each in found))
+    addresses = LOOPBACKS if host == "localhost" else await _addresses_of(host, port)
     # The free port that the first address gets may be taken on the next address.
     for _ in range(0 if port else _ATTEMPTS):
         with contextlib.suppress(OSError):
             return bind_addresses(addresses, port)
     return bind_addresses(addresses, port)
+
+
+async def _addresses_of(host: str, port: int) -> Sequence[tuple[int, tuple[object, ...]]]:
+    loop = asyncio.get_running_loop()
+    found = await loop.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    return list(dict.fromkeys((each[0], each[4]) for each in found))
 
 
 def bind_addresses(addresses: Sequence[tuple[int, tuple[object, ...]]], port: int) -> list[socket.socket]:
