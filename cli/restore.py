@@ -29,7 +29,7 @@ from kraft.server.data_directories import FormatError
 from kraft.server.object_store.opening import open_store, parse_url
 from kraft.server.object_store.reading import list_catalogs
 from kraft.server.object_store.restore_point import find_authority, open_point
-from kraft.system import CAN_FORK, loops
+from kraft.system import IS_LINUX, loops
 from kraft.system.parent_exit import die_with_parent
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import SECRETS_KEY, STORE_URL
@@ -135,7 +135,7 @@ def _keep_authority(config: NodeConfig, authority: bytes) -> None:
 
 def _check_in_child(config: NodeConfig, url: str, at: str) -> _Checked:
     """The store's library hangs in a process that is forked after its first request, as by `--processes`."""
-    if not CAN_FORK:
+    if not IS_LINUX:
         return loops.run(_check_backup(config, url, at))
     context: Any = multiprocessing.get_context("fork")  # mypy knows no forks on Windows
     ours, theirs = context.Pipe(duplex=False)

@@ -38,6 +38,7 @@ from chaos.simulation.scenario import RANDOM, Scenario
 from chaos.soak.simulated import history as soak
 from chaos.soak.simulated.mutants import MUTANTS as SOAK_MUTANTS
 from chaos.windows import history as windows
+from kraft.system import START_METHOD
 from kraft.system.huge_pages import move_heap_to_huge_pages
 
 CHUNK = 32
@@ -178,7 +179,7 @@ def _run(
 ) -> Iterator[LayerResult]:
     size = max(1, min(CHUNK, count // jobs))
     chunks = [range(start, min(start + size, first + count)) for start in range(first, first + count, size)]
-    with multiprocessing.get_context("fork").Pool(jobs, set_up_worker, maxtasksperchild=1) as pool:
+    with multiprocessing.get_context(START_METHOD).Pool(jobs, set_up_worker, maxtasksperchild=1) as pool:
         for outcomes in pool.imap(partial(_run_chunk, layer, mutant, scenario), chunks):
             yield from outcomes
 
@@ -192,7 +193,7 @@ def run_plan(plan: Plan, layer: str = "cluster", *, printed: bool = False) -> si
 
 def run_plan_in_worker(plan: Plan, layer: str = "cluster") -> simulation.ClusterResult:
     """Like `run_plan`, in a process of its own."""
-    with multiprocessing.get_context("fork").Pool(1, set_up_worker) as pool:
+    with multiprocessing.get_context(START_METHOD).Pool(1, set_up_worker) as pool:
         return pool.apply(run_plan, (plan, layer))
 
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from chaos.simulation.layers import CHUNK, LAYERS, set_up_worker
 from chaos.simulation.scenario import RANDOM
-from kraft.system import posix
+from kraft.system import START_METHOD, posix
 
 TURN_SECONDS = 5.0
 """The time after which a worker begins no further history, so that another layer gets its turn."""
@@ -46,7 +46,7 @@ class _Worker:
         self._began = time.monotonic()
         progress.next_seed += CHUNK
         progress.seconds += TURN_SECONDS  # an estimate until the turn ends
-        context = multiprocessing.get_context("fork")
+        context = multiprocessing.get_context(START_METHOD)
         self.results, self._sender = context.Pipe(duplex=False)
         turn_end = min(deadline, self._began + TURN_SECONDS)
         self._process = context.Process(target=self._run_turn, args=(turn_end,))  # type: ignore[attr-defined, unused-ignore]

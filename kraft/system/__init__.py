@@ -9,3 +9,5 @@ import sys
 IS_LINUX: bool = sys.platform == "linux"
 """For a feature that refuses to run elsewhere, or that has nothing to do there."""
 CAN_FORK: bool = sys.platform != "win32"
+START_METHOD: str = "fork" if IS_LINUX else "spawn"
+"""For `multiprocessing`. The system libraries of macOS may crash in a child that is forked without `exec`."""

@@ -32,6 +32,7 @@ receive_socket = _own.receive_socket
 lead_group = _own.lead_group
 keep_from_children = _own.keep_from_children
 lower_priority = _own.lower_priority
+raise_file_limit = _own.raise_file_limit
 limit_memory = _own.limit_memory
 limit_cpu = _own.limit_cpu
 replace_process = _own.replace_process

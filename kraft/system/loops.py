@@ -15,35 +15,42 @@ from concurrent.futures import Future
 from io import BufferedIOBase
 from typing import Any, TypeVar
 
+from kraft.system import IS_LINUX
+
 T = TypeVar("T")
+
+
+async def _in_daemon_thread(work: Callable[[], T]) -> T:
+    """A blocked read cannot be cancelled, and must not delay the exit."""
+    result: Future[T] = Future()
+    result.set_running_or_notify_cancel()
+
+    def run_work() -> None:
+        try:
+            result.set_result(work())
+        except Exception as error:  # noqa: BLE001 - the root of the thread; the waiter gets the error
+            result.set_exception(error)
+
+    threading.Thread(target=run_work, name="reading", daemon=True).start()
+    return await asyncio.wrap_future(result)
+
+
+async def _read_in_thread(stream: BufferedIOBase, most: int) -> bytes:
+    """The next bytes of a pipe or a terminal; empty at the end."""
+    raw = getattr(stream, "raw", None)
+    if raw is None:
+        await asyncio.sleep(0)
+        return stream.read1(most)
+    # A thread that waits inside the buffered stream would hold its lock, and abort the exit.
+    return await _in_daemon_thread(lambda: bytes(raw.read(most)))
+
 
 if sys.platform == "win32":
     from kraft.system.windows_loop import WindowsLoop
 
     EventLoop = WindowsLoop
 
-    async def _in_daemon_thread(work: Callable[[], T]) -> T:
-        """A blocked read cannot be cancelled, and must not delay the exit."""
-        result: Future[T] = Future()
-        result.set_running_or_notify_cancel()
-
-        def run_work() -> None:
-            try:
-                result.set_result(work())
-            except Exception as error:  # noqa: BLE001 - the root of the thread; the waiter gets the error
-                result.set_exception(error)
-
-        threading.Thread(target=run_work, name="reading", daemon=True).start()
-        return await asyncio.wrap_future(result)
-
-    async def read_available(stream: BufferedIOBase, most: int) -> bytes:
-        """The next bytes of a pipe or a terminal; empty at the end."""
-        raw = getattr(stream, "raw", None)
-        if raw is None:
-            await asyncio.sleep(0)
-            return stream.read1(most)
-        # A thread that waits inside the buffered stream would hold its lock, and abort the exit.
-        return await _in_daemon_thread(lambda: bytes(raw.read(most)))
+    read_available = _read_in_thread
 
     async def read_line(descriptor: int, most: int) -> bytes:
         """Read a pipe up to its first newline or its end, then close the pipe."""
@@ -71,6 +78,8 @@ else:
 
     async def read_available(stream: BufferedIOBase, most: int) -> bytes:
         """The next bytes of a pipe or a terminal; empty at the end."""
+        if not IS_LINUX:  # the kqueue of macOS does not report the end of a named pipe
+            return await _read_in_thread(stream, most)
         try:
             await _until_readable(stream.fileno())
         except (OSError, NotImplementedError):  # memory and /dev/null cannot be watched, and never block

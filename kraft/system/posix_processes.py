@@ -19,6 +19,10 @@ from typing import NoReturn
 from kraft.system.child_exit import ChildProcess
 
 _NICENESS = 5
+_MACOS_OPEN_MAX = 10240
+"""macOS starts with 256 files, reports no hard limit, and may refuse more than this."""
+_WANTS_RECEIPT = b"r"
+"""A running node before 0.14.0 sends another byte to a child of the upgraded package, and reads nothing."""
 
 
 def start_with_pipe(
@@ -69,12 +73,16 @@ def parent_socket() -> socket.socket:
 def send_socket(control: socket.socket, sent: socket.socket, child: ChildProcess) -> None:
     """Pass a copy of a socket to a child, over the socket from `start_with_socket`. Raises OSError."""
     del child
-    socket.send_fds(control, [b"c"], [sent.fileno()])
+    socket.send_fds(control, [_WANTS_RECEIPT], [sent.fileno()])
 
 
 def receive_socket(control: socket.socket) -> socket.socket | None:
-    """Wait for the next socket from `send_socket`. None when the parent has closed `control`."""
-    descriptors = socket.recv_fds(control, 1, 1)[1]
+    """Wait for the next socket from `send_socket`, and send a receipt. None when `control` has ended."""
+    descriptors: list[int] = []
+    with contextlib.suppress(ConnectionError):
+        message, descriptors, _, _ = socket.recv_fds(control, 1, 1)
+        if message == _WANTS_RECEIPT:
+            control.sendall(message)
     return socket.socket(fileno=descriptors[0]) if descriptors else None
 
 
@@ -137,6 +145,15 @@ def split_command(line: str) -> list[str]:
 def lower_priority() -> None:
     """Let other processes go first when they compete for a core."""
     os.nice(_NICENESS)
+
+
+def raise_file_limit() -> None:
+    """Raise the soft limit of open files to the hard limit, as the JVM does for Kafka (`MaxFDLimit`)."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    for wanted in (hard, max(soft, _MACOS_OPEN_MAX)):
+        with contextlib.suppress(OSError, ValueError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+            return
 
 
 def limit_memory(size: int) -> None:

@@ -127,10 +127,12 @@ def send_socket(control: socket.socket, sent: socket.socket, child: ChildProcess
 
 
 def receive_socket(control: socket.socket) -> socket.socket | None:
-    """Read the next description from `send_socket`."""
+    """Read the next description from `send_socket`, and send a receipt."""
     with contextlib.suppress(ConnectionError):
         if size := int.from_bytes(_receive(control, _SIZE_BYTES)):
-            return socket.fromshare(_receive(control, size))
+            received = socket.fromshare(_receive(control, size))
+            control.sendall(b"r")
+            return received
     return None
 
 
@@ -230,6 +232,10 @@ def split_command(line: str) -> list[str]:
 def lower_priority() -> None:
     """Take the next lower priority class."""
     win32process.SetPriorityClass(win32api.GetCurrentProcess(), win32process.BELOW_NORMAL_PRIORITY_CLASS)
+
+
+def raise_file_limit() -> None:
+    """Do nothing: Windows has no limit that a process could raise."""
 
 
 def limit_memory(size: int) -> None:

@@ -7,6 +7,7 @@ import resource
 import select
 import socket
 import subprocess
+import sys
 import urllib.request
 from pathlib import Path
 
@@ -15,11 +16,25 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
+from kraft.launch.children import ManagedProcess, reserve_pair
+from kraft.server.processes.layout import PORT_STEP
 from kraft.server.transport.keepalive import silence_of
 from tests.cli.dev_process import KRAFT, bootstrap_in, dev_cluster, pids_in
 from tests.pidfds import pidfd_open
+from tests.waiting import PATIENCE
 
-LIKE_MACOS = ("env", f"PYTHONPATH={Path(__file__).with_name('like_macos')}", *KRAFT)
+pytestmark = pytest.mark.linux
+
+IMITATION = ("env", f"PYTHONPATH={Path(__file__).with_name('like_macos')}")
+LIKE_MACOS = (*IMITATION, *KRAFT)
+MANY_CONNECTIONS = """
+import socket, struct, kraft.testing
+with kraft.testing.Cluster() as cluster:
+    held = [socket.create_connection(cluster.bootstrap_servers.split(":"), 60) for _ in range(150)]
+    for connection in held:
+        connection.sendall(struct.pack(">ihhih", 10, 18, 0, 1, -1))
+        assert connection.recv(4), cluster.logs()
+"""
 
 
 @pytest.mark.cluster
@@ -73,3 +88,30 @@ def test_a_link_is_pinged_and_never_taken_for_silent(monkeypatch: pytest.MonkeyP
     monkeypatch.delattr(socket, "TCP_INFO")
     with socket.socket() as link:
         assert silence_of(link) == (float("inf"), 0)
+
+
+@pytest.mark.cluster
+def test_the_fixture_starts_without_a_fork_and_serves_many_connections() -> None:
+    subprocess.run([*IMITATION, sys.executable, "-c", MANY_CONNECTIONS], check=True)
+
+
+@pytest.mark.cluster
+@pytest.mark.long
+async def test_further_processes_start_without_a_fork(tmp_path: Path) -> None:
+    address = f"127.0.0.1:{reserve_pair(PORT_STEP)}"
+    flags = f"--role broker,controller --node-id 1 --processes 2 --listeners PLAINTEXT://{address}"
+    flags += f" --node-listener 127.0.0.1:{reserve_pair(PORT_STEP)} --log-dirs {tmp_path / 'data'}"
+    node = ManagedProcess("node", [*LIKE_MACOS, "run", *flags.split()], tmp_path / "node.log")
+    await node.start(PATIENCE)
+    try:
+        async with ClusterClient(address) as cluster:
+            assert len(await Admin(cluster).brokers()) == 2
+    finally:
+        await node.terminate()
+    assert await node.wait() == 0, node.log_tail()
+
+
+@pytest.mark.cluster
+@pytest.mark.long
+def test_simulations_run_without_a_fork() -> None:
+    subprocess.run([*LIKE_MACOS, "chaos", "sim", "--histories", "1", "--jobs", "1"], check=True)

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import socket
 import sys
 from collections.abc import Sequence
 
@@ -20,22 +19,18 @@ from aiohttp.client_proto import ResponseHandler
 from kraft.admin.console.handover import TRUSTED_VARIABLE, ChildSettings
 from kraft.admin.console.page_files import PageFiles
 from kraft.system import children
-from kraft.system.child_exit import ChildProcess, watch_exit
+from kraft.system.child_exit import watch_exit
+from kraft.system.passed_sockets import ChildConnector
 from kraft.system.sockets import connect_pair_end
 
 
 class _PairConnector(aiohttp.BaseConnector):
-    def __init__(self, control: socket.socket, child: ChildProcess) -> None:
+    def __init__(self, control: ChildConnector) -> None:
         super().__init__(force_close=True)
-        self._child = child
         self._control = control
 
     async def _create_connection(self, *_: object, **__: object) -> ResponseHandler:
-        ours, theirs = socket.socketpair()
-        with ours, theirs:
-            children.send_socket(self._control, theirs, self._child)
-            connection = ours.dup()
-        return await connect_pair_end(self._factory, connection)
+        return await connect_pair_end(self._factory, self._control.connect())
 
 
 class ConsoleProcess:
@@ -51,13 +46,13 @@ class ConsoleProcess:
         environment["PYTHONPATH"] = os.pathsep.join(sys.path)
         argument = msgspec.json.encode(settings).decode()
         command = [sys.executable, "-P", "-m", "kraft.admin.console.child", argument]
-        self._child, self._control = children.start_with_socket(command, environment, stderr=None)
-        self._control.setblocking(False)
+        self._child, control = children.start_with_socket(command, environment, stderr=None)
+        self._control = ChildConnector(self._child, control)
         self.pid = self._child.pid
         self.is_serving = True
         self._ended = watch_exit(self._child)
         self.http = aiohttp.ClientSession(
-            connector=_PairConnector(self._control, self._child),
+            connector=_PairConnector(self._control),
             cookie_jar=aiohttp.DummyCookieJar(),
             timeout=aiohttp.ClientTimeout(),
             auto_decompress=False,

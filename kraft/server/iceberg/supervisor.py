@@ -30,6 +30,7 @@ from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.system import children
 from kraft.system.child_exit import watch_exit
+from kraft.system.passed_sockets import ChildConnector
 from logstore.remote.extents import BucketError
 
 FLUSH_WAIT: Final = 1.0
@@ -109,20 +110,14 @@ class Supervisor:
         child, control = children.start_with_socket(command, environment, stderr=None)
         ended = watch_exit(child)
         self._events.info("iceberg.writer_started", pid=child.pid)
-
-        def new_socket() -> socket.socket:
-            ours, theirs = socket.socketpair()
-            with ours, theirs:
-                children.send_socket(control, theirs, child)
-                return ours.dup()
-
+        connector = ChildConnector(child, control)
         try:
-            control.setblocking(False)
-            session = _Session(self._service, self._relay, await MessageLink.over(new_socket()), new_socket)
+            link = await MessageLink.over(connector.connect())
+            session = _Session(self._service, self._relay, link, connector.connect)
             with self._service.writer_running(session.flush):
                 is_idle = await self._follow(session)
         finally:
-            control.close()
+            connector.close()
             child.kill()  # a writer may end at any moment, since only the swap of a pointer counts
             status = await ended  # also when the node stops, which must leave no zombie
         return None if is_idle else f"the writer's process has ended with {children.describe_exit(status)}"

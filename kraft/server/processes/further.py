@@ -2,6 +2,7 @@
 
 1. The node forks before it locks a directory or starts its event loop. So all processes share the imported
    code, the secrets and stderr. The kernel kills the further processes if the node's process dies.
+   On macOS, where a fork without `exec` is unsafe, each process is a new interpreter.
 2. A further process waits on its socket. The node sends the cluster's id once the cluster's level allows
    machines, because an older controller would ignore the machine in a registration.
 3. The process sends its readiness line when it serves. The end of its socket shows the end of the process.
@@ -31,7 +32,7 @@ from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.config import Address, ConfigError, NodeConfig
 from kraft.server.ports import local_address
 from kraft.server.processes.layout import further_configs
-from kraft.system import posix
+from kraft.system import IS_LINUX, posix
 from kraft.system.parent_exit import die_with_parent
 from logstore.checkpoints import read_meta_properties
 from logstore.disk.storage import LocalStorage
@@ -67,8 +68,33 @@ class _Child:
         return self.status is not None
 
 
+def _spawn(run: Callable[[], NoReturn]) -> int:
+    import multiprocessing
+
+    process = multiprocessing.get_context("spawn").Process(target=run)
+    process.start()
+    assert process.pid is not None
+    return process.pid
+
+
+def _run_child(
+    main: Callable[[NodeConfig], int], config: NodeConfig, parent: int, channel: socket.socket
+) -> NoReturn:
+    status = FAILURE
+    try:
+        die_with_parent(parent)
+        if cluster_id := channel.recv(_MAX_MESSAGE_BYTES).decode():
+            cluster = replace(config.cluster, cluster_id=cluster_id)
+            process = replace(config.process, ready_fd=os.dup(channel.fileno()))
+            status = main(replace(config, cluster=cluster, process=process))
+    except Exception:  # noqa: BLE001 - the root of the process
+        traceback.print_exc()
+    finally:
+        os._exit(status)  # after a fork, the caller's frames belong to the node's process
+
+
 class FurtherProcesses:
-    """Forks on entry, and raises ConfigError. The exit stops the processes, and waits for their end.
+    """Starts the processes on entry, and raises ConfigError. The exit stops them, and waits for their end.
 
     `main` runs one process, and returns its exit status.
     """
@@ -93,7 +119,7 @@ class FurtherProcesses:
         own = network.advertised_node_listener if uses_tls else local_address(network.node_listener)
         for config in further_configs(self._config, own):
             try:
-                self._fork(config)
+                self._start(config)
             except OSError as error:
                 self.__exit__()
                 raise ConfigError(
@@ -115,31 +141,24 @@ class FurtherProcesses:
                 return running
             time.sleep(_REAP_INTERVAL)
 
-    def _fork(self, config: NodeConfig) -> None:
+    def _start(self, config: NodeConfig) -> None:
         ours, theirs = socket.socketpair()
-        parent = os.getpid()
+        run = partial(_run_child, self._main, config, os.getpid(), theirs)
         with theirs:
-            if (pid := posix.os.fork()) == 0:
-                for each in (ours, *(child.channel for child in self._children)):
-                    each.close()
-                self._run_child(config, parent, theirs)
+            pid = self._fork(run, ours) if IS_LINUX else _spawn(run)
         ours.setblocking(False)
         self._children.append(_Child(config.node_id, pid, ours))
 
-    def _run_child(self, config: NodeConfig, parent: int, channel: socket.socket) -> NoReturn:
-        status = FAILURE
-        try:
-            die_with_parent(parent)
+    def _fork(self, run: Callable[[], NoReturn], ours: socket.socket) -> int:
+        pid: int = posix.os.fork()
+        if pid == 0:
+            for each in (ours, *(child.channel for child in self._children)):
+                each.close()
             if self._config.process.ready_fd is not None:
-                os.close(self._config.process.ready_fd)
-            if cluster_id := channel.recv(_MAX_MESSAGE_BYTES).decode():
-                cluster = replace(config.cluster, cluster_id=cluster_id)
-                process = replace(config.process, ready_fd=os.dup(channel.fileno()))
-                status = self._main(replace(config, cluster=cluster, process=process))
-        except Exception:  # noqa: BLE001 - the root of the process
-            traceback.print_exc()
-        finally:
-            os._exit(status)  # the caller's frames belong to the node's process
+                with contextlib.suppress(OSError):
+                    os.close(self._config.process.ready_fd)
+            run()
+        return pid
 
     # -- while the node runs ----------------------------------------------------------------------
 

@@ -14,20 +14,19 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from kraft.system import children
+
 KEPT_SHARE: Final = 4
 """Clients leave a quarter of the limit to logs and to links between nodes."""
 HTTP_SHARE: Final = 16
 """Unauthenticated connections to the node's HTTP port may take a sixteenth of the limit."""
 RECOUNT_INTERVAL: Final = 1.0
 """Seconds until open files are counted again."""
-_MACOS_OPEN_MAX: Final = 10240
-"""macOS starts with 256 files, reports no hard limit, and may refuse more than this."""
+
+raise_limit = children.raise_file_limit
 
 
 if sys.platform == "win32":
-
-    def raise_limit() -> None:
-        """Do nothing: Windows has no limit that a process could raise."""
 
     def limit() -> int:
         """Windows has no limit for sockets. This limit keeps the event loop's `select` quick."""
@@ -41,14 +40,6 @@ if sys.platform == "win32":
 
 else:
     import resource
-
-    def raise_limit() -> None:
-        """Raise the soft limit to the hard limit, as the JVM does for Kafka (`MaxFDLimit`)."""
-        _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-        for wanted in (most, max(limit(), _MACOS_OPEN_MAX)):
-            with contextlib.suppress(OSError, ValueError):
-                resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, most))
-                return
 
     def limit() -> int:
         """Files that this process may have open now."""

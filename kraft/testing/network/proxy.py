@@ -12,6 +12,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import errno
 import json
 import socket
 import sys
@@ -19,6 +20,7 @@ import weakref
 
 from kraft.process.readiness import NodeAddresses, announce_ready
 from kraft.system import loops
+from kraft.system.children import raise_file_limit
 from kraft.system.parent_exit import die_with_parent
 from kraft.testing.network.callers import Ports, callers
 from kraft.testing.network.forwarding import DISCONNECTED, Direction, End, join
@@ -85,7 +87,9 @@ class Proxy:
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT):
                 await asyncio.get_running_loop().create_connection(lambda: upstream, HOST, end.target_port)
-        except (OSError, TimeoutError):
+        except OSError as error:
+            if error.errno == errno.EMFILE:
+                print("cannot forward a connection: too many open files", file=sys.stderr)
             end.abort()
             return
         self._directions = {each for each in self._directions if not each.is_over}
@@ -137,6 +141,7 @@ def main() -> int:
     parser.add_argument("--parent-pid", type=int, required=True)
     arguments = parser.parse_args()
     die_with_parent(arguments.parent_pid)
+    raise_file_limit()
     try:
         loops.run(serve(arguments.ports, arguments.ready_fd, arguments.parent_pid))
     except OSError as error:

@@ -1,4 +1,4 @@
-"""A process that imports a node's code once, and forks each node of a test cluster.
+"""A process that imports a node's code once, and forks each node of a test cluster. Linux only.
 
 Imports take four fifths of a node's start. The standard input is a socket to `kraft.testing.real.forking`:
 

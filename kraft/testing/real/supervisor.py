@@ -16,7 +16,7 @@ from kraft.client.connections import Connection, dial_tcp
 from kraft.client.security.options import PLAINTEXT
 from kraft.launch.children import ManagedProcess, concurrently, limit_files
 from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
-from kraft.system import CAN_FORK, IS_LINUX
+from kraft.system import IS_LINUX
 from kraft.testing.network.callers import CLIENT, OUTSIDE, SOCKET_TABLE
 from kraft.testing.network.forwarding import DISCONNECTED
 from kraft.testing.network.links import Network, Way, behind_proxies, both_ways
@@ -35,6 +35,7 @@ CLIENTS: Final = (CLIENT, OUTSIDE)
 MAX_LOG_LINES: Final = 15
 DIVIDER: Final = "-- the cluster was reset here; the lines above are from earlier tests --"
 
+_PROXY_LOG: Final = "proxy.log"
 _PROXY_WARNING: Final = "listener.unreachable"
 """A node logs this event because it advertises the proxy's port. The event would mislead."""
 
@@ -80,7 +81,7 @@ async def supervised(layout: ClusterLayout) -> AsyncIterator[ClusterSupervisor]:
         plan = behind_proxies(plan_cluster(layout.controllers, layout.brokers, directory), layout.host)
         # Without an id, each node would derive the id from the secret by a slow password hash.
         settings = {"cluster.id": secrets.token_urlsafe(16), **dict(layout.settings)}
-        if CAN_FORK:
+        if IS_LINUX:  # elsewhere a fork without `exec` is unsafe or impossible
             forks = ForkServer(directory / "fork-server.log")
             stack.callback(forks.close)
             nodes = LocalCluster(
@@ -89,7 +90,7 @@ async def supervised(layout: ClusterLayout) -> AsyncIterator[ClusterSupervisor]:
         else:
             nodes = LocalCluster(plan, settings, secure=layout.secure)
         await stack.enter_async_context(nodes)
-        network = await stack.enter_async_context(Network(plan, directory / "proxy.log"))
+        network = await stack.enter_async_context(Network(plan, directory / _PROXY_LOG))
         await nodes.start(TIMEOUT)
         supervisor = ClusterSupervisor(nodes, network)
         stack.push_async_callback(supervisor.disconnect)
@@ -152,10 +153,13 @@ class ClusterSupervisor:
         return f"{process.name} ({', '.join(states) or 'running'})"
 
     def logs(self) -> str:
-        """Each node's state and last log lines."""
+        """Each node's state and last log lines, and the proxy's errors."""
         lines = []
         for node_id, log in self._logs.items():
             lines += [f"{self._described(node_id)}:", *(f"  {line}" for line in log.lines())]
+        with contextlib.suppress(FileNotFoundError):  # the cluster has stopped
+            if errors := (self.plan.directory / _PROXY_LOG).read_text(errors="replace").splitlines():
+                lines += ["proxy:", *(f"  {line}" for line in errors[-MAX_LOG_LINES:])]
         return "\n".join(lines)
 
     # -- topics and roles -------------------------------------------------------------------------

@@ -1,15 +1,20 @@
-"""Removes the calls that macOS lacks from every Python process that has this folder on its PYTHONPATH."""
+"""Imitates macOS in every Python process that has this folder on its PYTHONPATH.
+
+The process calls itself `darwin`, lacks Linux's calls, starts with 256 open files, and may not fork.
+"""
 
 from __future__ import annotations
 
 import ctypes
 import errno
+import importlib
 import mmap
 import os
 import resource
 import select
 import socket
 import sys
+import sysconfig
 
 LINUX_ONLY = {
     os: "fdatasync pidfd_open posix_fadvise posix_fallocate pipe2 eventfd memfd_create splice waitid "
@@ -42,7 +47,9 @@ def setrlimit(kind: int, limits: tuple[int, int]) -> None:
     linux_setrlimit(kind, limits)
 
 
-def hide_proc(event: str, arguments: tuple[object, ...]) -> None:
+def refuse_forks_and_proc(event: str, arguments: tuple[object, ...]) -> None:
+    if event == "os.fork":
+        raise RuntimeError("a fork without exec is unsafe on macOS")
     if event in ("open", "os.listdir", "os.scandir") and str(arguments[0]).startswith(("/proc/", "/sys/")):
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), arguments[0])
 
@@ -53,6 +60,11 @@ for module, names in LINUX_ONLY.items():
 os.process_cpu_count = os.cpu_count  # as Python 3.13 defines it without sched_getaffinity
 ctypes.CDLL, os.sendfile, resource.setrlimit = Library, sendfile, setrlimit
 setrlimit(resource.RLIMIT_NOFILE, (256, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
-sys.addaudithook(hide_proc)
+sys.addaudithook(refuse_forks_and_proc)
 sys.modules["uvloop"] = None  # its Linux build uses epoll
 del sys.modules["selectors"]  # imported by `socket` while there was epoll
+# These parts of the standard library would look for modules that only a build for macOS has.
+sysconfig.get_config_vars()
+for name in ("shutil", "urllib.request", "uuid"):
+    importlib.import_module(name)
+sys.platform = "darwin"
