@@ -199,6 +199,18 @@ def check_crc(buffer: Buffer, position: int, header: BatchHeader) -> bool:
     return crc == header.crc
 
 
+def checksum_outside_transaction(header: BatchHeader) -> int:
+    """The checksum that the batch would have without its transactional flag.
+
+    A CRC is linear: a flipped bit changes the checksums of all messages of one length in the same way.
+    """
+    if not header.is_transactional:
+        return header.crc
+    rest = bytes(header.size - _AFTER_CRC_AT - 2)
+    change: int = crc32c(rest, crc32c(bytes([0, TRANSACTIONAL]))) ^ crc32c(rest, crc32c(bytes(2)))
+    return header.crc ^ change
+
+
 def stamp(buffer: bytearray | memoryview, position: int, base_offset: int, leader_epoch: int) -> None:
     """Set base offset and leader epoch of the batch at `position`. The checksum covers neither."""
     _BASE_OFFSET.pack_into(buffer, position, base_offset)

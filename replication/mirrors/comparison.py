@@ -9,6 +9,7 @@ from itertools import islice
 from typing import Final
 
 from kafkawire.aliases import Buffer
+from kafkawire.batches.header import checksum_outside_transaction
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.mirrors import RangeComparison
 from kafkawire.records import BatchHeader, headers
@@ -65,7 +66,12 @@ def are_equal(ours: BatchHeader, theirs: BatchHeader) -> bool | None:
     our_checksum, their_checksum = comparable_checksum(ours), comparable_checksum(theirs)
     if our_checksum is None or their_checksum is None:
         return None
-    return our_checksum == their_checksum
+    if ours.is_transactional == theirs.is_transactional:
+        return our_checksum == their_checksum
+    # Redpanda's compaction clears the flag of a committed batch, and may compress its records anew.
+    if checksum_outside_transaction(ours) == checksum_outside_transaction(theirs):
+        return True
+    return None if theirs.compression else False
 
 
 def _identity(header: BatchHeader) -> tuple[int, ...]:
