@@ -25,6 +25,12 @@ def point_text(point: RestorePoint) -> str:
     return f"{point.number} of {format_time(point.time_ms)}{'' if point.is_whole else ' (partial)'}"
 
 
+def _forgetting_cell(within_ms: int, url: str) -> str:
+    """The cluster cannot see whether a store keeps the versions of deleted objects, as B2 does by default."""
+    caveat = "" if url.startswith("file:") else ", unless the bucket keeps old object versions"
+    return format_duration(within_ms) + caveat
+
+
 def status(
     found: BackupStatus, on_disks: Mapping[str, int], kept: Sequence[KeptPoint] | None = None
 ) -> Iterator[Block]:
@@ -47,7 +53,8 @@ def status(
                 "kept points": _kept_cell(kept),
                 "schedule": ", ".join(f"{number} {period}" for period, number in found.schedule.items())
                 or None,
-                "forgets within": found.forgets_within_ms and format_duration(found.forgets_within_ms),
+                "forgets within": found.forgets_within_ms
+                and _forgetting_cell(found.forgets_within_ms, summary.url),
             }
         )
     rows = [
