@@ -70,8 +70,8 @@ class SizeLimits:
         try:
             with explained():
                 async with asyncio.timeout(cluster.options.request_timeout):
-                    limit = (await self._runtime.admin.effective_configs(topic, [_LIMIT]))[_LIMIT]
-                    if int(limit) < int(wanted[_LIMIT]):
+                    limit = (await self._runtime.admin.effective_configs(topic, [_LIMIT])).get(_LIMIT)
+                    if limit and int(limit) < int(wanted[_LIMIT]):
                         await alter_configs(cluster, TOPIC, topic, wanted)
                         await cluster.refresh([topic])
                         await await_configs(cluster, leaders_of(cluster, topic), TOPIC, topic, wanted)

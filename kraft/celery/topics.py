@@ -15,6 +15,7 @@ from kraft.sdk.client import Client
 from kraft.sdk.errors import explained
 from kraft.sdk.flows.delay_format import wrapped
 from kraft.sdk.flows.side_topics import size_of
+from kraft.sdk.optional_configs import create_with_fallbacks
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.queues.task_topics import create_task_topic
 from kraft.sdk.runtime import ClientRuntime
@@ -46,11 +47,12 @@ class Topics:
                     await cluster.refresh([topic])
         return topic in cluster.topics
 
-    async def _ensure(self, topic: str, config: Mapping[str, str | int]) -> str:
+    async def _ensure(self, topic: str, config: Mapping[str, str]) -> str:
         self._runtime.lookup.creators[topic] = partial(self._ensure, topic, config)
         if not await self.exists(topic):
             new = Client(self._runtime).topic(topic)
-            await new.create(partitions=1, replicas=self._options.replicas, config=config, exist_ok=True)
+            create = partial(new.create, partitions=1, replicas=self._options.replicas, exist_ok=True)
+            await create_with_fallbacks(topic, lambda each: create(config=each), config)
         return topic
 
     async def of_queue(self, queue: str) -> str:

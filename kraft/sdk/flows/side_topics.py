@@ -21,6 +21,7 @@ from kraft.client.errors import SecurityError
 from kraft.client.producing.batches import headers_size, record_size
 from kraft.sdk.config_requests import TOPIC, alter_configs, await_configs, leaders_of
 from kraft.sdk.errors import DENIED, explained
+from kraft.sdk.optional_configs import Fallback, create_with_fallbacks
 from kraft.sdk.outgoing import EncodedChunk, EncodedRecord
 from kraft.sdk.runtime import ClientRuntime
 
@@ -35,6 +36,8 @@ _SMALL = 2048
 _WRAPPING = BATCH_OVERHEAD + 256
 """Bytes that a batch and the headers of a delayed record add."""
 _LIMIT = "max.message.bytes"
+_NO_LIMIT = 2**31 - 1
+_MIN_ISR = "min.insync.replicas"
 _NOT_COPIED = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
 
 
@@ -170,7 +173,9 @@ class SideTopics:
 
 
 async def _limit_of(runtime: ClientRuntime, topic: str, extra_bytes: int = 0) -> int:
-    return min(int((await runtime.admin.effective_configs(topic, [_LIMIT]))[_LIMIT]) + extra_bytes, 2**31 - 1)
+    """The topic's limit plus `extra_bytes`. A cluster that states no limit counts as having none."""
+    limit = (await runtime.admin.effective_configs(topic, [_LIMIT])).get(_LIMIT)
+    return min(int(limit or _NO_LIMIT) + extra_bytes, _NO_LIMIT)
 
 
 async def _await_limit(runtime: ClientRuntime, topic: str, limit: int) -> None:
@@ -193,23 +198,38 @@ async def _create(
             await cluster.refresh([name])
         if name in cluster.topics:
             return False
-        if config is None:
-            own = await admin.topic_configs(served)
-            configs = {key: value for key, value in own.items() if key not in _NOT_COPIED}
-        else:
-            limits = await admin.effective_configs(served, ["min.insync.replicas", _LIMIT])
-            configs = {**limits, _LIMIT: str(min(int(limits[_LIMIT]) + extra_bytes, 2**31 - 1)), **config}
+        wanted, fallbacks = await _configs_for(runtime, served, config, extra_bytes)
         count = await runtime.partition_count(served)
-        replicas = len(cluster.topics[served].partitions[0].replicas)
+        replicas = len(cluster.topics[served].partitions[0].replicas) or -1  # Event Hubs lists no replicas
+        create = partial(
+            admin.create_topic, name, partitions=count if config is None else 1, replication_factor=replicas
+        )
         try:
-            await admin.create_topic(
-                name, partitions=count if config is None else 1, replication_factor=replicas, configs=configs
-            )
+            accepted = await create_with_fallbacks(name, lambda each: create(configs=each), wanted, fallbacks)
+            if _MIN_ISR in wanted.keys() - accepted.keys():
+                text = "the cluster has refused %s=%s for topic %s, which has the cluster's default instead"
+                _log.warning(text, _MIN_ISR, wanted[_MIN_ISR], name)
         except KafkaError as error:
             if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
                 raise
     await runtime.partition_count(name)
     return True
+
+
+async def _configs_for(
+    runtime: ClientRuntime, served: str, config: Mapping[str, str] | None, extra_bytes: int
+) -> tuple[dict[str, str], list[Fallback]]:
+    """The configs of a new side topic, and what it can do with if the cluster refuses them."""
+    fallbacks: list[Fallback] = [(_LIMIT, None), (_MIN_ISR, None)]
+    if config is None:
+        own = await runtime.admin.topic_configs(served)
+        return {key: value for key, value in own.items() if key not in _NOT_COPIED}, fallbacks
+    stated = await runtime.admin.effective_configs(served, [_MIN_ISR, _LIMIT])
+    limits = {key: stated[key] for key in (_MIN_ISR, _LIMIT) if stated.get(key)}
+    if _LIMIT in limits:
+        fallbacks.insert(0, (_LIMIT, limits[_LIMIT]))
+        limits[_LIMIT] = str(min(int(limits[_LIMIT]) + extra_bytes, _NO_LIMIT))
+    return {**limits, **config}, fallbacks
 
 
 @contextmanager

@@ -117,7 +117,10 @@ async def _elect(target: Target, keys: Sequence[PartitionKey], *, unclean: bool)
 
 
 def _preferred(topic: str, partition: Partition) -> PlannedElection | None:
-    leader, preferred = partition.leader, partition.replicas[0]
+    leader = partition.leader
+    if not partition.replicas:
+        return PlannedElection(topic, partition.index, leader, leader, "the cluster lists no replicas")
+    preferred = partition.replicas[0]
     if leader == preferred:
         return None
     if leader < 0 or preferred not in partition.isr:

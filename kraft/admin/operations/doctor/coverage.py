@@ -12,7 +12,15 @@ T = TypeVar("T")
 
 UNKNOWN_AGES: Final = "the age of some unread records is unknown, so a stuck group may be missed"
 """The usual cause is a user without READ, for whom the brokers name no reason."""
-_LASTING: Final = ("you lack ", "the cluster does not serve ", "share groups are off ", UNKNOWN_AGES)
+UNKNOWN_REPLICAS: Final = "the cluster does not list the replicas of its partitions"
+_LASTING: Final = (
+    UNKNOWN_REPLICAS,
+    "no common version of ",
+    "you lack ",
+    "the cluster does not serve ",
+    "share groups are off ",
+    UNKNOWN_AGES,
+)
 
 
 class Source(Enum):
@@ -20,6 +28,7 @@ class Source(Enum):
 
     QUORUM = auto()
     TOPICS = auto()
+    REPLICAS = auto()
     CONFIGS = auto()
     DISKS = auto()
     FEATURES = auto()

@@ -38,7 +38,7 @@ from kraft.admin.operations.doctor import (
     queue_rules,
     topic_rules,
 )
-from kraft.admin.operations.doctor.coverage import UNKNOWN_AGES, Coverage, Source
+from kraft.admin.operations.doctor.coverage import UNKNOWN_AGES, UNKNOWN_REPLICAS, Coverage, Source
 from kraft.admin.operations.doctor.findings import DoctorLimits, Evidence, Finding, Severity
 from kraft.admin.operations.groups.listing import GroupList, list_groups
 from kraft.admin.operations.groups.members import SHARE, Roster, fetch_rosters
@@ -86,12 +86,14 @@ RULES: Final = {
     "load": _check(load_rules.broker_load, Source.LOAD),
     "damaged logs": _check(damage_rules.damaged_replicas, Source.DISKS),
     "truncated records": _check(damage_rules.truncated_records, Source.DISKS),
-    "replicas": _check(topic_rules.replicas, Source.TOPICS),
-    "replication factors": _check(topic_rules.replication_factors, Source.TOPICS),
-    "min.insync.replicas": _check(topic_rules.min_insync_replicas, Source.TOPICS, Source.CONFIGS),
+    "replicas": _check(topic_rules.replicas, Source.TOPICS, Source.REPLICAS),
+    "replication factors": _check(topic_rules.replication_factors, Source.TOPICS, Source.REPLICAS),
+    "min.insync.replicas": _check(
+        topic_rules.min_insync_replicas, Source.TOPICS, Source.REPLICAS, Source.CONFIGS
+    ),
     "unclean elections": _check(topic_rules.unclean_elections, Source.TOPICS, Source.CONFIGS),
-    "leaders": _check(topic_rules.leaders, Source.TOPICS, Source.MOVES),
-    "racks": _check(topic_rules.racks, Source.TOPICS),
+    "leaders": _check(topic_rules.leaders, Source.TOPICS, Source.REPLICAS, Source.MOVES),
+    "racks": _check(topic_rules.racks, Source.TOPICS, Source.REPLICAS),
     "throttles": _check(topic_rules.throttles, Source.TOPICS, Source.CONFIGS, Source.MOVES),
     "backups": _check(backup_rules.backup, Source.BACKUP),
     "passwords in backups": _check(backup_rules.secrets, Source.BACKUP),
@@ -165,6 +167,8 @@ async def examine_cluster(
         is_hidden = HIDDEN_QUORUM in survey.hidden
         coverage.note(Source.QUORUM, [HIDDEN_QUORUM if is_hidden else survey.quorum.reason])
     coverage.note(Source.TOPICS, [HIDDEN_TOPICS] * survey.hides_topics)
+    if any(not each.replicas for topic in evidence.topics for each in topic.partitions):
+        coverage.note(Source.REPLICAS, [UNKNOWN_REPLICAS])
     await target.open()
     coverage.note(Source.GROUPS, await hidden_groups(target))
     evidence = await _with_details(target, evidence, history, coverage)

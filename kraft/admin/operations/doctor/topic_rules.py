@@ -83,7 +83,7 @@ def _next_for_leaders(evidence: Evidence, found: Sequence[LaggingPartition]) -> 
     steps = steps or ["All replicas run: read the active controller's log."]
     # While a broker is registered, `broker-down` leads to a drain, which names the same steps.
     registered = {each.node_id for each in evidence.overview.brokers if each.address}
-    orphans = [each for each in leaderless if registered.isdisjoint(each.replicas)]
+    orphans = [each for each in leaderless if each.replicas and registered.isdisjoint(each.replicas)]
     if orphans and not evidence.lacks_quorum and _live_count(evidence):
         steps.append(restart_empty_advice(orphans[0].replicas[0]))
     if not stuck or evidence.lacks_quorum:
@@ -152,7 +152,7 @@ def min_insync_replicas(evidence: Evidence) -> Iterator[Finding]:
     for topic in evidence.topics:
         needed, factor = int(evidence.configs.get(topic.name, {}).get(MIN_ISR, 0)), _factor(topic)
         is_low = needed == 1 and factor > 1 and not topic.internal and _live_count(evidence) >= SAFE_FACTOR
-        if is_low or needed >= max(2, factor):
+        if is_low or (factor and needed >= max(2, factor)):
             risky.setdefault((is_low, min(factor, SAFE_FACTOR)), []).append(topic.name)
     for (is_low, factor), listed in sorted(risky.items()):
         names = tuple(listed)
@@ -199,7 +199,7 @@ def leaders(evidence: Evidence) -> Iterator[Finding]:
     displaced = Counter(
         each.replicas[0]
         for each in partitions
-        if each.leader not in (-1, each.replicas[0]) and each.replicas[0] in each.isr
+        if each.replicas and each.leader not in (-1, each.replicas[0]) and each.replicas[0] in each.isr
     )
     if idle := [each for each in live if displaced[each.node_id] > MAX_DISPLACED * each.preferred]:
         summary = f"{counted(displaced.total(), 'partition')} not led by the preferred replica."

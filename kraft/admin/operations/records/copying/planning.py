@@ -296,7 +296,8 @@ class CopyPlanner(msgspec.Struct, frozen=True):
             yield f"offsets {gap[0]} to {gap[-1]} of partition {each} are not copied: {cause}"
 
     async def _new_topic(self, topic: CachedTopic) -> tuple[NewTopicCopy, list[str]]:
-        admin, before = Admin(self.source.cluster), len(topic.partitions[0].replicas)
+        admin = Admin(self.source.cluster)
+        before = len(topic.partitions[0].replicas) or 3  # Event Hubs keeps three copies, and lists none
         replicas = self.options.replication_factor or min(before, await most_replicas(self.receiver))
         effective = await admin.effective_configs(topic.name, INHERITED_KEYS)
         configs, notes = configs_of_copy(await admin.topic_configs(topic.name), effective, replicas)
