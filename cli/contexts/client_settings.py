@@ -31,7 +31,7 @@ _OF_KCAT: Final = re.compile(
     re.MULTILINE,
 )
 _HARMLESS: Final = re.compile(
-    r".*\.(protocols?|mechanism|username|location|hostname|verification|type|id|ms|scope|method|class)"
+    r".*\.(protocols?|mechanism|username|location|hostname|verification|type|id|ms|scope|method|class|region)"
 )
 _HIDDEN: Final = "***"
 

@@ -20,6 +20,7 @@ from metadata.configs.node_keys import (
     HTTP_API,
     IDENTITY,
     METRICS,
+    MIRRORS,
     broker_setting,
     controller_setting,
 )
@@ -442,6 +443,7 @@ _GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Logins", LOGINS),
     ("Links between nodes, and secrets", LINKS),
     ("Client quotas", QUOTAS),
+    ("Mirrors", MIRRORS),
     ("Console", CONSOLE),
     ("Schema registry", REGISTRY),
     ("Bucket and backups", BUCKET),

@@ -188,6 +188,16 @@ IDENTITY: Final = (
     ),
 )
 
+MIRRORS: Final = (
+    node_setting(
+        "mirror.aws.iam.sources",
+        _LIST,
+        (),
+        "Ours. The bootstrap addresses, as `host:port`, at which mirrors may log in with this broker's own "
+        "AWS credentials.",
+    ),
+)
+
 CONSOLE: Final = (
     node_setting("console.enable", _BOOLEAN, True, "Ours. Whether the node's HTTP port serves the console."),
     node_setting(

@@ -20,6 +20,8 @@ from kraft.client.security.options import SaslExchange, TokenFunction
 REFRESH_AFTER = 0.8
 """The share of a token's lifetime after which a new token is fetched. Sessions are renewed later."""
 
+REFUSAL_GRACE = 15.0
+"""Seconds for which a client that has logged in before answers refusals with new tokens."""
 
 _LATEST_EXPIRY = 1e11
 """Seconds since the epoch in the year 5138. A larger expiry is in milliseconds, or in a smaller unit."""
@@ -66,6 +68,8 @@ class TokenLogin:
         self._fetching = asyncio.Lock()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._backoff = Backoff(HTTP_RETRIES)
+        self._was_accepted = False
+        self._refused_since = math.inf
         self._failure = ""
         self._cause: BaseException | None = None
 
@@ -125,16 +129,31 @@ class TokenLogin:
             raise _failure_of(error, message) from error
 
     async def authenticate(self, exchange: SaslExchange) -> None:
-        """Send the token. A refused token is forgotten."""
-        pairs = {"auth": f"Bearer {self._token.text}", **self._extensions, **self._token.extensions}
+        """Send the token. A refused token is forgotten. A refusal that may pass raises ConnectionError."""
+        token = self._token
+        pairs = {"auth": f"Bearer {token.text}", **self._extensions, **token.extensions}
         message = "".join(f"{key}={value}\1" for key, value in pairs.items())
         try:
             if await exchange(f"n,,\1{message}\1".encode()):
                 await exchange(b"\1")  # acknowledges the refusal, which the broker then sends as an error
                 raise SecurityError("The broker refused the token. Check sasl_oauth_token_provider.")  # noqa: TRY301
-        except SecurityError:
+        except SecurityError as refusal:
             self._refresh_at = -math.inf
+            self._refused_since = min(self._refused_since, self._clock())
+            if self._may_pass(token):
+                raise ConnectionError(refusal.message) from refusal
             raise
+        self._was_accepted, self._refused_since = True, math.inf
+
+    def _may_pass(self, refused: _Token) -> bool:
+        """Whether a new token may succeed.
+
+        Amazon MSK refuses a valid token while the credentials that signed it are about to be replaced. Wrong
+        settings fail at the first login, and a function that returns expired tokens will not do better.
+        """
+        now = self._clock()
+        has_expired = -math.inf < refused.expires_at <= now
+        return self._was_accepted and not has_expired and now < self._refused_since + REFUSAL_GRACE
 
 
 def _failure_of(error: Exception, message: str) -> SecurityError:

@@ -100,6 +100,7 @@ FIXED: Final = {
     "ssl_enabled_protocols": r"(tlsv1\.3 *, *)?tlsv1\.2( *, *tlsv1\.3)?",
     "partitioner_ignore_keys": r"false",
     "interceptor_classes": r"",
+    "sasl_client_callback_handler_class": r".*\.iamclientcallbackhandler",
     "sasl_oauthbearer_method": r"default",
     "enable_auto_offset_store": r"true|1",
     "enable_partition_eof": r"false|0",

@@ -10,6 +10,7 @@ from ssl import SSLContext
 import msgspec
 
 from kraft.client.errors import SettingsError
+from kraft.client.security.aws_iam import AwsIdentity, default_region, iam_login
 from kraft.client.security.options import SaslMechanism, Security
 from kraft.client.security.passwords import PlainLogin, ScramLogin
 from kraft.client.security.tls import client_context, load_identity, read_store, read_trust_store
@@ -19,7 +20,7 @@ from kraft.sdk.settings.keywords import ClientSettings, SecuritySettings
 
 
 class SaslSettings(msgspec.Struct, frozen=True):
-    """A SASL login, from keywords or from JAAS. OAUTHBEARER has neither a user name nor a password."""
+    """A SASL login, from keywords or from JAAS. Only PLAIN and SCRAM have a user name and a password."""
 
     mechanism: str
     extensions: dict[str, str] = {}
@@ -45,7 +46,7 @@ def protocol_of(settings: SecuritySettings) -> str:
         return protocol
     # Other clients' dictionaries have defaults for these two, even without security.
     prefixes = {name.partition("_")[0] for name in settings.keys() - {"sasl_mechanism", "ssl_check_hostname"}}
-    if "sasl" in prefixes:
+    if "sasl" in prefixes or settings.get("sasl_mechanism") == "AWS_MSK_IAM":
         return "SASL_SSL"
     return "SSL" if "ssl" in prefixes else "PLAINTEXT"
 
@@ -96,12 +97,26 @@ def authorities_of(settings: SecuritySettings) -> str | Path | None:
 
 def _mechanism(settings: ClientSettings) -> SaslMechanism:
     sasl = sasl_of(settings)
+    timeout = settings.get("default_api_timeout_ms", 30_000) / 1000
+    if sasl.mechanism == "AWS_MSK_IAM":
+        return iam_login(aws_identity_of(settings), timeout)
     if sasl.mechanism == "OAUTHBEARER":
-        timeout = settings.get("default_api_timeout_ms", 30_000) / 1000
         return TokenLogin(settings["sasl_oauth_token_provider"], sasl.extensions, timeout)
     if sasl.mechanism == "PLAIN":
         return PlainLogin(sasl.username, sasl.password)
     return ScramLogin(sasl.mechanism, sasl.username, sasl.password, sasl.extensions)
+
+
+def aws_identity_of(settings: ClientSettings) -> AwsIdentity:
+    """The identity for AWS_MSK_IAM. Raises SettingsError for JAAS options that the signer cannot obey."""
+    options = parse_jaas(settings["sasl_jaas_config"]).options if "sasl_jaas_config" in settings else {}
+    if len(options) > 1 or options.keys() - {"awsProfileName", "awsRoleArn"}:
+        raise SettingsError(
+            "sasl.jaas.config: IAMLoginModule takes either awsProfileName or awsRoleArn. "
+            "Put other options into an AWS profile."
+        )
+    region = settings.get("sasl_aws_region") or default_region(settings.get("bootstrap_servers", ""))
+    return AwsIdentity(region, options.get("awsProfileName", ""), options.get("awsRoleArn", ""))
 
 
 def sasl_of(settings: SecuritySettings) -> SaslSettings:
@@ -120,6 +135,14 @@ def sasl_of(settings: SecuritySettings) -> SaslSettings:
             raise SettingsError(
                 f"the SASL extension {key!r} is invalid. Use letters as name and ASCII as value."
             )
+    if name == "AWS_MSK_IAM":
+        for unused in sorted(
+            settings.keys() & {"sasl_username", "sasl_password", "sasl_oauth_token_provider"}
+        ):
+            raise SettingsError(
+                f"AWS_MSK_IAM takes its credentials from AWS's configuration. Remove {unused}."
+            )
+        return SaslSettings(name)
     if name == "OAUTHBEARER":
         if function is None:
             raise SettingsError("OAUTHBEARER needs tokens. Pass a function as sasl_oauth_token_provider.")

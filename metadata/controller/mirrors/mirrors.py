@@ -78,6 +78,8 @@ def saved_mirror(image: MetadataImage, cluster_id: str, command: SaveMirror) -> 
         topic_states.check_registry_free(image, name, command.settings)
     if command.source is None:
         return replace(find_mirror(image, name), settings=command.settings)
+    if command.source.mechanism == "AWS_MSK_IAM":
+        require(image, Level.RESTORABLE_TABLES, "A mirror with AWS_MSK_IAM")
     if command.source_cluster_id == cluster_id:
         raise refusal(f"The source has this cluster's own id, {cluster_id}. Name another cluster.")
     if known is None:

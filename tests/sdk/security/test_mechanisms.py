@@ -98,6 +98,18 @@ async def test_a_refused_token_is_replaced() -> None:
     assert issuer.issued == 2
 
 
+async def test_refusals_after_a_login_are_retried_with_new_tokens_for_a_while() -> None:
+    issuer = Issuer()
+    for began in (0, 1000):
+        issuer.now = began
+        await messages(issuer.login, b"")
+        for waited, error in ((1, ConnectionError), (15, ConnectionError), (16, SecurityError)):
+            issuer.now = began + waited
+            with pytest.raises(error, match="refused"):
+                await messages(issuer.login, b"refused", b"")
+    assert issuer.issued == 6
+
+
 async def test_another_thread_uses_the_current_token() -> None:
     issuer = Issuer()
     first = await messages(issuer.login, b"")

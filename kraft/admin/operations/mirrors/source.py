@@ -14,7 +14,7 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.tokens import ENDPOINT, IssuedTokens
 from kraft.client.security.tls import read_trust_store
 from kraft.sdk.settings import ClientSettings
-from kraft.sdk.settings.security import authorities_of, identity_of, protocol_of, sasl_of
+from kraft.sdk.settings.security import authorities_of, aws_identity_of, identity_of, protocol_of, sasl_of
 
 
 async def mirror_source(cluster: Target) -> MirrorSource:
@@ -32,10 +32,20 @@ async def mirror_source(cluster: Target) -> MirrorSource:
 
 
 def source_warnings(source: MirrorSource) -> tuple[str, ...]:
-    """Sentences about a login that will expire."""
+    """Sentences about a login that will expire, or that the brokers must be set up for."""
     if source.mechanism == "OAUTHBEARER" and source.issuer is None:
         return (
-            f"The mirror gets one fixed token, and stands still when the token expires. Prefer {ENDPOINT}.",
+            (
+                "The mirror gets one fixed token, and stands still when the token expires. "
+                f"Prefer {ENDPOINT}, or sasl.mechanism=AWS_MSK_IAM for Amazon MSK."
+            ),
+        )
+    if source.mechanism == "AWS_MSK_IAM":
+        return (
+            (
+                "The brokers log in with their own AWS credentials, not with yours. "
+                f"Each broker needs the extra `msk`, and {source.bootstrap} in mirror.aws.iam.sources."
+            ),
         )
     if source.extensions.get("tokenauth", "").lower() == "true":
         return ("The mirror does not renew its delegation token. Renew the token at the source.",)
@@ -67,6 +77,8 @@ def _hashed_certificates(directory: Path) -> str:
 async def _with_sasl(source: MirrorSource, settings: ClientSettings) -> MirrorSource:
     sasl = sasl_of(settings)
     source = replace(source, mechanism=sasl.mechanism, extensions=sasl.extensions)
+    if sasl.mechanism == "AWS_MSK_IAM":
+        return replace(source, extensions={"region": aws_identity_of(settings).region})
     if sasl.mechanism != "OAUTHBEARER":
         return replace(source, username=sasl.username, password=sasl.password)
     function = settings["sasl_oauth_token_provider"]

@@ -40,6 +40,13 @@ class MirrorContext(msgspec.Struct, frozen=True):
     def image(self) -> MetadataImage:
         return self.base.metadata.image
 
+    @property
+    def iam_sources(self) -> tuple[str, ...]:
+        """The addresses at which this broker may use its AWS credentials."""
+        addresses = self.base.configuration.value("mirror.aws.iam.sources")
+        assert isinstance(addresses, tuple)
+        return addresses
+
     async def command(self, command: MirrorCommand) -> MirrorReply:
         """Have a command decided, and wait until this broker has the result. Raises KafkaError."""
         reply = await self.base.controller.call(command, COMMAND_TIMEOUT)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from ssl import SSLContext
 
 from kafkawire.private.mirrors import MirrorSource
 from kraft.client.errors import SettingsError
+from kraft.client.security.aws_iam import AwsIdentity, iam_login
 from kraft.client.security.options import SaslMechanism, Security, TokenFunction
 from kraft.client.security.passwords import PlainLogin, ScramLogin
 from kraft.client.security.tls import client_context, load_identity
@@ -15,10 +17,11 @@ from kraft.client.security.tokens import TokenLogin
 TOKEN_TIMEOUT = 5.0
 
 
-def security_for(source: MirrorSource) -> Security:
-    """Raises SettingsError."""
+def security_for(source: MirrorSource, iam_sources: Collection[str]) -> Security:
+    """`iam_sources` is the value of `mirror.aws.iam.sources`. Raises SettingsError."""
     return Security(
-        _context(source) if source.uses_tls else None, _mechanism(source) if source.mechanism else None
+        _context(source) if source.uses_tls else None,
+        _mechanism(source, iam_sources) if source.mechanism else None,
     )
 
 
@@ -29,7 +32,7 @@ def _context(source: MirrorSource) -> SSLContext:
     return context
 
 
-def _mechanism(source: MirrorSource) -> SaslMechanism:
+def _mechanism(source: MirrorSource, iam_sources: Collection[str]) -> SaslMechanism:
     match source.mechanism:
         case "PLAIN":
             return PlainLogin(source.username, source.password)
@@ -37,6 +40,13 @@ def _mechanism(source: MirrorSource) -> SaslMechanism:
             return ScramLogin(source.mechanism, source.username, source.password, source.extensions)
         case "OAUTHBEARER":
             return TokenLogin(_tokens(source), source.extensions, TOKEN_TIMEOUT)
+        case "AWS_MSK_IAM":
+            # A token is valid for every cluster of its region. Whoever may create a mirror must not be able
+            # to have the broker's token sent to an address of their choice.
+            for address in map(str.strip, source.bootstrap.split(",")):
+                if address not in iam_sources:
+                    raise SettingsError(f"this broker's mirror.aws.iam.sources does not list {address}")
+            return iam_login(AwsIdentity(source.extensions.get("region", "")), TOKEN_TIMEOUT)
     raise SettingsError(f"the SASL mechanism {source.mechanism[:40]!r} is unknown")
 
 

@@ -64,7 +64,9 @@ class Mirror:
     """A mirror with one source and login. A change of either makes a new `Mirror`."""
 
     def __init__(self, context: MirrorContext, record: MirrorRecord) -> None:
-        self.source = SourceCluster(record.name, record.source, record.source_cluster_id, context.dial)
+        self.source = SourceCluster(
+            record.name, record.source, record.source_cluster_id, context.dial, context.iam_sources
+        )
         self._context = context
         self._record = record
         self._events = Events("broker", mirror=record.name)

@@ -120,11 +120,19 @@ class FetchLimit:
 class SourceCluster:
     """The source. Methods raise SourceError. An empty `cluster_id` is set by the first response."""
 
-    def __init__(self, mirror: str, source: MirrorSource, cluster_id: str, dial: Dial | None = None) -> None:
+    def __init__(
+        self,
+        mirror: str,
+        source: MirrorSource,
+        cluster_id: str,
+        dial: Dial | None = None,
+        iam_sources: Collection[str] = (),
+    ) -> None:
         self.cluster_id = cluster_id
         self.fetch_limit = FetchLimit()
         self._client_id = f"kraft-mirror-{mirror[:100]}"
         self._source = source
+        self._iam_sources = iam_sources
         self._dial = dial or dial_tcp
         self._client: ClusterClient | None = None
         self._asked = 0
@@ -154,7 +162,7 @@ class SourceCluster:
                 options = ClusterOptions(
                     self._client_id,
                     request_timeout=REQUEST_TIMEOUT,
-                    security=security_for(self._source),
+                    security=security_for(self._source, self._iam_sources),
                     slow_metadata_timeout=REQUEST_TIMEOUT,
                 )
                 self._client = ClusterClient(self._source.bootstrap, options, self._dial)
