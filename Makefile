@@ -19,8 +19,11 @@ PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 endif
 INSTALL := $(PIP) --constraint $(LOCK)
 
+# macOS has no nproc, and its make 3.81 cannot keep the output of parallel jobs apart.
+CORES = $$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
+OUTPUT_SYNC := $(if $(filter output-sync,$(.FEATURES)),--output-sync=recurse)
 # Many tests wait for processes, so one worker more than cores keeps the cores busy.
-BUSY_WORKERS = $$(($$(nproc) + 1))
+BUSY_WORKERS = $$(($(CORES) + 1))
 # tests/targets.py assigns each test to one target. The order of the tests is fixed.
 PYTEST = $(BIN)/python -m pytest --durations=30 -p no:randomly
 APACHE_TESTS := tests/schemas tests/mirrors tests/sdk tests/docs tests/metrics
@@ -144,7 +147,7 @@ test-planted: $(WITH)test-full bytecode
 
 # New seeds of all simulations. ARGS="--for 5m --layer bucket" narrows the search.
 search: bytecode
-	$(BIN)/python -m chaos search --for 1h --jobs $$(nproc) $(ARGS)
+	$(BIN)/python -m chaos search --for 1h --jobs $(CORES) $(ARGS)
 
 # The console in a browser, the metrics in Prometheus, `kraft top` in a terminal, and buckets on real servers.
 test-tools: lint-console bytecode
@@ -157,7 +160,7 @@ BESIDE_APACHE = $(BIN)/python -m tests.sdk.servers --release $(KAFKA)
 # The administration's tests mostly wait, so the two releases are tested side by side.
 test-apache:
 	$(MAKE) test-apache-sdk
-	$(MAKE) -j2 --output-sync=recurse test-apache-admin test-apache-admin-3
+	$(MAKE) -j2 $(OUTPUT_SYNC) test-apache-admin test-apache-admin-3
 
 test-apache-admin-3:
 	$(MAKE) test-apache-admin KAFKA=3

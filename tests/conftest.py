@@ -13,6 +13,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
+from kraft.system import IS_LINUX, children
 from tests.example_counts import SUITE_EXAMPLES
 from tests.forked_nodes import FORKS
 
@@ -108,8 +109,15 @@ def registry_url(tmp_path_factory: pytest.TempPathFactory):
 
 
 def pytest_configure() -> None:
-    """Collect garbage rarely."""
+    """Collect garbage rarely, and allow more than the 256 open files with which macOS starts."""
     gc.set_threshold(20_000, 10, 50)
+    if not IS_LINUX:
+        children.raise_file_limit()
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if not IS_LINUX and item.get_closest_marker("linux"):
+        item.add_marker(pytest.mark.skip(reason="needs Linux"))
 
 
 def pytest_unconfigure() -> None:

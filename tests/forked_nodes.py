@@ -7,15 +7,19 @@ start of the program, syncs, memory, limits or the environment uses a plain `Loc
 from __future__ import annotations
 
 import contextlib
+import sys
 import tempfile
 import threading
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from kraft.launch.children import spawn_program
 from kraft.launch.local_cluster import ClusterPlan, LocalCluster
 from kraft.process.readiness import NodeAddresses
-from kraft.testing.real.forking import ForkedChild, ForkServer
+from kraft.system import IS_LINUX
+from kraft.system.child_exit import ChildProcess
+from kraft.testing.real.forking import ForkServer
 from tests.applied_metadata import applied_everywhere
 from tests.waiting import PATIENCE
 
@@ -30,7 +34,11 @@ class Forks:
 
     def spawn(
         self, arguments: Sequence[str], environment: Mapping[str, str], log: int, ready: int
-    ) -> ForkedChild:
+    ) -> ChildProcess:
+        if not IS_LINUX:
+            return spawn_program(
+                [sys.executable, "-P", "-m", "kraft", *arguments[1:]], environment, log, ready
+            )
         with self._lock:
             if self._server is None:
                 folder = Path(self._owned.enter_context(tempfile.TemporaryDirectory()))

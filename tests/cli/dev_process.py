@@ -12,6 +12,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 KRAFT = (sys.executable, "-m", "kraft")
+WITH_HANGUPS = ("env", "--default-signal=HUP") if sys.platform == "linux" else ()
+"""The tests may run under nohup, and child processes inherit ignored signals. The flag is GNU's."""
 
 
 @contextmanager
@@ -19,8 +21,7 @@ def dev_cluster(
     *arguments: str, temporary: Path, program: Sequence[str | Path] = KRAFT
 ) -> Iterator[tuple[subprocess.Popen[str], list[str]]]:
     """A `dev` that runs in the folder `temporary`, and its output up to the bootstrap address."""
-    # The tests may run under nohup, and child processes inherit ignored signals.
-    command = ["env", "--default-signal=HUP", *program, "dev", "--port", "0", *arguments]
+    command = [*WITH_HANGUPS, *program, "dev", "--port", "0", *arguments]
     environment = {**os.environ, "TMPDIR": str(temporary)}
     with subprocess.Popen(
         command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=environment, cwd=temporary

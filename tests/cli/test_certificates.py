@@ -177,6 +177,7 @@ def test_concurrent_commands_share_one_authority() -> None:
 
 
 @pytest.mark.parametrize(("age", "same_authority"), [(30, True), (400, True), (4000, False)])
+@pytest.mark.linux
 def test_a_kept_cluster_renews_what_has_expired(age: int, same_authority: bool) -> None:
     old = LocalSecurity(Path("data"), "127.0.0.1:9092", datetime.now(UTC) - timedelta(days=age))
     trusted = old.authority.read_text()

@@ -27,6 +27,7 @@ def passwords_in(data: Path) -> dict[str, str]:
     return json.loads((data / "clients/passwords.json").read_text())
 
 
+@pytest.mark.linux
 async def test_the_printed_lines_and_the_files_work_at_once(tmp_path: Path, monkeypatch) -> None:
     isolate(monkeypatch, tmp_path)
     data = tmp_path / "größere Daten"

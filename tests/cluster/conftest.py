@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import itertools
 import signal
+import subprocess
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
@@ -29,6 +30,7 @@ from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
 from kraft.launch.children import ManagedProcess
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
+from kraft.system import IS_LINUX
 from tests.applied_metadata import applied_everywhere
 from tests.waiting import PATIENCE, PatientObserver
 
@@ -36,6 +38,8 @@ _names = itertools.count(1)
 
 
 def _responds(process: ManagedProcess) -> bool:
+    if not IS_LINUX:
+        return process.running and "T" not in subprocess.getoutput(f"ps -o state= -p {process.pid}")
     with contextlib.suppress(FileNotFoundError, ProcessLookupError):
         return process.running and "(stopped)" not in Path(f"/proc/{process.pid}/status").read_text()
     return False

@@ -79,6 +79,7 @@ def processes_in(directory: Path) -> list[str]:
     return found
 
 
+@pytest.mark.linux
 async def test_a_short_run_holds_and_leaves_nothing_behind(tmp_path: Path) -> None:
     scratch = tmp_path / "scratch"
     scratch.mkdir()
@@ -207,6 +208,7 @@ os.execv(sys.argv[2], sys.argv[2:])
         os.close(self._screen)
 
 
+@pytest.mark.linux
 async def test_ctrl_c_ends_a_run_with_a_line_and_a_report_of_what_was_seen(tmp_path: Path) -> None:
     scratch, out = tmp_path / "scratch", tmp_path / "out"
     scratch.mkdir()
@@ -230,6 +232,7 @@ async def test_ctrl_c_ends_a_run_with_a_line_and_a_report_of_what_was_seen(tmp_p
     assert nothing_is_left(scratch)
 
 
+@pytest.mark.linux
 async def test_a_run_that_is_interrupted_again_and_again_ends_none_the_less(tmp_path: Path) -> None:
     """Interrupts from the start of the first process until the report exists."""
     scratch, out = tmp_path / "scratch", tmp_path / "out"
@@ -260,6 +263,7 @@ def python_path(directory: Path, program: str) -> str:
     return os.pathsep.join([str(directory), *filter(None, [os.environ.get("PYTHONPATH")])])
 
 
+@pytest.mark.linux
 async def test_a_node_that_does_not_come_up_again_is_named(tmp_path: Path) -> None:
     scratch, out = tmp_path / "scratch", tmp_path / "out"
     scratch.mkdir()
@@ -277,6 +281,7 @@ async def test_a_node_that_does_not_come_up_again_is_named(tmp_path: Path) -> No
     assert nothing_is_left(scratch)
 
 
+@pytest.mark.linux
 async def test_a_node_that_does_not_come_up_is_named(tmp_path: Path) -> None:
     scratch = tmp_path / "scratch"
     scratch.mkdir()
@@ -311,6 +316,7 @@ os.execv(sys.argv[1], sys.argv[1:])
 """Runs a command in its own network namespace with only four ephemeral ports."""
 
 
+@pytest.mark.linux
 async def test_without_a_free_port_it_ends_with_a_line_and_a_report(tmp_path: Path) -> None:
     scratch, out = tmp_path / "scratch", tmp_path / "out"
     scratch.mkdir()

@@ -19,6 +19,7 @@ HEARTBEATS = {
 }
 
 
+@pytest.mark.linux
 async def test_an_isolated_coordinator_sends_members_away(kafka) -> None:
     coordinator = kafka.coordinator("g")
     async with ClusterClient(kafka.bootstrap_servers) as client:

@@ -78,6 +78,7 @@ def test_a_writer_waits_for_a_slow_commit_and_piles_up_no_files(tmp_path):
         assert lake.column(topic, "n") == [1]
 
 
+@pytest.mark.linux
 def test_the_broker_loads_no_arrow(lake):
     lake.flush(lake.topic())
     libraries = {

@@ -71,6 +71,7 @@ def enter(line: str, **environment: str) -> NodeConfig:
         ("--listeners A://:1,C://:2 --set controller.listener.names=C", "b", (":1", ":2"), ("b:1", "b:2")),
     ],
 )
+@pytest.mark.linux
 def test_the_addresses_of_a_member(line: str, host: str, bound: tuple, advertised: tuple) -> None:
     network = member_config(start_of(line), replace(MEMBER, host=host)).network
     assert (str(network.listeners[0].address), str(network.node_listener)) == bound

@@ -85,6 +85,7 @@ def test_the_number_covers_each_process_with_logs(tmp_path: Path) -> None:
         process_count(start, "62")
 
 
+@pytest.mark.linux
 def test_auto_keeps_within_a_quota(tmp_path: Path) -> None:
     (tmp_path / "cpu.max").write_text("max 100000\n")
     assert usable_cores(tmp_path) == len(os.sched_getaffinity(0))

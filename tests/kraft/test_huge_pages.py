@@ -6,6 +6,8 @@ import ctypes
 import mmap
 from pathlib import Path
 
+import pytest
+
 from kraft.system import huge_pages
 from kraft.system.huge_pages import HUGE_PAGE, move_heap_to_huge_pages
 
@@ -32,6 +34,7 @@ def test_full_private_memory_is_chosen_in_whole_huge_pages() -> None:
     assert tuple(huge_pages._full_ranges(SMAPS)) == ((0x600000, 0xE00000), (0x1000000, 0x1200000))
 
 
+@pytest.mark.linux
 def test_what_is_gathered_stays_as_it_was() -> None:
     with mmap.mmap(-1, 4 * HUGE_PAGE, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS) as memory:
         # Keep this mapping separate: the kernel does not merge it with neighbours that a child would inherit.

@@ -51,6 +51,7 @@ def waits(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return found
 
 
+@pytest.mark.linux
 async def test_rolls_and_retention_leave_the_waiting_to_threads(tmp_path: Path, waits: list[str]) -> None:
     storage, config = NodeStorage(), LogConfig(segment_bytes=1000, retention_bytes=1, keeps_manifest=True)
     log = Log.open(storage, str(tmp_path), config, now_ms=0, new=True)
@@ -68,6 +69,7 @@ async def test_rolls_and_retention_leave_the_waiting_to_threads(tmp_path: Path, 
     assert open_in(tmp_path) == []
 
 
+@pytest.mark.linux
 async def test_pending_files_are_bounded_and_give_way_on_a_full_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -83,6 +85,7 @@ async def test_pending_files_are_bounded_and_give_way_on_a_full_disk(
         goes_on.set()
 
 
+@pytest.mark.linux
 def test_other_threads_free_only_large_files_themselves(tmp_path: Path) -> None:
     storage, goes_on = NodeStorage(), threading.Event()
     storage._thread.submit(goes_on.wait)

@@ -23,6 +23,7 @@ def few_files() -> Iterator[int]:
 
 
 @pytest.mark.cluster
+@pytest.mark.linux
 async def test_a_node_may_open_as_many_files_as_the_system_allows(tmp_path: Path, few_files: int) -> None:
     async with LocalCluster(plan_cluster(1, 1, tmp_path)) as cluster:
         await cluster.start()

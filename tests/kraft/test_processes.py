@@ -78,6 +78,7 @@ async def test_a_killed_process_comes_back_with_its_port(child: Start) -> None:
     assert process.pid != before
 
 
+@pytest.mark.linux
 async def test_a_paused_process_is_running_until_it_is_killed(child: Start) -> None:
     process = child(READY, reserve_port())
     await process.start()
@@ -124,6 +125,7 @@ async def test_it_starts_once_at_a_time(child: Start) -> None:
         await process.start()
 
 
+@pytest.mark.linux
 async def test_children_do_not_outlive_a_killed_parent(tmp_path: Path) -> None:
     """The parent is killed with SIGKILL, so only the kernel can end the child."""
     parent = f"""

@@ -225,6 +225,7 @@ def test_an_address_that_the_machine_lacks_is_skipped() -> None:
         ("192.0.2.77", "", False),
     ],
 )
+@pytest.mark.linux
 async def test_advertised_hosts_are_compared_with_the_listener(
     advertised: str, bound: str, leads_back: bool
 ) -> None:

@@ -32,6 +32,7 @@ def kraft(bootstrap: str, *arguments: str) -> str:
     return done.stdout
 
 
+@pytest.mark.linux
 def test_one_node_by_default_and_nothing_is_left(tmp_path: Path) -> None:
     with dev_cluster(temporary=tmp_path) as (process, said):
         (pid,) = pids_in(said)

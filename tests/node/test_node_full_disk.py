@@ -42,6 +42,7 @@ async def produce(client: ClusterClient, number: int) -> ErrorCode | None:
     return ErrorCode(result.error_code)
 
 
+@pytest.mark.linux
 async def test_nothing_acknowledged_is_lost_when_the_disk_is_full(nodes: LocalCluster) -> None:
     process = nodes.processes[1]
     async with ClusterClient(nodes.plan.bootstrap) as client:

@@ -265,6 +265,7 @@ def test_it(kafka):
 
 
 @pytest.mark.long
+@pytest.mark.linux
 def test_the_fixture_runs_inside_an_application(installed: Path, application: Path) -> None:
     for package in ("metadata", "chaos", "cli"):
         (application / package / "__init__.py").write_text("OWNER = 'application'")

@@ -84,6 +84,7 @@ async def nothing_comes(reader: asyncio.StreamReader) -> None:
             await reader.read(1)
 
 
+@pytest.mark.linux
 async def test_bytes_go_through_and_so_does_the_end(network: Network) -> None:
     async with connected(network.port) as (reader, writer):
         writer.write(LARGE)
@@ -93,6 +94,7 @@ async def test_bytes_go_through_and_so_does_the_end(network: Network) -> None:
 
 
 @pytest.mark.parametrize("way", [(OUTSIDE, 7), (7, OUTSIDE)])
+@pytest.mark.linux
 async def test_a_way_that_is_disconnected_holds_back_until_it_is_healed(
     network: Network, way: tuple[int | str, int | str]
 ) -> None:
@@ -111,6 +113,7 @@ async def test_a_way_that_is_disconnected_holds_back_until_it_is_healed(
             assert await late_reader.readline() == LINE
 
 
+@pytest.mark.linux
 async def test_the_end_of_a_connection_is_not_heard_through_a_disconnect(network: Network) -> None:
     async with connected(network.port) as (reader, writer):
         writer.write(LINE)
@@ -122,6 +125,7 @@ async def test_the_end_of_a_connection_is_not_heard_through_a_disconnect(network
         assert await reader.read() == b""
 
 
+@pytest.mark.linux
 async def test_a_slow_way_delivers_everything_late_and_in_order(network: Network) -> None:
     async with connected(network.port) as (reader, writer):
         writer.write(LINE)
@@ -134,6 +138,7 @@ async def test_a_slow_way_delivers_everything_late_and_in_order(network: Network
         assert await reader.readline() == LARGE
 
 
+@pytest.mark.linux
 async def test_rules_of_others_do_not_concern_us(network: Network) -> None:
     await network.disconnect([*both_ways([7], [CLIENT, 8])])
     assert network.broken == 4
@@ -142,6 +147,7 @@ async def test_rules_of_others_do_not_concern_us(network: Network) -> None:
         assert await reader.readline() == LINE
 
 
+@pytest.mark.linux
 async def test_a_port_without_a_listener_resets(tmp_path: Path) -> None:
     node = NodePlan(7, "broker", reserve_port(), reserve_port(), (reserve_port(), reserve_port()))
     async with Network(ClusterPlan((node,), tmp_path), tmp_path / "proxy.log"):
@@ -163,6 +169,7 @@ peer.recv(1)
     ("arguments", "name"),
     [(["--node-id", "12"], "12"), (["--parent-pid", "1"], CLIENT), ([], OUTSIDE)],
 )
+@pytest.mark.linux
 def test_a_caller_is_told_by_its_process(arguments: list[str], name: str) -> None:
     with socket.create_server((HOST, 0)) as listener:
         listener.settimeout(30)
@@ -178,5 +185,6 @@ def test_a_caller_is_told_by_its_process(arguments: list[str], name: str) -> Non
             child.wait()
 
 
+@pytest.mark.linux
 def test_an_address_that_nobody_has_is_outside() -> None:
     assert callers([(1, 1)], os.getpid()) == {(1, 1): OUTSIDE}

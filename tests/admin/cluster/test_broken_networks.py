@@ -10,6 +10,7 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
 
+@pytest.mark.linux
 def test_the_broken_path_is_named_and_no_unclean_election_is_suggested(offline_cli):
     with Cluster(brokers=3) as cluster:
         topic = cluster.topic(partitions=3)

@@ -16,7 +16,7 @@ from kraft.admin.console.login import attempts
 from kraft.launch.local_cluster import HOST
 from tests.admin.console.calling import basic, client_of
 from tests.admin.support import CommandRunner, only_kraft
-from tests.cli.dev_process import KRAFT
+from tests.cli.dev_process import KRAFT, WITH_HANGUPS
 from tests.sdk.servers.apache import PASSWORD, USER
 from tests.waiting import PATIENCE, eventually
 
@@ -96,7 +96,7 @@ def test_a_port_in_use_and_a_wrong_network_give_one_line(cli: CommandRunner) -> 
 @pytest.mark.usefixtures("cli")
 @pytest.mark.parametrize("sent", [signal.SIGTERM, signal.SIGHUP])
 def test_a_stop_signal_is_a_regular_end(bootstrap: str, sent: signal.Signals) -> None:
-    command = ["env", "--default-signal=HUP", *KRAFT, "console", "--port", "0", "-b", bootstrap]
+    command = [*WITH_HANGUPS, *KRAFT, "console", "--port", "0", "-b", bootstrap]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
         assert process.stdout.readline().startswith(b"console of ")
         process.send_signal(sent)

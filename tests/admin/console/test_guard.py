@@ -29,6 +29,7 @@ def test_a_host_is_an_address_or_a_known_name() -> None:
     )
 
 
+@pytest.mark.linux
 async def test_headers_do_not_change_the_caller() -> None:
     async with (
         console_of(access=AccessRules((ip_network("127.0.0.1"),))) as api,

@@ -63,6 +63,7 @@ def is_gone(pid: int) -> bool:
         return True
 
 
+@pytest.mark.linux
 async def test_refused_callers_start_nothing_and_keep_health_and_status(stack, tmp_path, logged) -> None:
     api = await lone_node(stack, tmp_path, {"console.allowed.networks": HOST})
     other = await stack.enter_async_context(client_of(api.url, "127.0.0.2"))
@@ -100,6 +101,7 @@ async def test_a_controller_without_brokers_says_so_and_limits_requests(stack, t
 
 
 @pytest.mark.cluster
+@pytest.mark.linux
 async def test_a_node_forwards_to_one_process_that_stops_with_the_node(stack, tmp_path, logged) -> None:
     api = await lone_node(stack, tmp_path, {"console.allowed.hosts": "kafka.example"})
     named = api.call("GET", "session", headers={"Host": "kafka.example"})
@@ -153,6 +155,7 @@ async def test_an_idle_process_ends_and_the_next_request_starts_another(stack, t
 
 @pytest.mark.cluster
 @pytest.mark.long
+@pytest.mark.linux
 async def test_the_process_ends_with_a_killed_node(tmp_path: Path) -> None:
     plan = plan_cluster(1, 1, tmp_path)
     async with LocalCluster(plan) as cluster, client_of(url_of(plan.nodes[0])) as api:

@@ -116,6 +116,7 @@ def test_sigterm_restores_the_terminal_and_tells_of_the_interrupted_command(tmux
     tmux.sees("interrupted: produce")
 
 
+@pytest.mark.linux
 def test_top_ends_when_its_terminal_is_gone(tmux) -> None:
     tmux.start()
     process = pidfd_open(tmux.pid)
@@ -128,6 +129,7 @@ def test_top_ends_when_its_terminal_is_gone(tmux) -> None:
         os.close(process)
 
 
+@pytest.mark.linux
 def test_the_whole_screen_returns_after_ctrl_z(tmux) -> None:
     tmux.start()
     tmux("send-keys", "C-z")

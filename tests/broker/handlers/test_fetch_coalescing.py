@@ -226,6 +226,7 @@ async def test_an_error_reaches_each_coalesced_fetch(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize("place", [0, 1], ids=["head", "joined"])
+@pytest.mark.linux
 async def test_a_revoked_right_ends_only_that_client_s_fetch(scene: Scene, place: int) -> None:
     readers = [await scene.reader(host=OTHER_HOST if n == place else HOST) for n in range(3)]
     for reader in readers:

@@ -189,6 +189,7 @@ else:
 
 
 @pytest.mark.cluster
+@pytest.mark.linux
 async def test_neither_an_open_request_nor_a_fork_hangs_a_process(proxy):
     proxy.fault = Delayed(2 * PATIENCE)
     settings = LOGINS["s3"] | {STORE_ENDPOINT: proxy.endpoint, STORE_OPTIONS: "timeout=1h"}

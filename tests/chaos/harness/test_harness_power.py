@@ -203,6 +203,7 @@ asyncio.run(main(Path(sys.argv[1])))
 
 
 @pytest.mark.cluster
+@pytest.mark.linux
 def test_a_real_mount_forgets_what_was_not_synced(tmp_path: object) -> None:
     if (reason := refusal()) is not None:
         pytest.skip(reason)

@@ -197,6 +197,7 @@ def test_rot_in_a_committed_last_batch_is_never_served(
         assert served == ([] if log.integrity.damaged else [written] * 2), bit
 
 
+@pytest.mark.linux
 def test_a_committed_log_opens_no_file_before_its_first_use(tmp_path: Path) -> None:
     def open_files() -> list[str]:
         links = (os.path.realpath(name) for name in Path("/proc/self/fd").iterdir())
@@ -256,6 +257,7 @@ def test_rot_in_an_earlier_batch_is_found_by_the_verification(open_log, memory, 
     assert close(log) is None
 
 
+@pytest.mark.linux
 def test_a_log_works_without_a_descriptor_of_its_own(place, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("logs_have_their_share", "descriptors_are_scarce"):
         monkeypatch.setattr(segment_files, name, lambda _: True)

@@ -134,7 +134,7 @@ def sync_never_closed() -> None:
 
 
 signal.signal(signal.SIGINT, signal.default_int_handler)
-descriptors = os.listdir("/proc/self/fd")
+descriptors = os.listdir("/dev/fd")
 globals()[PROGRAM]()
-assert os.listdir("/proc/self/fd") == descriptors
+assert os.listdir("/dev/fd") == descriptors
 gc.collect()

@@ -60,6 +60,7 @@ async def test_queued_records_survive_the_ending(kraft_bootstrap: str, name: str
 
 
 @pytest.mark.parametrize("listens", [False, True])
+@pytest.mark.linux
 async def test_a_wrong_address(listens: bool) -> None:
     with socket.socket() as port:
         port.bind(("127.0.0.1", 0))

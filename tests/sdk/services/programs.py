@@ -91,7 +91,7 @@ def closed_clients_leave_no_thread() -> None:
         with kraft.sync.connect(BOOTSTRAP):
             (loop,) = _RUNNING - before
             thread = f"/proc/self/task/{loop._threads._native_id}"
-            assert os.path.exists(thread)
+            assert os.path.exists(thread) or sys.platform != "linux"
         assert not os.path.exists(thread)
 
 

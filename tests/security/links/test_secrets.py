@@ -66,6 +66,7 @@ def test_launchers_know_every_secret_key_by_its_name() -> None:
 
 
 @pytest.mark.cluster
+@pytest.mark.linux
 async def test_a_running_node_shows_no_secret(tmp_path: Path) -> None:
     plan = plan_cluster(1, 1, tmp_path)
     seen: list[object] = []

@@ -48,6 +48,7 @@ async def test_records_survive_a_fault_of_the_leader(kafka: Cluster, admin: Admi
     assert sorted((await admin.topic(topic)).partitions[0].isr) == [1, 2, 3]
 
 
+@pytest.mark.linux
 async def test_a_full_disk_stops_the_leader_at_its_next_write(kafka: Cluster, admin: Admin) -> None:
     topic = kafka.topic()
     leader = kafka.leader(topic)
@@ -70,6 +71,7 @@ def test_a_paused_broker_answers_when_it_is_resumed(kafka: Cluster) -> None:
         assert connection.recv(1)
 
 
+@pytest.mark.linux
 def test_a_broker_that_is_disconnected_from_clients_stays_in_the_cluster(kafka: Cluster) -> None:
     broker = kafka.brokers[1]
     broker.cut("clients")
@@ -82,6 +84,7 @@ def test_a_broker_that_is_disconnected_from_clients_stays_in_the_cluster(kafka: 
         assert connection.recv(1)
 
 
+@pytest.mark.linux
 async def test_a_disconnect_between_two_nodes_lasts_until_its_own_node_is_healed(kafka: Cluster) -> None:
     topic = kafka.topic()
     leader = kafka.leader(topic)
@@ -98,6 +101,7 @@ async def test_a_disconnect_between_two_nodes_lasts_until_its_own_node_is_healed
         assert (await sending).offset == 1
 
 
+@pytest.mark.linux
 def test_a_slow_link_delays_both_directions(kafka: Cluster) -> None:
     kafka.brokers[0].slow(timedelta(milliseconds=50), "clients")
     began = time.monotonic()
@@ -108,6 +112,7 @@ def test_a_slow_link_delays_both_directions(kafka: Cluster) -> None:
 
 @pytest.mark.long
 @pytest.mark.kafka(brokers=3, controllers=3)
+@pytest.mark.linux
 def test_the_active_controller_and_a_coordinator_get_successors(kafka: Cluster) -> None:
     coordinator, controller = kafka.coordinator("billing"), kafka.active_controller()
     controller.cut()
@@ -140,6 +145,7 @@ async def test_a_dead_cluster_explains_itself_and_returns_with_its_data(kafka: C
         assert (await k.topic(topic).send(b"after")).offset == 1
 
 
+@pytest.mark.linux
 def test_bad_arguments_are_refused(kafka: Cluster) -> None:
     topic, broker = kafka.topic(), kafka.brokers[0]
     for call, kind, message in [

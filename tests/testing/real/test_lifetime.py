@@ -33,6 +33,7 @@ def nothing_is_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.linux
 def test_a_failing_block_shows_the_logs_and_stops_the_cluster(nothing_is_left: None) -> None:
     nodes = []
 
@@ -103,6 +104,7 @@ sys.stdin.read()
 
 @pytest.mark.long
 @pytest.mark.parametrize("end", [signal.SIGINT, signal.SIGKILL])
+@pytest.mark.linux
 def test_nodes_survive_a_fork_and_end_with_their_program(end: signal.Signals, tmp_path: Path) -> None:
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
     environment = {**os.environ, "TMPDIR": str(tmp_path)}

@@ -43,6 +43,7 @@ def test_a_user_may_do_nothing_else(kafka: Cluster, user: str, line: str) -> Non
     cli(line, "--command-config", kafka.client_file("admin"))
 
 
+@pytest.mark.linux
 async def test_faults_work_as_without_security(kafka: Cluster) -> None:
     topic = await kafka.topic()
     async with kraft.connect(kafka.settings()) as k:

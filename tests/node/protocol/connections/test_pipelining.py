@@ -6,6 +6,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 
@@ -58,6 +60,7 @@ def test_more_requests_than_may_wait_are_all_answered(wire: Any, make_topic: Any
     assert [wire.produced(number)[0].base_offset for number in numbers] == list(range(1000))
 
 
+@pytest.mark.linux
 def test_a_reader_that_does_not_read_costs_no_memory(
     connect: Any, broker: Any, topic: str, batch: Batch
 ) -> None:

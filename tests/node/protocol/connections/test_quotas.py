@@ -157,6 +157,7 @@ def test_acks_0_costs_no_request_time(broker, connect, limit, topic, batch) -> N
     assert producer.produce(topic, batch(b"last")).base_offset == 100
 
 
+@pytest.mark.linux
 def test_an_address_gets_a_burst_of_connections_and_no_more(broker, connect, limit) -> None:
     limit(("ip", "127.0.0.9"), connection_creation_rate=1)
 
