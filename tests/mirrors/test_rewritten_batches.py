@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kafkawire.records import Compression, build_batch, headers
+from kafkawire.compression import Compression
+from kafkawire.records import build_batch, headers
 from replication.mirrors.comparison import are_equal
 
 

@@ -134,7 +134,7 @@ async def test_the_commands_work_and_the_doctor_is_content(service, settings, to
     flags = (f"--command-config={settings}", f"--timeout={PATIENCE}")
     for line in ("cluster", "groups list", "topics describe {}", "produce {} more", "consume {} --exit"):
         await offline_cli.run(line.format(topic.name), *flags)
-    report = await offline_cli.run_json("doctor --observe 0", *flags)
+    report = await offline_cli.run_json("doctor --observe 0s", *flags)
     assert "quorum" in report["incomplete"]
     assert ("replicas" in report["incomplete"]) == isinstance(service, EventHubs)
 
