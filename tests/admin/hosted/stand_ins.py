@@ -6,7 +6,7 @@ import asyncio
 import base64
 import hashlib
 import hmac
-from contextlib import asynccontextmanager, closing, suppress
+from contextlib import ExitStack, asynccontextmanager, closing, suppress
 from urllib.parse import parse_qsl, urlsplit
 
 from kafkawire.apis import ApiKey
@@ -16,6 +16,7 @@ from kafkawire.messages import decode_request, decode_response, encode_response
 from kafkawire.protocol.security.sasl_authenticate import SaslAuthenticateResponse
 from kafkawire.protocol.security.sasl_handshake import SaslHandshakeResponse
 from kafkawire.protocol.topics.create_topics import CreateTopicsResponse
+from kraft.process.aborting import abort
 
 
 def _versions(text):
@@ -75,7 +76,8 @@ class Service:
         return None
 
     async def _serve(self, requests, client, node_port):
-        with closing(client), suppress(OSError, EOFError):
+        with ExitStack() as stack, suppress(OSError, EOFError):
+            stack.callback(abort, client.transport)
             responses, node = await asyncio.open_connection("127.0.0.1", node_port)
             sasl_messages = []
             with closing(node):
@@ -94,17 +96,16 @@ class Service:
     @asynccontextmanager
     async def serving(self, node, tls):
         """Listen on the port that the node advertises."""
-        served = {}
+        served = []
 
         def accept(reader, writer):
-            served[asyncio.create_task(self._serve(reader, writer, node.kafka_port))] = writer
+            served.append(asyncio.create_task(self._serve(reader, writer, node.kafka_port)))
 
         try:
             with closing(await asyncio.start_server(accept, "127.0.0.1", node.public_kafka_port, ssl=tls)):
                 yield
         finally:
-            for task, writer in served.items():
-                writer.transport.abort()
+            for task in served:
                 task.cancel()
             await asyncio.gather(*served, return_exceptions=True)
 

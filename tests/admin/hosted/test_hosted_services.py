@@ -157,9 +157,8 @@ async def test_a_mirror_copies_and_renews_its_token(service, settings, topic, ho
 @ON_MSK
 async def test_a_broker_signs_no_token_for_an_address_that_is_not_listed(settings, topic, hosted, own):
     name, alias = topic.name, hosted.bootstrap.replace("127.0.0.1", "localhost")
-    await own(f"mirrors create {name} {name} --source {alias} --source-config {settings} --execute")
-    (problem,) = await own.reports(name, "login")
-    assert "mirror.aws.iam.sources" in problem["detail"]
+    line = f"mirrors create {name} {name} --source {alias} --source-config {settings} --execute"
+    assert "mirror.aws.iam.sources does not list" in (await own(line, status=1)).stderr
 
 
 @ON_MSK
