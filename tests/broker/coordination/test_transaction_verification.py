@@ -42,6 +42,9 @@ class Coordinator:
     def leader_of(self, _: tuple[str, int]) -> int | None:
         return self.leader
 
+    def confirms_at_once(self, _command: object) -> bool:
+        return False
+
     def partition_for(self, _: str) -> int:
         return 0
 

@@ -243,6 +243,11 @@ class CoordinatorRuntime(Generic[S]):
             self._schedule_tick(host)
         return result
 
+    def settled(self, index: int) -> S | None:
+        """The shard, if it is current and all its state is committed. A read then needs no wait."""
+        host = self._current_host(index)
+        return None if isinstance(host, KafkaError) or not host.is_settled() else host.shard
+
     def complete(self, index: int, marker: TransactionMarker) -> asyncio.Future[None] | None:
         """Write the marker that ends a transaction in this partition.
 

@@ -154,6 +154,14 @@ class TransactionCoordinator:
         index = self.partition_for(command.transactional_id)
         return await self.runtime.observe(index, lambda shard, _, __: shard.verify(command))
 
+    def confirms_at_once(self, command: VerifyPartitions) -> bool:
+        """Whether `verify` would confirm all partitions without a wait. Otherwise `verify` tells why not."""
+        try:
+            shard = self.runtime.settled(self.partition_for(command.transactional_id))
+            return shard is not None and not any(shard.verify(command))
+        except KafkaError:
+            return False
+
     async def end(self, command: EndTransaction) -> TransactionOwner:
         """Commit or abort.
 

@@ -185,6 +185,16 @@ class TransactionVerification:
 
     # -- calling the coordinator ------------------------------------------------------------------
 
+    def verify_at_once(self, transactional_id: str, checks: Sequence[PartitionCheck]) -> bool:
+        """As a `verify` without errors, if this broker is the coordinator. False asks for `verify`."""
+        producer = checks[0].producer
+        if any(check.producer != producer for check in checks):
+            return False
+        command = VerifyPartitions(transactional_id, producer, tuple([check.name for check in checks]))
+        return self._coordinator.confirms_at_once(command) and all(
+            check.partition.log.producers.verifications.grant(check.verification) for check in checks
+        )
+
     async def verify(
         self, transactional_id: str, checks: Sequence[PartitionCheck]
     ) -> dict[PartitionName, ErrorCode]:

@@ -209,19 +209,24 @@ class ProduceHandler:
             self._check_transaction(progress, produce.partitions)
         if progress.is_short:
             if progress.needs_verification:
-                progress.checks = self._checks_of_new_partitions(request, produce)
-                progress.needs_verification = bool(progress.checks)
+                progress.needs_verification = not self._verify_at_once(progress)
             if not progress.needs_verification:
                 now = self._append_turn(progress)
                 if len(progress.results) == len(produce.partitions):
+                    TransactionVerification.release(progress.checks)
                     return self._respond(request, produce, progress.results, progress.uncommitted, now)
         self._in_task(request, partial(self._finish, progress))
         return None
 
-    def _checks_of_new_partitions(self, request: Request, produce: ProduceRequest) -> list[PartitionCheck]:
-        """Begin a check of each partition that is new in the transaction. Only those need verification."""
+    def _verify_at_once(self, progress: _Progress) -> bool:
+        """Begin a check of each partition that is new in the transaction. True if no check has to wait."""
+        request, produce = progress.request, progress.produce
+        assert produce.transactional_id is not None
         may_write, adds = partial(self._may_write, request), produce_adds_partitions(request.version)
-        return self._verification.begin_all(produce, may_write, begins_at_zero=adds)
+        checks = progress.checks = self._verification.begin_all(produce, may_write, begins_at_zero=adds)
+        if not checks:
+            return True
+        return not adds and self._verification.verify_at_once(produce.transactional_id, checks)
 
     def _check_transaction(self, progress: _Progress, parts: Sequence[ProducePartition]) -> None:
         """Note if the ACLs deny the transactional id. All batches then fail, so none is verified."""
