@@ -144,7 +144,12 @@ class GroupValue(msgspec.Struct, frozen=True):
 
 def encode_offset_key(group_id: str, topic: str, partition: int) -> bytes:
     """The key of a committed offset."""
-    return _VERSIONED_KEY + plain_string(group_id) + plain_string(topic) + _INT32.pack(partition)
+    return offset_key_front(group_id, topic) + _INT32.pack(partition)
+
+
+def offset_key_front(group_id: str, topic: str) -> bytes:
+    """The bytes of such a key before its partition."""
+    return _VERSIONED_KEY + plain_string(group_id) + plain_string(topic)
 
 
 def encode_group_key(group_id: str) -> bytes:

@@ -25,6 +25,7 @@ from coordinator.group.formats import (
     decode_offset,
     encode_offset,
     encode_offset_key,
+    offset_key_front,
 )
 from coordinator.group.mirrored_offsets import MIRRORED
 from coordinator.group.outcome import Effects
@@ -205,26 +206,20 @@ class Offsets:
         """Write the valid offsets; return an error code for each offset."""
         expires_ms = NO_EXPIRY if command.retention_ms < 0 else min(now_ms + command.retention_ms, _LATEST)
         most = self._config.offset_metadata_max_bytes
-        codes = []
-        for each in command.offsets:
-            # A character takes at most four bytes.
-            length = len(each.metadata)
-            if length > most or (length * 4 > MAX_STRING and len(each.metadata.encode()) > MAX_STRING):
-                codes.append(ErrorCode.OFFSET_METADATA_TOO_LARGE)
+        codes = [ErrorCode.NONE] * len(command.offsets)
+        last_topic, topic_id, key_front = None, NO_TOPIC_ID, b""
+        for position, (topic, partition, offset, leader_epoch, metadata) in enumerate(command.offsets):
+            if metadata and (len(metadata) > most or len(metadata.encode()) > MAX_STRING):
+                codes[position] = ErrorCode.OFFSET_METADATA_TOO_LARGE
                 continue
-            committed = CommittedOffset(
-                each.offset,
-                each.leader_epoch,
-                each.metadata,
-                now_ms,
-                expires_ms,
-                topic_id=self._topics.id_of(each.topic) or NO_TOPIC_ID,
-            )
-            key = encode_offset_key(command.group_id, each.topic, each.partition)
+            if topic != last_topic:
+                last_topic, topic_id = topic, self._topics.id_of(topic) or NO_TOPIC_ID
+                key_front = offset_key_front(command.group_id, topic)
+            key = key_front + partition.to_bytes(4, signed=True)
+            committed = CommittedOffset(offset, leader_epoch, metadata, now_ms, expires_ms, -1, topic_id)
             if expires_ms != NO_EXPIRY:
                 out.write(key, encode_offset(replace(committed, metadata="", expires_ms=NO_EXPIRY)))
             out.write(key, encode_offset(committed))
-            codes.append(ErrorCode.NONE)
         return tuple(codes)
 
     def partitions_of(self, group_id: str) -> tuple[tuple[str, tuple[int, ...]], ...]:
