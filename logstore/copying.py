@@ -45,13 +45,12 @@ def append_copied(
     if not batches:
         return LogAppendInfo(end, end - 1, -1, content.log_start, False)
     view, first, last = memoryview(records), batches[0], batches[-1]
+    size = last.position + last.size
     is_one_write = (
         first.header.base_offset >= end
-        and not _must_roll(content, first.size, first)
-        and (first is last or _run_end(content, batches, 0) == len(batches))
+        and _fits_active_segment(content, batches, size)
         and not (epoch_starts and epochs_with_gaps(content, batches, epoch_starts))
     )
-    size = last.position + last.size
     if is_one_write and size < large:
         segment = content.write(view[:size], len(batches))
         _count(content, segment, batches, epoch_starts, new_from)
@@ -113,6 +112,15 @@ def _copying(
         _count(content, segment, run, epoch_starts, new_from)
         start = stop
     return _result(content, batches[0])
+
+
+def _fits_active_segment(content: LogContent, batches: list[StampedBatch], size: int) -> bool:
+    """Whether batches of `size` bytes are one run without a roll. An empty segment takes any one batch."""
+    if len(batches) == 1:
+        return not _must_roll(content, size, batches[0])
+    config, newest = content.config, max([batch.largest_timestamp for batch in batches])
+    is_full = content.segments.must_roll(config, size, batches[-1].next_offset, newest, content.now_ms)
+    return not is_full and size <= config.segment_bytes
 
 
 def _must_roll(content: LogContent, size: int, last: StampedBatch) -> bool:

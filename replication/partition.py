@@ -324,7 +324,8 @@ class LocalReplica:
             return
         if leader.followers:
             leader.appended(first_offset, now)
-        self._advance_high_watermark(leader, now)  # commits at once if no follower or sync is awaited
+        if len(leader.maximal) == 1:  # otherwise only a follower's fetch can commit these records
+            self._advance_high_watermark(leader, now)
         if self.watchers:
             self.notify_watchers()
 

@@ -30,6 +30,12 @@ SPACING: Final = 0.005
 With a low latency that fetch arrives first, so under load the records of one round trip share a reply. With a
 high latency the replies follow each other at this interval, and the link stays full.
 """
+CONGESTED_SPACING: Final = 0.02
+"""Seconds between the replies of a leader whose clients queue for their turns.
+
+Each reply costs both brokers a read, a write and a fetch for each of its partitions. With a saturated leader,
+fewer and larger replies save the clients more time than they add.
+"""
 
 
 class ReplyStream:
@@ -50,7 +56,8 @@ class ReplyStream:
         self._in_flight: deque[int] = deque()
         """Bytes of records in each reply in flight, oldest first."""
         self._bytes_in_flight = 0
-        self._spaced_until = -inf
+        self._drained_at = -inf
+        """The time of the last reply, if that reply had all news."""
         self._replies = 0
         self._backlog = BacklogWindow()
 
@@ -73,7 +80,9 @@ class ReplyStream:
             session.is_link_full = self._backlog.is_full
         return session
 
-    def next_reply(self, now: float) -> tuple[ReplicaFetchReply, list[LogSlice]] | None:
+    def next_reply(
+        self, now: float, *, is_congested: bool = False
+    ) -> tuple[ReplicaFetchReply, list[LogSlice]] | None:
         """The reply to send now, if any. Raises KafkaError if the session has ended, StorageError."""
         session, request = self.session, self._request
         if session is None or request is None:
@@ -84,12 +93,13 @@ class ReplyStream:
         may_wait = now < self._reply_by
         if may_wait and not session.has_news:
             return None
-        if self._in_flight:
-            if not self._has_room(request):
-                self.wake_at = inf  # a fetch will come for each reply in flight
-                return None
-            if may_wait and now < self._spaced_until:
-                self.wake_at = min(self._spaced_until, self._reply_by)
+        if self._in_flight and not self._has_room(request):
+            self.wake_at = inf  # a fetch will come for each reply in flight
+            return None
+        if may_wait and (self._in_flight or is_congested):
+            spaced_until = self._drained_at + (CONGESTED_SPACING if is_congested else SPACING)
+            if now < spaced_until:
+                self.wake_at = min(spaced_until, self._reply_by)
                 return None
         room = min(request.max_bytes, REPLY_BYTES)
         backlog_before = session.backlog_bytes
@@ -111,10 +121,9 @@ class ReplyStream:
             session.is_link_full = self._backlog.is_full
         self._reply_by = inf
         if session.has_news:  # the reply was full
-            self._spaced_until = self.wake_at = now
+            self._drained_at, self.wake_at = -inf, now
         else:
-            self._spaced_until = now + SPACING
-            self.wake_at = inf
+            self._drained_at, self.wake_at = now, inf
         return collected
 
     def _has_room(self, request: StreamFetch) -> bool:

@@ -22,7 +22,7 @@ from replication.fetches.fetch_messages import (
     encode_reply,
 )
 from replication.fetches.fetcher import FIRST_RETRY_AFTER
-from replication.fetches.streams import REPLY_BYTES, SPACING, ReplyStream
+from replication.fetches.streams import CONGESTED_SPACING, REPLY_BYTES, SPACING, ReplyStream
 from tests.replication.conftest import LAG, Bench
 from tests.replication.test_damaged_replicas import rot
 
@@ -327,6 +327,17 @@ def test_a_cluster_with_older_releases_sends_no_epoch_starts() -> None:
     line.serve()
     entries = [entry for reply in line.replies for entry in decode_reply(memoryview(reply))[0].partitions]
     assert [type(entry) for entry in entries] == [FetchedPartition]
+
+
+def test_a_congested_leader_collects_records_for_fewer_replies() -> None:
+    line = Line()
+    line.bench.produce(LEADER)
+    line.round_trip()
+    line.serve()
+    line.bench.produce(LEADER)
+    assert line.stream.next_reply(line.bench.now, is_congested=True) is None
+    assert line.bench.now < line.stream.wake_at <= line.bench.now + CONGESTED_SPACING
+    assert line.stream.next_reply(line.stream.wake_at, is_congested=True) is not None
 
 
 def test_a_backlog_does_not_queue_in_front_of_the_tail() -> None:

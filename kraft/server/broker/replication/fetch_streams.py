@@ -142,7 +142,7 @@ class StreamSender:
         if channel.is_busy or channel.receiver is None:
             return
         try:
-            collected = stream.next_reply(now)
+            collected = stream.next_reply(now, is_congested=self._lane.scheduler.is_congested)
             if collected is not None:
                 reply, slices = collected
                 channel.send(encode_reply(reply), slices)
