@@ -20,7 +20,9 @@ from pathlib import Path
 from benchmarks import machine, pages, results, tables
 from benchmarks.bench import Bench
 from benchmarks.figures import Figure, text_table
+from benchmarks.measured.broker_loads import LOADS
 from benchmarks.profiles import Profiles
+from kafkawire.kernels import IS_COMPILED
 
 MEASURED = (
     "small_requests",
@@ -28,22 +30,15 @@ MEASURED = (
     "processes",
     "acls",
     "validation",
-    "replication_cost",
     "light_tailing",
     "bulk_writer",
     "long_line",
-    "tls",
-    "failover",
     "paused_leader",
     "overload",
     "autopilot",
-    "tiered_replacement",
     "test_kit",
-    "many_partitions",
     "large_restarts",
-    "punctuality",
     "metadata_commit",
-    "groups",
     "transactions",
     "queues",
     "celery_tasks",
@@ -51,20 +46,16 @@ MEASURED = (
     "backups",
     "restore",
     "registry",
-    "loop_holds",
     "clients",
     "arrow",
     "cold_reads",
     "tiered_reads",
     "beside_kafka",
+    "broker_loads",
 )
 ADMIN = (
     "record_filter",
-    "console_messages",
     "command_start",
-    "large_cluster",
-    "as_code",
-    "scrapes",
 )
 NAMES = MEASURED + ADMIN
 """Modules of `measured` and `admin` with a coroutine function `measure`, in the order they run."""
@@ -78,6 +69,19 @@ def arguments() -> argparse.Namespace:
         "--beside-kafka",
         action="store_true",
         help="only the comparison with Apache Kafka; needs Java 17 and Maven",
+    )
+    parser.add_argument(
+        "--load",
+        action="append",
+        choices=LOADS,
+        default=[],
+        help="only this load of broker_loads; repeatable",
+    )
+    parser.add_argument(
+        "--against",
+        type=os.path.abspath,
+        metavar="PYTHON",
+        help="in broker_loads, compare with this interpreter's kraft-node instead of Apache Kafka",
     )
     parser.add_argument("--quick", action="store_true", help="fewer records and rounds; rougher figures")
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write the figures to this file")
@@ -102,10 +106,16 @@ def arguments() -> argparse.Namespace:
     chosen = parser.parse_args()
     if unknown := set(chosen.names) - set(NAMES):
         parser.error(f"unknown: {', '.join(sorted(unknown))}; there are {', '.join(NAMES)}")
-    if chosen.beside_kafka and "beside_kafka" not in chosen.names:
-        chosen.names.append("beside_kafka")
+    if chosen.beside_kafka:
+        chosen.names = list(dict.fromkeys([*chosen.names, "broker_loads", "beside_kafka"]))
+    if (chosen.load or chosen.against) and chosen.names != ["broker_loads"]:
+        parser.error("--load and --against need the one name broker_loads")
+    if chosen.against and chosen.write_page:
+        parser.error("the pages compare with Apache Kafka, so --write-page excludes --against")
     if chosen.write_page and (unlisted := set(chosen.names) - set(tables.SUBJECTS)):
         parser.error(f"no page has the figures of {', '.join(sorted(unlisted))}")
+    if chosen.write_page and not chosen.from_json and not IS_COMPILED:
+        parser.error("the pages show the default install, whose kernels are compiled. Run `make kernels`")
     chosen.markdown |= chosen.write_page
     chosen.names = chosen.names or list(tables.SUBJECTS if chosen.markdown else NAMES)
     return chosen
@@ -122,9 +132,9 @@ def run(bench: Bench, names: list[str], file: Path | None) -> tuple[list[Figure]
         with bench.attempt(name):
             module = importlib.import_module(f"benchmarks.{'admin' if name in ADMIN else 'measured'}.{name}")
             print(f"{name}: {(inspect.getdoc(module) or '').splitlines()[0]}", flush=True)
-            figures += [
-                dataclasses.replace(each, benchmark=name) for each in asyncio.run(module.measure(bench))
-            ]
+            for each in asyncio.run(module.measure(bench)):
+                build = "default" if each.build == "plain" and IS_COMPILED else each.build
+                figures.append(dataclasses.replace(each, benchmark=name, build=build))
         bench.say(f"took {time.monotonic() - started:.0f} s")
         if file is not None:
             rows = [figure.as_json() for figure in figures]
@@ -137,7 +147,7 @@ def main() -> int:
     """Return 1 if a benchmark has failed. A missed bound gives 0, since the machine may be loaded."""
     chosen = arguments()
     profiles = Profiles(chosen.profile, chosen.clock) if chosen.profile else None
-    bench = Bench(chosen.quick, chosen.directory, profiles)
+    bench = Bench(chosen.quick, chosen.directory, profiles, chosen.load, chosen.against)
     if chosen.from_json:
         document = json.loads(chosen.from_json.read_text(encoding="utf-8"))
         figures = [

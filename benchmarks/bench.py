@@ -44,6 +44,10 @@ class Bench:
     quick: bool
     parent: Path | None
     profiles: Profiles | None
+    loads: Sequence[str] = ()
+    """The loads of `broker_loads` to run; all by default."""
+    against: str | None = None
+    """The interpreter of another kraft-node, which takes the place of Kafka in `broker_loads`."""
     failures: list[str] = field(default_factory=list)
 
     def rounds(self, full: int, quick: int) -> int:

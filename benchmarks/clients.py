@@ -27,6 +27,15 @@ SESSION_TIMEOUT = 6.0
 
 Setting = str | int | float | bool
 
+FAST_READER: dict[str, Setting] = {
+    "group.id": "benchmark",
+    "enable.auto.commit": False,
+    "queued.min.messages": 1_000_000,
+    "queued.max.messages.kbytes": 1_000_000,
+    "fetch.message.max.bytes": 10_000_000,
+}
+"""With the defaults, a consumer pauses between fetches and becomes the bottleneck."""
+
 
 class Load(NamedTuple):
     """A record count and a value size in bytes."""
@@ -122,18 +131,8 @@ def produce(bootstrap: str, topic: str, load: Load, partitions: int = 1, /, **se
 
 def consume(bootstrap: str, topic: str, count: int, **settings: Setting) -> float:
     """Read `count` records of partition 0 from the beginning and return the seconds it took."""
-    consumer = Consumer(
-        {
-            **quiet(bootstrap),
-            "group.id": "benchmark",
-            "enable.auto.commit": False,
-            # With the defaults, the client pauses between fetches and becomes the bottleneck.
-            "queued.min.messages": 1_000_000,
-            "queued.max.messages.kbytes": 1_000_000,
-            "fetch.message.max.bytes": 10_000_000,
-            **{name.replace("_", "."): value for name, value in settings.items()},
-        }
-    )
+    changed = {name.replace("_", "."): value for name, value in settings.items()}
+    consumer = Consumer({**quiet(bootstrap), **FAST_READER, **changed})
     try:
         consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
         deadline = time.monotonic() + TIMEOUT

@@ -44,6 +44,8 @@ class Figure:
     benchmark: str = ""
     build: str = "plain"
     spread: Spread | None = None
+    has_kept_up: bool = True
+    """False if kraft-node has not kept up with the load. No table then shows the value, or a ratio."""
 
     def ratio(self, other: float) -> float:
         """This figure divided by another value. Both count as printed, so the ratio follows from its row."""
@@ -58,6 +60,9 @@ class Figure:
 
     def rows(self) -> Iterator[tuple[str, ...]]:
         """The rows of the terminal's table: this figure, and then its ratios."""
+        if not self.has_kept_up:
+            yield self.name, BEHIND, "", "missed", self.note
+            return
         yield self.name, f"{shown(self.value)} {self.unit}", *self.judged(self.value, self.bound), self.note
         for other in self.beside:
             if other.value is None:

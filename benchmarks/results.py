@@ -26,6 +26,17 @@ class Result:
         (version,) = re.findall(r"kraft-node ([^,]+)", self.machine)
         return str(version)
 
+    def updated_by(self, newer: Result) -> Result:
+        """The newer result, and the figures that it lacks if they are of the same machine and version."""
+        if _without_load(self.machine) != _without_load(newer.machine):
+            return newer
+        by_name = {figure.name: figure for figure in (*self.figures, *newer.figures)}
+        return Result(newer.machine, list(by_name.values()))
+
+
+def _without_load(machine: str) -> str:
+    return re.sub(r"[\d.]+ cores busy", "", machine)
+
 
 def by_benchmark(figures: Sequence[Figure], machine: str) -> dict[str, Result]:
     """The figures of one run, by the name of their benchmark."""

@@ -12,6 +12,9 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+import trustme
+from cryptography.hazmat.primitives import serialization
+
 from benchmarks import clients
 from benchmarks.loads import Client
 from benchmarks.machine import CpuMeter
@@ -54,6 +57,11 @@ class Rival:
         """The process ids, by the names of the nodes."""
         return {f"{self.title}-{node_id}": process.pid for node_id, process in self.processes.items()}
 
+    @property
+    def is_kafka(self) -> bool:
+        """Whether this is Apache Kafka."""
+        return self.title == "kafka"
+
     def client(self, *, is_encrypted: bool) -> Client:
         """The settings with which a client reaches one of the listeners."""
         return self.tls if is_encrypted else clients.quiet(self.bootstrap)
@@ -70,7 +78,12 @@ class Rival:
 
 @contextlib.asynccontextmanager
 async def running(
-    directory: Path, nodes: int, authority: Path | None, jars: Path | None, python: str = sys.executable
+    directory: Path,
+    nodes: int,
+    authority: Path | None,
+    jars: Path | None,
+    python: str | None = None,
+    properties: Mapping[str, str] | None = None,
 ) -> AsyncIterator[Rival]:
     """Run nodes with both roles: Apache Kafka from `jars`, else the kraft-node of `python`.
 
@@ -83,7 +96,7 @@ async def running(
     homes = {node_id: directory / f"{title}-{node_id}" for node_id in ports}
     cluster_id, commands = apache_kafka.new_cluster_id(), {}
     for node_id, home in homes.items():
-        settings = _settings(node_id, ports, home)
+        settings = _settings(node_id, ports, home) | dict(properties or {})
         if authority:
             settings |= {
                 "ssl.keystore.type": "PEM",
@@ -93,7 +106,7 @@ async def running(
             file = apache_kafka.write_properties(
                 home, settings | {"cluster.secret": "only for this benchmark"}
             )
-            commands[node_id] = [python, "-P", "-m", "kraft", "run", "--config", str(file)]
+            commands[node_id] = [python or sys.executable, "-P", "-m", "kraft", "run", "--config", str(file)]
         else:
             file = apache_kafka.write_properties(home, settings)
             await apache_kafka.format_storage(jars, file, cluster_id)
@@ -115,6 +128,18 @@ async def running(
         yield Rival(title, processes, plain, tls, time.perf_counter() - began)
 
 
+def write_certificates(directory: Path) -> Path:
+    """Write the key store, and return the authority's file."""
+    authority = trustme.CA()
+    issued = authority.issue_cert(HOST, key_type=trustme.KeyType.RSA)
+    key = serialization.load_pem_private_key(issued.private_key_pem.bytes(), None).private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    (directory / "broker.pem").write_bytes(key + issued.cert_chain_pems[0].bytes())
+    (directory / "ca.pem").write_bytes(authority.cert_pem.bytes())
+    return directory / "ca.pem"
+
+
 def _settings(node_id: int, ports: Mapping[int, Mapping[str, int]], home: Path) -> dict[str, str]:
     return {
         "process.roles": "broker,controller",
@@ -127,6 +152,8 @@ def _settings(node_id: int, ports: Mapping[int, Mapping[str, int]], home: Path) 
         "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL",
         "log.dirs": str(home / "data"),
         "offsets.topic.replication.factor": str(len(ports)),
+        "transaction.state.log.replication.factor": str(len(ports)),
+        "transaction.state.log.min.isr": str(min(2, len(ports))),
         "share.coordinator.state.topic.replication.factor": str(len(ports)),
         "share.coordinator.state.topic.min.isr": str(min(2, len(ports))),
     }

@@ -9,10 +9,8 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
-import aiohttp
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
-from confluent_kafka.cimpl import NewTopic
 
 from benchmarks import clients
 from benchmarks.bench import Bench
@@ -20,7 +18,7 @@ from benchmarks.clients import ClientFailedError, Setting, quiet
 from benchmarks.figures import Figure
 from benchmarks.traffic import Traffic
 from kraft.launch.children import ManagedProcess
-from kraft.launch.local_cluster import HOST, LocalCluster
+from kraft.launch.local_cluster import LocalCluster
 
 TOPIC = "trials"
 TIMEOUT = 30.0
@@ -52,43 +50,6 @@ class Scene:
         except KafkaException:
             return None
         return found.leader, found.isrs
-
-    async def active_controller(self) -> ManagedProcess:
-        """The process of the controller that reports itself as active."""
-        await self.leader()
-        deadline = time.monotonic() + TIMEOUT
-        timeout = aiohttp.ClientTimeout(total=1)
-        async with aiohttp.ClientSession(timeout=timeout) as http:
-            while time.monotonic() < deadline:
-                for node in self.cluster.plan.nodes:
-                    if node.votes and await _is_active(http, node.node_port):
-                        return self.cluster.processes[node.node_id]
-                await asyncio.sleep(0.05)
-        raise ClientFailedError("no controller became active")
-
-    async def create_topic(self, name: str) -> float:
-        """Retry a topic creation until it is acknowledged; return the time of the acknowledgement."""
-        deadline = time.monotonic() + TIMEOUT
-        attempt = 0
-        while time.monotonic() < deadline:
-            attempt += 1
-            new = NewTopic(f"{name}-{attempt}", 1, 3)
-            try:
-                created = self.admin.create_topics([new], request_timeout=10)[new.topic]
-                await asyncio.to_thread(created.result)
-            except KafkaException:
-                await asyncio.sleep(0.02)
-            else:
-                return time.perf_counter()
-        raise ClientFailedError("no topic could be created")
-
-
-async def _is_active(http: aiohttp.ClientSession, port: int) -> bool:
-    try:
-        async with http.get(f"http://{HOST}:{port}/status") as response:
-            return bool((await response.json())["controller"]["active"])
-    except (aiohttp.ClientError, TimeoutError):
-        return False
 
 
 @contextlib.asynccontextmanager

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from benchmarks.figures import Figure, Spread, shown
+from benchmarks.figures import BEHIND, Figure, Other, Spread, shown
 from benchmarks.results import Result
 
 DIGITS = 2
+LOADS = "broker_loads"
+LOAD_TABLES = {"CPU": "CPU of the brokers", "p99": "Latency: p99", "rate": "Throughput"}
+"""The heading for each quantity of the benchmark LOADS. Each load is a row."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,20 +34,6 @@ TABLES = (
             "3 replicas: start to the first record": "three nodes: from the start to the first record",
             "3 replicas: idle memory": "three nodes: idle memory of all",
             "after its leader is killed, median": "a producer's wait after its leader is killed",
-        },
-    ),
-    Table(
-        "Throughput and latency",
-        "beside_kafka",
-        {
-            "one node, bulk: produce": "one node, bulk: produce",
-            "one node, bulk: consume": "one node, bulk: consume",
-            "one node, bulk: CPU to produce": "one node, bulk: CPU to produce",
-            "one node, single records: p50": "one node, single records: median wait",
-            "one node, single records: CPU": "one node, single records: CPU",
-            "3 replicas, bulk: produce": "three replicas, bulk: produce",
-            "3 replicas, bulk: consume": "three replicas, bulk: consume",
-            "3 replicas, bulk: CPU to produce": "three replicas, bulk: CPU to produce",
         },
     ),
     Table(
@@ -81,9 +70,9 @@ TABLES = (
 
 def markdown(results: Mapping[str, Result]) -> str:
     """A section for each table that has figures, and then the machines of those figures."""
-    parts = []
+    parts = _where_kafka_is_better(results)
     machines: dict[str, None] = {}
-    for table in TABLES:
+    for table in (*_load_tables(results), *TABLES):
         result = results.get(table.benchmark)
         if result is None or not (rows := _rows_of(table, result)):
             continue
@@ -96,13 +85,41 @@ def markdown(results: Mapping[str, Result]) -> str:
     return "\n\n".join(parts)
 
 
+def _load_tables(results: Mapping[str, Result]) -> Iterator[Table]:
+    names = [figure.name for figure in results[LOADS].figures] if LOADS in results else []
+    for quantity, heading in LOAD_TABLES.items():
+        ending = f": {quantity}"
+        yield Table(
+            heading, LOADS, {name: name.removesuffix(ending) for name in names if name.endswith(ending)}
+        )
+
+
+def _where_kafka_is_better(results: Mapping[str, Result]) -> list[str]:
+    """A section with every such figure of any benchmark, however small the difference."""
+    rows = {
+        f"{figure.name} ({result.version})": figure
+        for _, result in sorted(results.items(), key=lambda each: each[0] != LOADS)
+        for figure in result.figures
+        if any(other.name.startswith("Apache Kafka") and _is_better(other, figure) for other in figure.beside)
+    }
+    caption = "These are all results in which Kafka was ahead, each with the measured version of kraft-node."
+    return ["## Where Kafka is better", caption, _table(rows)] if rows else []
+
+
+def _is_better(other: Other, figure: Figure) -> bool:
+    if other.value is None or not figure.has_kept_up:
+        return other.value is not None
+    is_rate = figure.unit.endswith("/s")
+    return other.value > figure.value if is_rate else other.value < figure.value
+
+
 def _rows_of(table: Table, result: Result) -> dict[str, Figure]:
-    """The table's figures by label. A product that fell behind shows only the machine's limit: no row."""
+    """The table's figures by label."""
     return {
         label: figure
         for ending, label in table.rows.items()
         for figure in result.figures
-        if figure.name.endswith(ending) and all(other.value is not None for other in figure.beside)
+        if figure.name.endswith(ending)
     }
 
 
@@ -117,13 +134,13 @@ def _table(rows: Mapping[str, Figure]) -> str:
     lines = [["figure", "kraft-node", *others], ["---", *["---:"] * (1 + len(others))]]
     for label, figure in rows.items():
         theirs = {other.name: _cell(other.value, other.spread, figure.unit) for other in figure.beside}
-        own = _cell(figure.value, figure.spread, figure.unit)
+        own = _cell(figure.value if figure.has_kept_up else None, figure.spread, figure.unit)
         lines.append([label, own, *(theirs.get(name, "") for name in others)])
     return "\n".join(f"| {' | '.join(line)} |" for line in lines)
 
 
 def _cell(value: float | None, spread: Spread | None, unit: str) -> str:
     if value is None:
-        return ""
+        return BEHIND
     text = f"{shown(value, DIGITS)} {unit}"
     return f"{text} ({shown(spread[0], DIGITS)} to {shown(spread[1], DIGITS)})" if spread else text

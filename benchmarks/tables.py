@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from benchmarks.figures import BEHIND, Figure, shown
 
 SUBJECTS = {
+    "broker_loads": "Loads beside a warm Apache Kafka",
     "beside_kafka": "Beside Apache Kafka",
     "cold_reads": "Beside a reader of cold records",
     "autopilot": "While the autopilot moves replicas",
@@ -28,6 +29,14 @@ SUBJECTS = {
     "arrow": "Reading into Arrow",
     "clients": "The SDK beside other Python clients",
     "overload": "Overload",
+    "small_requests": "Small requests",
+    "processes": "Several processes",
+    "acls": "ACLs",
+    "long_line": "Replication over a long distance",
+    "metadata_commit": "Metadata commits",
+    "test_kit": "The test kit",
+    "command_start": "The start of a command",
+    "record_filter": "Filtering records",
 }
 """The benchmarks whose results are stored, with their headings. No two of them measure the same quantity."""
 
@@ -55,11 +64,14 @@ def _table(figures: Sequence[Figure]) -> str:
 def _cells(figure: Figure, others: Sequence[str]) -> Iterator[str]:
     yield figure.name
     yield figure.build
-    yield f"{shown(figure.value)} {figure.unit}" + _bound(figure, figure.value, figure.bound)
+    own = f"{shown(figure.value)} {figure.unit}" + _bound(figure, figure.value, figure.bound)
+    yield own if figure.has_kept_up else BEHIND
     beside = {other.name: other for other in figure.beside}
     for other in map(beside.get, others):
         if other is None or other.value is None:
             cells = [BEHIND if other else "", ""]
+        elif not figure.has_kept_up:
+            cells = [f"{shown(other.value)} {figure.unit}", ""]
         else:
             ratio = figure.ratio(other.value)
             cells = [f"{shown(other.value)} {figure.unit}", shown(ratio) + _bound(figure, ratio, other.bound)]

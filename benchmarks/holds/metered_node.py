@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import re
 import runpy
+import sys
 import time
 from pathlib import Path
 from typing import Any
@@ -16,6 +17,7 @@ from unittest.mock import patch
 
 from kraft.server.node_process import run_node
 
+PROGRAM = (sys.executable, "-m", "benchmarks.holds.metered_node")
 TICK = 0.001
 """Seconds between readings. A pass is overestimated by up to this much."""
 REPORTED_FROM = 0.002

@@ -6,16 +6,17 @@ One node of kraft-node runs, and then one of Apache Kafka, which needs Java 17 a
 from __future__ import annotations
 
 import asyncio
-import multiprocessing
 import os
 import shutil
 from collections.abc import Sequence
-from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 from pathlib import Path
 
 from benchmarks import clients, loads, rivals
 from benchmarks.bench import CACHE, Bench
 from benchmarks.clients import Load
+from benchmarks.comparison.steady import BULK_PARTITIONS, BULK_VALUE, bulk_process, send_during, start_bulk
+from benchmarks.comparison.warming import warm_up_on
 from benchmarks.figures import Figure, compared, percentile
 from benchmarks.rivals import Rival
 from interop import apache_kafka
@@ -24,10 +25,6 @@ from logstore.disk.dirty_pages import measure_dirty_pages
 
 OVER_THROTTLE = 1.5
 """The bulk, in multiples of the kernel's throttle. By default the kernel's hard limit is 1.33 times that."""
-VALUE = 100_000
-PARTITIONS = 8
-WARM_UP = 12
-"""Seconds in which Kafka takes single records at four times the measured rate."""
 P99 = "single records, p99"
 
 Results = dict[tuple[str, str], float]
@@ -39,7 +36,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     if not (limits := measure_dirty_pages()):
         raise Unavailable("the kernel does not tell its limit of dirty pages")
     size = min(each.throttle for each in limits) * (0.1 if bench.quick else OVER_THROTTLE)
-    load = Load(round(size / VALUE), VALUE)
+    load = Load(round(size / BULK_VALUE), BULK_VALUE)
     own, theirs = await _product(bench, None, load), await _product(bench, jars, load)
     title, kafka = f"beside {load.gigabytes:.1f} GB of bulk", f"Apache Kafka {apache_kafka.version(jars)}"
     return [
@@ -53,26 +50,28 @@ async def _product(bench: Bench, jars: Path | None, load: Load) -> Results:
         if shutil.disk_usage(directory).free < 2e9 * load.gigabytes:
             raise Unavailable(f"{directory} has no room for {load.gigabytes:.0f} GB")
         async with rivals.running(directory, 1, None, jars) as rival:
-            return await asyncio.to_thread(
-                _turn, bench, rival, load, bench.rounds(WARM_UP, 1) if jars else 0.5
-            )
+            return await asyncio.to_thread(_turn, bench, rival, load)
 
 
-def _turn(bench: Bench, rival: Rival, load: Load, warm_up: float) -> Results:
+def _turn(bench: Bench, rival: Rival, load: Load) -> Results:
     clients.create_topic(rival.bootstrap, "steady")
-    clients.create_topic(rival.bootstrap, "bulk", PARTITIONS)
+    clients.create_topic(rival.bootstrap, "bulk", BULK_PARTITIONS)
     taken: list[float] = []
     fullest = 0.0
     with (
-        ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process,
+        bulk_process() as process,
         loads.single_records(clients.quiet(rival.bootstrap), "steady") as send,
     ):
-        process.submit(_bulk, rival.bootstrap, Load(load.records // 20, VALUE)).result()
-        send(warm_up, 4 * loads.SINGLE_RATE)
+        start = partial(start_bulk, process, rival.bootstrap, "bulk", partitions=BULK_PARTITIONS)
+        sample = Load(load.records // 20, BULK_VALUE)
+        send_during(start(sample), send)
+        if rival.is_kafka:
+            warm_up_on(bench, rival.pids, lambda: send(1, 4 * loads.SINGLE_RATE))
+            warm_up_on(bench, rival.pids, lambda: send_during(start(sample), send))
         os.sync()
         rival.settle()
         with bench.metered(rival.title, rival.pids) as measured:
-            bulk = process.submit(_bulk, rival.bootstrap, load)
+            bulk = start(load)
             while not bulk.done():
                 taken += send(0.5, loads.SINGLE_RATE)
                 fullest = max(fullest, *(each.size / each.throttle for each in measure_dirty_pages()))
@@ -83,7 +82,3 @@ def _turn(bench: Bench, rival: Rival, load: Load, warm_up: float) -> Results:
         ("CPU", "s/GB"): measured.total_cpu / load.gigabytes,
         ("most dirty pages", "% of the throttle"): fullest * 100,
     }
-
-
-def _bulk(bootstrap: str, load: Load) -> float:
-    return clients.produce(bootstrap, "bulk", load, PARTITIONS, queue_buffering_max_kbytes=64 * 1024)

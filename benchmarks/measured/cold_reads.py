@@ -15,15 +15,15 @@ from pathlib import Path
 
 from benchmarks import backlog, clients, loads, rivals
 from benchmarks.bench import CACHE, Bench
+from benchmarks.comparison.warming import warm_up_on
 from benchmarks.figures import Figure, Other, percentile
 from benchmarks.rivals import Rival
 from chaos.harness.power.mounting import refusal
 from interop import apache_kafka
 from interop.targets import Unavailable
 
-WARM_UP = 20
 WARM_UP_RATE = 4000
-"""Seconds and rate of the single records that Kafka takes before it is measured."""
+"""The rate of the single records that Kafka takes before it is measured."""
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
@@ -56,12 +56,13 @@ def _in_turns(bench: Bench, directory: Path, pair: Sequence[Rival]) -> list[list
             backlog.write(rival.bootstrap, records)
             clients.create_topic(rival.bootstrap, "paced")
             senders.append(stack.enter_context(loads.single_records(clients.quiet(rival.bootstrap), "paced")))
-        backlog.beside_reader(pair[1].bootstrap, records, senders[1])
-        senders[1](bench.rounds(WARM_UP, 3), WARM_UP_RATE)
+        kafka = pair[1]
+        warm_up_on(bench, kafka.pids, lambda: senders[1](1, WARM_UP_RATE))
+        warm_up_on(bench, kafka.pids, lambda: backlog.beside_reader(kafka.bootstrap, records, senders[1]))
         for _ in range(bench.rounds(3, 1)):
             for rival, send, results in zip(pair, senders, rounds, strict=True):
                 backlog.evict(directory)
-                pair[1].settle()
+                kafka.settle()
                 with bench.metered(f"{rival.title} cold", rival.pids):
                     taken, rate = backlog.beside_reader(rival.bootstrap, records, send)
                 results.append((percentile(taken, 0.5) * 1000, percentile(taken, 0.99) * 1000, rate))

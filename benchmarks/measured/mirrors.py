@@ -15,12 +15,14 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Sequence
+from functools import partial
 
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from benchmarks import clients, rivals
 from benchmarks.bench import CACHE, Bench, Measured
 from benchmarks.clients import ClientFailedError, Load, quiet
+from benchmarks.comparison.warming import warm_up, warm_up_on
 from benchmarks.figures import Figure, Other
 from benchmarks.loads import tailed_records, wait_until
 from benchmarks.rivals import Rival
@@ -30,7 +32,6 @@ from interop.targets import Target
 
 BACKLOG = Load(300_000, 1024)
 PARTITIONS = 3
-WARM_ROUNDS = 3
 RATE = 1000
 PROMOTED = 1000
 TIMEOUT = 120.0
@@ -69,22 +70,28 @@ def _compare(
         "maker": (maker_pid, {**other.pids, title: maker_pid}),
     }
     destinations = {"mirror": node.bootstrap, "maker": other.bootstrap}
-    rounds: dict[str, list[Measured]] = {name: [] for name in copiers}
-    for number in range(1, WARM_ROUNDS + bench.rounds(3, 1) + 1):
-        for name, (pid, pids) in copiers.items():
-            with _watching(destinations[name], f"{name}.bulk") as watcher:
-                with _standing_still(pid):
-                    clients.produce(source.bootstrap, f"{name}.bulk", BACKLOG, PARTITIONS)
-                with bench.metered(name, pids) as measured:
-                    _await_records(watcher, f"{name}.bulk", number * BACKLOG.records)
-            rounds[name].append(measured)
-            bench.say(f"{name}, round {number}: {measured.seconds:.2f} s, {measured.total_cpu:.2f} CPU-s")
+    written = dict.fromkeys(copiers, 0)
+
+    def copy_backlog(name: str) -> Measured:
+        pid, pids = copiers[name]
+        written[name] += BACKLOG.records
+        with _watching(destinations[name], f"{name}.bulk") as watcher:
+            with _standing_still(pid):
+                clients.produce(source.bootstrap, f"{name}.bulk", BACKLOG, PARTITIONS)
+            with bench.metered(name, pids) as measured:
+                _await_records(watcher, f"{name}.bulk", written[name])
+        bench.say(f"{name}: {measured.seconds:.2f} s, {measured.total_cpu:.2f} CPU-s")
+        return measured
+
+    copy_backlog("mirror")
+    warm_up(bench, lambda: copy_backlog("maker").total_cpu)
+    rounds = [{name: copy_backlog(name) for name in copiers} for _ in range(bench.rounds(3, 1))]
     rates, costs, delays = [], [], []
-    for name, each in rounds.items():
-        rates.append(BACKLOG.gigabytes * 1000 / statistics.median(one.seconds for one in each[WARM_ROUNDS:]))
-        costs.append(statistics.median(one.total_cpu for one in each[WARM_ROUNDS:]) / BACKLOG.gigabytes)
+    for name, (_, pids) in copiers.items():
+        rates.append(BACKLOG.gigabytes * 1000 / statistics.median(each[name].seconds for each in rounds))
+        costs.append(statistics.median(each[name].total_cpu for each in rounds) / BACKLOG.gigabytes)
         with tailed_records(quiet(source.bootstrap), f"{name}.tail", 1, quiet(destinations[name])) as send:
-            send(bench.rounds(15, 2), RATE)
+            warm_up_on(bench, source.pids | pids, partial(send, 1, RATE))
             delays.append(statistics.median(send(5, RATE)) * 1000)
     return [
         Figure("mirror, backlog: rate", rates[0], "MB/s", at_least=True, beside=(Other(title, rates[1], 2),)),

@@ -20,8 +20,7 @@ from typing import Any
 from benchmarks import clients
 from benchmarks.bench import Bench, node_pids, plan_combined
 from benchmarks.figures import Figure
-from benchmarks.holds.metered_node import PassReports
-from benchmarks.measured.loop_holds import PROGRAM
+from benchmarks.holds.metered_node import PROGRAM, PassReports
 from benchmarks.parts.wire import Wire
 from kafkawire.apis import ApiKey
 from kafkawire.frequent.produce_client import decode_produce_response, encode_produce_request

@@ -18,6 +18,7 @@ from typing import Any
 import kraft
 from benchmarks import clients, rivals
 from benchmarks.bench import CACHE, Bench
+from benchmarks.comparison.warming import warm_up
 from benchmarks.figures import Figure, compared, percentile
 from benchmarks.rivals import Rival
 from benchmarks.share_consumers import Shape, ShareGroup, share_group
@@ -36,8 +37,6 @@ SHAPES = {
     "queue, fetches of 500 records": Shape(members=2, fetch=500, batch=100, turn=300_000),
     "queue, fetches of 1 record": Shape(members=8, fetch=1, batch=1, turn=6000),
 }
-WARM_UP = 60
-"""Seconds of both loads before Kafka is measured. The JVM's compilers rest after about 40,000 fetches."""
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
@@ -135,36 +134,30 @@ def _compare(bench: Bench, pair: Sequence[Rival], kafka: str) -> list[Figure]:
             ]
             for name, shape in SHAPES.items()
         }
-        bench.say("warm up")
-        end, fetches = time.monotonic() + bench.rounds(WARM_UP, 5), 0
-        while time.monotonic() < end:
-            for name, shape in SHAPES.items():
-                groups[name][1].fill(shape.turn)
-                fetches += groups[name][1].work(shape.turn) // shape.fetch
-        bench.say(f"Kafka has served {fetches:,} fetches")
         return [each for name in SHAPES for each in _in_turns(bench, name, pair, groups[name], kafka)]
 
 
 def _in_turns(
     bench: Bench, name: str, pair: Sequence[Rival], groups: Sequence[ShareGroup], kafka: str
 ) -> list[Figure]:
-    """Give each side a round that is not counted, and then the measured rounds."""
+    """Warm both sides up, and measure the rounds."""
     bench.say(name)
     count = SHAPES[name].turn // bench.rounds(1, 4)
-    rates: list[list[float]] = [[], []]
-    costs: list[list[float]] = [[], []]
-    for _ in range(1 + bench.rounds(5, 2)):
-        for index, (rival, group) in enumerate(zip(pair, groups, strict=True)):
-            group.fill(count)
-            for each in pair:
-                each.settle()
-            with bench.metered(f"{rival.title} {name}", rival.pids) as measured:
-                accepted = group.work(count)
-            rates[index].append(accepted / measured.seconds)
-            costs[index].append(measured.total_cpu / accepted * 1e6)
+
+    def turn(index: int) -> tuple[float, float]:
+        """The records a second, and the microseconds of CPU for each."""
+        groups[index].fill(count)
+        for each in pair:
+            each.settle()
+        with bench.metered(f"{pair[index].title} {name}", pair[index].pids) as measured:
+            accepted = groups[index].work(count)
+        return accepted / measured.seconds, measured.total_cpu / accepted * 1e6
+
+    turn(0)
+    warm_up(bench, lambda: turn(1)[1])
+    rounds = [(*turn(0), *turn(1)) for _ in range(bench.rounds(5, 2))]
+    own_rates, own_costs, rates, costs = zip(*rounds, strict=True)
     return [
-        compared(
-            f"{name}: acknowledged records", "records/s", rates[0][1:], kafka, rates[1][1:], 1, at_least=True
-        ),
-        compared(f"{name}: broker's CPU for a record", "µs", costs[0][1:], kafka, costs[1][1:], 1),
+        compared(f"{name}: acknowledged records", "records/s", own_rates, kafka, rates, 1, at_least=True),
+        compared(f"{name}: broker's CPU for a record", "µs", own_costs, kafka, costs, 1),
     ]

@@ -13,9 +13,10 @@ import pytest
 from benchmarks import pages, results, summary, tables
 from benchmarks.__main__ import NAMES, main
 from benchmarks.bench import Bench
+from benchmarks.comparison.turns import Outcome, medians
+from benchmarks.comparison.warming import has_stopped_falling
 from benchmarks.figures import Figure, Other, compared
 from benchmarks.measured import paused_leader, transactions
-from benchmarks.measured.beside_kafka import Outcome, medians
 
 TABLES = """\
 Machine: two cores, kraft-node 1.2.3.
@@ -52,7 +53,7 @@ FIGURES = [
         benchmark="clients",
         build="compiled",
     ),
-    Figure("leader killed", 0.2, "s", 1, benchmark="failover"),
+    Figure("leader killed", 0.2, "s", 1, benchmark="restore"),
 ]
 
 
@@ -70,7 +71,7 @@ def status_of(monkeypatch: pytest.MonkeyPatch, *arguments: str) -> int:
 
 def test_the_pages_have_the_stored_figures_and_describe_each_benchmark() -> None:
     stored = results.load()
-    assert set(stored) == set(tables.SUBJECTS) <= set(NAMES)
+    assert set(stored) == set(tables.SUBJECTS) == set(NAMES) - {"restore"}  # backup.md has its figures
     for page, text in pages.rendered(stored).items():
         assert page.read_text(encoding="utf-8") == text, "run python -m benchmarks.pages"
     described = re.findall(r"^(?:\| )?`(\w+)`", pages.README.read_text(encoding="utf-8"), re.MULTILINE)
@@ -85,18 +86,34 @@ def test_each_row_for_users_names_one_stored_figure() -> None:
             assert sum(name.endswith(ending) for name in names) == 1, ending
 
 
-def test_users_get_two_digits_with_a_range_and_no_kafka_that_fell_behind() -> None:
-    produced = compared("one node, bulk: produce", "MB/s", [233, 198.7, 1260], "Kafka", [178], 0.5)
-    behind = Figure("one node, single records: p50", 5, "ms", beside=(Other("Kafka", None),))
-    figures = [replace(figure, build="compiled") for figure in (produced, behind)]
-    assert summary.markdown({"beside_kafka": results.Result(MACHINE, figures)}) == (
-        "## Throughput and latency\n\n"
-        "kraft-node 1.2.3, compiled build.\n\n"
-        "| figure | kraft-node | Kafka |\n"
-        "| --- | ---: | ---: |\n"
-        "| one node, bulk: produce | 230 MB/s (200 to 1,300) | 180 MB/s |\n\n"
-        f"## The machine\n\n{MACHINE}."
-    )
+def test_users_get_each_load_with_two_digits_and_learn_where_kafka_is_better() -> None:
+    figures = [
+        compared("bulk: rate", "MB/s", [233, 198.7, 1260], "Apache Kafka", [178]),
+        compared("bulk: CPU", "µs", [3], "Apache Kafka", [2]),
+    ]
+    page = summary.markdown({"broker_loads": results.Result(MACHINE, figures)})
+    assert re.findall(r"^(?:##|\| bulk).*", page, re.MULTILINE) == [
+        "## Where Kafka is better",
+        "| bulk: CPU (1.2.3) | 3 µs | 2 µs |",
+        "## CPU of the brokers",
+        "| bulk | 3 µs | 2 µs |",
+        "## Throughput",
+        "| bulk | 230 MB/s (200 to 1,300) | 180 MB/s |",
+        "## The machine",
+    ]
+
+
+def test_a_single_load_keeps_the_other_loads_only_of_its_version() -> None:
+    kept, old, new = Figure("a", 1, ""), Figure("b", 1, ""), Figure("b", 2, "")
+    stored = results.Result(f"{MACHINE}, 0.0 cores busy", [kept, old])
+    assert stored.updated_by(results.Result(f"{MACHINE}, 0.1 cores busy", [new])).figures == [kept, new]
+    assert stored.updated_by(results.Result(f"{MACHINE}4, 0.0 cores busy", [new])).figures == [new]
+
+
+def test_a_warm_up_outlasts_a_slow_fall_and_a_short_rest() -> None:
+    assert not has_stopped_falling([0.98**turn for turn in range(30)])
+    assert not has_stopped_falling([9, 8, 7, 6, 5, 4, 3, 3, 3])
+    assert has_stopped_falling([9, 6, 4, 3, 3.1, 2.9, 3, 3.1, 3])
 
 
 def test_saved_figures_are_printed_with_ratios_that_follow_from_their_rows(
@@ -128,18 +145,22 @@ def test_a_run_replaces_the_figures_of_its_benchmarks_and_keeps_the_rest(
         assert "kraft-node 1.2.3" in text
         assert earlier["queues"].version in text
     with pytest.raises(SystemExit):
-        status_of(monkeypatch, "--write-page", "--from-json", saved, "failover")
+        status_of(monkeypatch, "--write-page", "--from-json", saved, "restore")
 
 
 @pytest.mark.parametrize(
-    ("kept_up", "cells"), [((True, False, True), "4 ms | 0.5"), ((False, True, False), "did not keep up | ")]
+    ("kept_up", "cells"),
+    [
+        ((2, 2), "2 ms | 4 ms | 0.5"),
+        ((2, 1), "2 ms | did not keep up | "),
+        ((1, 2), "did not keep up | 4 ms | "),
+    ],
 )
-def test_kafka_has_a_ratio_only_if_it_keeps_up_in_most_rounds(kept_up: tuple[bool, ...], cells: str) -> None:
-    own, theirs = [Outcome({("p50", "ms"): 2})] * 3, [Outcome({("p50", "ms"): 4}, each) for each in kept_up]
-    figures = [replace(each, benchmark="beside_kafka") for each in medians("load", "Kafka", own, theirs)]
-    assert tables.markdown_tables(figures, ["beside_kafka"], "").endswith(
-        f"| load: p50 | plain | 2 ms | {cells} |"
-    )
+def test_a_ratio_needs_both_products_to_keep_up_in_most_rounds(kept_up: tuple[int, int], cells: str) -> None:
+    own = [Outcome({("p50", "ms"): 2}, number < kept_up[0]) for number in range(3)]
+    theirs = [Outcome({("p50", "ms"): 4}, number < kept_up[1]) for number in range(3)]
+    figures = [replace(each, benchmark="beside_kafka") for each in medians("load", {}, own, "Kafka", theirs)]
+    assert tables.markdown_tables(figures, ["beside_kafka"], "").endswith(f"| load: p50 | plain | {cells} |")
 
 
 def test_a_benchmark_that_fails_leaves_the_figures_of_the_others(

@@ -1,0 +1,52 @@
+"""The brokers' CPU, rate and p99 under common loads: the default install beside a warm Apache Kafka.
+
+benchmarks/README.md describes the loads. Apache Kafka needs Java 17 and Maven.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Sequence
+from functools import partial
+
+from benchmarks import rivals
+from benchmarks.bench import CACHE, Bench
+from benchmarks.comparison import cleaning, coordinators, records, steady
+from benchmarks.comparison.small_batches import small_batches
+from benchmarks.comparison.turns import Workload, in_turns
+from benchmarks.figures import Figure
+from interop import apache_kafka
+
+# Small requests come first. They warm the JVM's code for all requests, which the few large ones would not.
+LOADS = {
+    "requests": Workload("a request for each record", records.request_for_each, {"CPU": 0.4}),
+    "commits": Workload("commits of ten offsets", coordinators.offset_commits, {"CPU": 0.8}),
+    "transactions": Workload("small transactions", coordinators.transactions, {"CPU": 0.8}),
+    "compacted": Workload("produce to a compacted topic", partial(records.compacted, "none"), {"CPU": 1}),
+    "lz4": Workload("produce to a compacted topic, lz4", partial(records.compacted, "lz4"), {"CPU": 1}),
+    "produce": Workload("bulk produce", records.bulk_produce, {"CPU": 0.8}),
+    "consume": Workload("bulk consume", records.bulk_consume, {"CPU": 1}),
+    "beside_bulk": Workload("single records beside bulk", steady.beside_bulk, {"p99": 0.5}),
+    "cleaning": Workload("clean two million keys", cleaning.cleaning, {"CPU": 1}),
+    "replicas": Workload("three replicas, 16 small batches a request", small_batches, {"CPU": 1}, nodes=3),
+}
+
+
+async def measure(bench: Bench) -> Sequence[Figure]:
+    """Run the chosen loads. Raises Unavailable without Java."""
+    jars = None if bench.against else await asyncio.to_thread(apache_kafka.download, CACHE)
+    other = "the other install" if jars is None else f"Apache Kafka {apache_kafka.version(jars)}"
+    chosen = [load for name, load in LOADS.items() if not bench.loads or name in bench.loads]
+    figures: list[Figure] = []
+    for nodes, loads in itertools.groupby(chosen, lambda load: load.nodes):
+        run = partial(rivals.running, nodes=nodes, authority=None, properties=cleaning.SETTINGS)
+        with bench.attempt(f"clusters of {nodes}"), bench.directory() as directory:
+            async with (
+                run(directory / "own", jars=None) as own,
+                run(directory / "other", jars=jars, python=bench.against) as theirs,
+            ):
+                for load in loads:
+                    with bench.attempt(load.title):
+                        figures += await asyncio.to_thread(in_turns, bench, load, (own, theirs), other)
+    return figures
