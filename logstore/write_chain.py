@@ -28,7 +28,7 @@ MAX_CHAINED: Final = 16
 class _Chained(NamedTuple):
     batch: Buffer
     header: BatchHeader
-    count: Callable[[], LogAppendInfo]
+    add_to_log: Callable[[], LogAppendInfo]
     queued: QueuedAppend
 
 
@@ -84,10 +84,12 @@ class WriteChain(Iterator[Job]):
         timestamp = now_ms if config.message_timestamp_type == LOG_APPEND_TIME else header.max_timestamp
         return segments.active.size > 0 and not segments.must_roll(config, size, end, timestamp, now_ms)
 
-    def add(self, batch: Buffer, header: BatchHeader, count: Callable[[], LogAppendInfo]) -> QueuedAppend:
-        """Queue a stamped batch. After its write, `count` makes the batch a part of the log."""
+    def add(
+        self, batch: Buffer, header: BatchHeader, add_to_log: Callable[[], LogAppendInfo]
+    ) -> QueuedAppend:
+        """Queue a stamped batch. `add_to_log` is called after its write."""
         queued = QueuedAppend(self._content)
-        self._uncounted.append(_Chained(batch, header, count, queued))
+        self._uncounted.append(_Chained(batch, header, add_to_log, queued))
         self._room -= 1
         self.end_offset += header.last_offset_delta + 1
         return queued
@@ -109,7 +111,7 @@ class WriteChain(Iterator[Job]):
                 return
             chained = self._uncounted.popleft()
             self._content.note_write(chained.batch, 1)
-            chained.queued.end(chained.count())
+            chained.queued.end(chained.add_to_log())
 
     def _end(self, error: StorageError | None = None) -> None:
         self._room = 0
