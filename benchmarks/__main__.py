@@ -15,6 +15,7 @@ import json
 import os
 import sys
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks import machine, pages, results, tables
@@ -58,7 +59,7 @@ ADMIN = (
     "command_start",
 )
 NAMES = MEASURED + ADMIN
-"""Modules of `measured` and `admin` with a coroutine function `measure`, in the order they run."""
+"""Modules of `measured` and `admin` with an asynchronous `measure`, in the order they run."""
 
 
 def arguments() -> argparse.Namespace:
@@ -127,19 +128,31 @@ def run(bench: Bench, names: list[str], file: Path | None) -> tuple[list[Figure]
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     described = machine.describe() + (", with `--quick`" if bench.quick else "")
     figures: list[Figure] = []
-    for name in names:
-        started = time.monotonic()
-        with bench.attempt(name):
-            module = importlib.import_module(f"benchmarks.{'admin' if name in ADMIN else 'measured'}.{name}")
-            print(f"{name}: {(inspect.getdoc(module) or '').splitlines()[0]}", flush=True)
-            for each in asyncio.run(module.measure(bench)):
-                build = "default" if each.build == "plain" and IS_COMPILED else each.build
-                figures.append(dataclasses.replace(each, benchmark=name, build=build))
-        bench.say(f"took {time.monotonic() - started:.0f} s")
+
+    def keep(name: str, measured: Sequence[Figure]) -> None:
+        for each in measured:
+            build = "default" if each.build == "plain" and IS_COMPILED else each.build
+            figures.append(dataclasses.replace(each, benchmark=name, build=build))
         if file is not None:
             rows = [figure.as_json() for figure in figures]
             document = {"machine": described, "quick": bench.quick, "figures": rows}
             file.write_text(json.dumps(document, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
+
+    async def measure(name: str) -> None:
+        module = importlib.import_module(f"benchmarks.{'admin' if name in ADMIN else 'measured'}.{name}")
+        print(f"{name}: {(inspect.getdoc(module) or '').splitlines()[0]}", flush=True)
+        measuring = module.measure(bench)
+        if inspect.isasyncgen(measuring):  # an interrupted run then keeps the finished parts
+            async for part in measuring:
+                keep(name, part)
+        else:
+            keep(name, await measuring)
+
+    for name in names:
+        started = time.monotonic()
+        with bench.attempt(name):
+            asyncio.run(measure(name))
+        bench.say(f"took {time.monotonic() - started:.0f} s")
     return figures, described
 
 

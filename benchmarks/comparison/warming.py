@@ -41,7 +41,7 @@ def warm_up(bench: Bench, cost_of_turn: Callable[[], float]) -> None:
         if seconds > LONGEST:
             raise TimeoutError(f"the CPU per operation still falls after {seconds:.0f} s")
         costs.append(cost_of_turn())
-    bench.say(f"warm after {seconds:.0f} s; CPU: {' '.join(shown(cost, 2) for cost in costs)}")
+        bench.say(f"warm-up, {time.monotonic() - began:.0f} s: CPU {shown(costs[-1])}")
 
 
 def warm_up_on(bench: Bench, pids: Mapping[str, int], work: Callable[[], object]) -> None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from functools import partial
 
 from benchmarks import rivals
@@ -33,12 +33,11 @@ LOADS = {
 }
 
 
-async def measure(bench: Bench) -> Sequence[Figure]:
-    """Run the chosen loads. Raises Unavailable without Java."""
+async def measure(bench: Bench) -> AsyncIterator[Sequence[Figure]]:
+    """Run the chosen loads, and yield the figures of each. Raises Unavailable without Java."""
     jars = None if bench.against else await asyncio.to_thread(apache_kafka.download, CACHE)
     other = "the other install" if jars is None else f"Apache Kafka {apache_kafka.version(jars)}"
     chosen = [load for name, load in LOADS.items() if not bench.loads or name in bench.loads]
-    figures: list[Figure] = []
     for nodes, loads in itertools.groupby(chosen, lambda load: load.nodes):
         run = partial(rivals.running, nodes=nodes, authority=None, properties=cleaning.SETTINGS)
         with bench.attempt(f"clusters of {nodes}"), bench.directory() as directory:
@@ -48,5 +47,4 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             ):
                 for load in loads:
                     with bench.attempt(load.title):
-                        figures += await asyncio.to_thread(in_turns, bench, load, (own, theirs), other)
-    return figures
+                        yield await asyncio.to_thread(in_turns, bench, load, (own, theirs), other)
