@@ -30,8 +30,9 @@ class Result:
         """The newer result, and the figures that it lacks if they are of the same machine and version."""
         if _without_load(self.machine) != _without_load(newer.machine):
             return newer
-        by_name = {figure.name: figure for figure in (*self.figures, *newer.figures)}
-        return Result(newer.machine, list(by_name.values()))
+        renewed = {figure.name for figure in newer.figures}
+        kept = [figure for figure in self.figures if figure.name not in renewed]
+        return Result(newer.machine, [*kept, *newer.figures])
 
 
 def _without_load(machine: str) -> str:

@@ -7,7 +7,6 @@ before it: the longer the cost has been falling, the longer it must then stay le
 
 from __future__ import annotations
 
-import statistics
 import time
 from collections.abc import Callable, Mapping, Sequence
 
@@ -27,9 +26,10 @@ def has_stopped_falling(costs: Sequence[float]) -> bool:
 
 
 def _is_level(costs: Sequence[float]) -> bool:
+    """A disturbed turn can hide a fall of the mean, but not a fall of the lowest cost."""
     third = len(costs) // 3
-    earlier, latest = statistics.fmean(costs[-2 * third : -third]), statistics.fmean(costs[-third:])
-    return latest >= (1 - NEGLIGIBLE_FALL) * earlier
+    earlier, latest, share = costs[-2 * third : -third], costs[-third:], 1 - NEGLIGIBLE_FALL
+    return sum(latest) >= share * sum(earlier) and min(latest) >= share * min(earlier)
 
 
 def warm_up(bench: Bench, cost_of_turn: Callable[[], float]) -> None:

@@ -113,6 +113,7 @@ def test_a_single_load_keeps_the_other_loads_only_of_its_version() -> None:
 def test_a_warm_up_outlasts_a_slow_fall_and_a_short_rest() -> None:
     assert not has_stopped_falling([0.98**turn for turn in range(30)])
     assert not has_stopped_falling([9, 8, 7, 6, 5, 4, 3, 3, 3])
+    assert not has_stopped_falling([9, 8, 7, 6, 5, 4, 3, 9, 9])
     assert has_stopped_falling([9, 6, 4, 3, 3.1, 2.9, 3, 3.1, 3])
 
 
