@@ -10,7 +10,7 @@ from kafkawire.private.restore_points import Damage, VerifiedStep, VerifyCursor
 from kraft.server.object_store import verification
 from kraft.server.object_store.store import ObjectStore
 from kraft.server.object_store.table_folder import TableFolder
-from kraft.server.object_store.table_versions import NoAvroError, TableVersions
+from kraft.server.object_store.table_versions import TableVersions
 from kraft.server.object_store.verification import BAD_OBJECT
 from metadata.image import MetadataImage
 from metadata.levels import Level, allows
@@ -95,8 +95,6 @@ class TableVerification:
 
         try:
             files = self._files.get(topic) or sorted(await versions.current_files(table.version.metadata))
-        except NoAvroError as error:
-            return VerifiedStep(following, warnings=(f"{subject} was not verified. {error}",))
         except BAD_OBJECT as error:
             return VerifiedStep(following, damages=(damage(table.version.metadata, error),))
         self._files, now = {topic: files}, asyncio.get_running_loop().time

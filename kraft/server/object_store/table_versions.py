@@ -3,23 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import io
-from typing import Annotated, Any, Final
+from typing import Annotated
 
 import msgspec
 
-from kafkawire.private.iceberg import NO_EXTRA, OWN_FILES, location_of
+from kafkawire.private.iceberg import OWN_FILES, location_of
+from kraft.server.object_store.manifests import live_paths
 from kraft.server.object_store.store import ObjectStore
 from kraft.server.object_store.table_folder import TableFolder
-from logstore.remote.extents import BucketError, DamagedObjectError
+from logstore.remote.extents import DamagedObjectError
 from replication.backups.table_expiry import History
-
-_DELETED: Final = 2
-"""The status of a manifest entry whose file has left the table."""
-
-
-class NoAvroError(BucketError):
-    """This installation cannot read manifests."""
 
 
 class _Snapshot(msgspec.Struct, rename="kebab"):
@@ -73,23 +66,9 @@ class TableVersions:
     async def _named_in(self, name: str) -> list[str]:
         if name not in self._named:
             data = await self.folder.get(name)
-            paths = await asyncio.to_thread(_live_paths, self.folder.object_name(name), data)
+            try:
+                paths = await asyncio.to_thread(live_paths, data)
+            except ValueError as error:
+                raise DamagedObjectError(f"{self.folder.object_name(name)} is damaged: {error}") from None
             self._named[name] = [path.removeprefix(self._location) for path in paths]
         return self._named[name]
-
-
-def _live_paths(object_name: str, data: bytes) -> list[str]:
-    """The manifests of a manifest list, or the live files of a manifest."""
-    try:
-        import fastavro
-    except ImportError:
-        raise NoAvroError(NO_EXTRA) from None
-    try:
-        entries: Any = fastavro.reader(io.BytesIO(data))
-        return [
-            entry.get("manifest_path") or entry["data_file"]["file_path"]
-            for entry in entries
-            if entry.get("status") != _DELETED
-        ]
-    except Exception as error:  # noqa: BLE001  the root of a thread: fastavro has no error type for bad bytes
-        raise DamagedObjectError(f"{object_name} is damaged: {type(error).__name__}") from None
