@@ -18,6 +18,7 @@ from kafkawire.batches.header import BATCH_OVERHEAD, read_header
 from kafkawire.private.iceberg import TableSettings
 from kraft.client.consuming.lazy_records import FetchedBatch, LazyRecords
 from kraft.client.consuming.offset_lookup import Found
+from kraft.iceberg.copying import copy_to_folder
 from kraft.iceberg.draft import Draft
 from kraft.iceberg.files import MissingFileError
 from kraft.iceberg.reading import TopicReader
@@ -474,3 +475,13 @@ async def test_a_number_beyond_all_decimals_keeps_its_digits():
     table.change("c", id=1, n={"scale": 0, "value": encoded(10**50 + 1)})
     table.change("c", id=2, n={"scale": 0, "value": encoded(2)})
     assert await table.rows("id", "n", "_rest") == [(1, None, f'{{"n":"{10**50 + 1}"}}'), (2, 2, None)]
+
+
+async def test_a_restored_table_still_knows_its_recent_deletions():
+    table = Captured(2)
+    table.change("c", 0, id=1)
+    table.change("d", 1, id=1)
+    await table.commit(1)
+    origin, table.files = table.files, MemoryFiles()
+    table.table = copy_to_folder(origin, table.table, table.files, "restored", 0)
+    assert (await table.rows("id"), table.warnings) == ([], [])

@@ -43,7 +43,8 @@ class Upserts:
         self._paths = list(stored.data)
         """The data files by their numbers: first the earlier files, and then those of the draft."""
         self._earlier_files = len(self._paths)
-        self._versions = Versions(stored.base.folder, are_events=keys is not None)
+        self._salt = stored.base.progress.source.deletions.salt or stored.base.folder
+        self._versions = Versions(self._salt, are_events=keys is not None)
         self._deletions: list[pa.RecordBatch] = []
         self._deletion_bytes = 0
         self._has_deletions = self._has_placeholders = False
@@ -112,7 +113,7 @@ class Upserts:
             name = store_new(
                 self._files, self._stored.base.version + 1, "parquet", sink.getvalue().to_pybytes()
             )
-            deletions = Deletions(name, newest, max(forgotten, deletions.forgotten))
+            deletions = Deletions(name, newest, max(forgotten, deletions.forgotten), self._salt)
         elif first is not None and first > deletions.newest + DELETIONS_MICROSECONDS:
             deletions = deletions.all_forgotten()
         return replace(source, deletions=deletions)

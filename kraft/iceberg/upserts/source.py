@@ -69,6 +69,8 @@ class Deletions(NamedTuple):
     file: str = ""
     newest: int = 0
     forgotten: int = 0
+    salt: str = ""
+    """The salt of the keys' digests in the file. It stays the same when a restore changes the folder."""
 
     def all_forgotten(self) -> Deletions:
         """The state without the file."""
