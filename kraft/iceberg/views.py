@@ -250,6 +250,9 @@ class View:
             kinds.discard(pa.bool_())
         common = _common_type(kinds)
         if common is None:
+            if any(map(is_number, kinds)):
+                field = values[0].field
+                self._warn(field, f"{field} has numbers among other values, so it is compared as text")
             return [_as_text(value) for value in values]
         for value in values:
             is_huge = f"{value.sql} NOT BETWEEN -{_EXACT_IN_DOUBLE} AND {_EXACT_IN_DOUBLE}"

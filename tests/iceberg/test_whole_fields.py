@@ -11,6 +11,8 @@ import pytest
 from tests.iceberg.queries import QueriedTopic
 from tests.iceberg.test_hard_columns import connect_value, record
 
+AS_TEXT = "t: {} has numbers among other values, so it is compared as text"
+
 
 async def committed(*documents, **settings):
     """A topic with a commit for each document."""
@@ -48,7 +50,8 @@ async def with_json_schema(properties, *documents):
 )
 async def test_a_field_is_one_column_in_any_order(values, expected, step):
     topic = await committed(*({"v": value} for value in values[::step]))
-    assert (topic.select("v")[::step], topic.warnings) == (expected, [])
+    warnings = [AS_TEXT.format("v")] if "free" in values else []
+    assert (topic.select("v")[::step], topic.warnings) == (expected, warnings)
 
 
 async def test_a_first_fraction_is_a_plain_append_and_other_readers_get_advice():
@@ -210,7 +213,7 @@ async def test_records_with_many_combinations_of_types_all_arrive():
     await topic.write(
         *({f"f{bit}": "x" if number >> bit & 1 else 0 for bit in range(6)} for number in range(64))
     )
-    assert (topic.select("f0"), topic.warnings) == (["0", "x"] * 32, [])
+    assert (topic.select("f0"), topic.warnings) == (["0", "x"] * 32, [AS_TEXT.format("f0")])
 
 
 async def test_an_optional_avro_field_counts_once():
@@ -219,3 +222,12 @@ async def test_an_optional_avro_field_counts_once():
         topic := QueriedTopic(), record(**fields, last=record("Last", n="int")), {"last": {"n": 1}}
     )
     assert topic.column("last") == [{"n": 1}]
+
+
+async def test_a_query_says_that_one_text_makes_numbers_compare_as_text():
+    topic = QueriedTopic()
+    await topic.write({"price": 9, "n": 1}, {"price": 10}, {"price": ""})
+    assert topic.arrow("select max(price) from t")[0].to_pylist() == ["9"]
+    assert topic.warnings == [AS_TEXT.format("price")]
+    topic.select("n")
+    assert not topic.warnings
