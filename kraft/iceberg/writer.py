@@ -15,7 +15,7 @@ from typing import Final
 from kafkawire.private.iceberg import TableSettings
 from kraft.iceberg import upkeep
 from kraft.iceberg.draft import Draft
-from kraft.iceberg.files import MissingFileError, OwnedFiles, read_whole
+from kraft.iceberg.files import MissingFileError, OwnedFiles, read_whole, size_of
 from kraft.iceberg.reading import TableError, TopicReader
 from kraft.iceberg.table import Change, Table, write_version
 
@@ -25,6 +25,8 @@ SCHEMA_PATIENCE_MS: Final = 600_000
 """The time for which a mirrored topic's record waits for its schema."""
 SAMPLE_BYTES: Final = 32 << 20
 """Bytes after which a check stops downloading files."""
+_MOST_PROBES: Final = 200
+"""Up to this many files, a check reads their ends. A listing also has the files of all restore points."""
 _MERGES_PER_ROUND: Final = 8
 _CHECK_MS: Final = 600_000
 
@@ -103,7 +105,10 @@ class TableWriter:
         day to day, so that the repetition of a failed round finds the same damage.
         """
         names = {self.table.name, *self.table.file_names()}
-        if missing := names.difference(await asyncio.to_thread(self._files.names)):
+        if len(names) <= _MOST_PROBES:
+            for name in sorted(names):
+                await asyncio.to_thread(self._files.get, name, size_of(name) - 1, 1)
+        elif missing := names.difference(await asyncio.to_thread(self._files.names)):
             raise MissingFileError(
                 f"{min(missing)} of the table's folder {self.table.folder} is missing or truncated"
             )

@@ -164,3 +164,17 @@ async def test_a_sweep_deletes_nothing_without_the_files_that_say_what_is_needed
     with pytest.raises(BucketError, match=manifest_list):
         await scene.sweep()
     assert before == scene.files.keys()
+
+
+@pytest.mark.parametrize("is_large", [False, True])
+async def test_a_check_finds_a_lost_file_and_lists_only_the_folder_of_a_large_table(is_large, monkeypatch):
+    scene = Scene()
+    await scene.commit((b"key", "text"))
+    if is_large:
+        monkeypatch.setattr("kraft.iceberg.writer._MOST_PROBES", 1)
+    else:
+        scene.files.names = None
+    await scene.writer.check_files(downloads=False)
+    del scene.files[lost := scene.writer.table.file_names()[0]]
+    with pytest.raises(MissingFileError, match=lost):
+        await scene.writer.check_files(downloads=False)
