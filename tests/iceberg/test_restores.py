@@ -3,10 +3,13 @@
 import json
 import shutil
 import urllib.request
+from contextlib import AsyncExitStack
 
 import pytest
 from confluent_kafka import Producer
 
+from kraft.admin.operations.iceberg.losses import row_losses
+from kraft.admin.operations.target import Target
 from tests.iceberg.lakes import running_lake
 from tests.waiting import PATIENCE, eventually
 
@@ -100,6 +103,16 @@ def test_a_setting_that_removes_rows_says_so_first(lake, setting):
     assert "among 2 rows" in said(lake.kraft("configs set --dry-run --topic", topic, setting))
 
 
+async def test_a_preview_says_that_it_could_not_count_the_rows(tmp_path):
+    async with AsyncExitStack() as stack:
+        with running_lake(tmp_path) as stopping:
+            target = await stack.enter_async_context(Target(stopping.bootstrap))
+        target.timeout = target.broker_timeout = 0.2
+        losses = await row_losses(target, {"t": {"iceberg.retention.ms": "1"}, "u": {"segment.ms": "1"}})
+    assert list(losses) == ["t"]
+    assert "could not be counted" in losses["t"]
+
+
 def test_a_flush_names_the_open_transaction_that_holds_it_back(lake):
     topic = lake.topic()
     slow = Producer({"bootstrap.servers": lake.bootstrap, "transactional.id": "slow", "log_level": 0})
@@ -141,3 +154,18 @@ def test_a_restored_cluster_has_the_rows_from_before_a_wrong_update_or_reports_a
         shutil.rmtree(old.folder)
         back_up(new)
         assert "Iceberg" not in new.kraft("backups verify").stderr
+
+
+def test_a_restored_cluster_has_the_tables_of_topics_without_a_backup(tmp_path):
+    with running_lake(tmp_path / "old") as old:
+        topics = [old.topic("backup.enable=false", *more) for more in ((), (UPSERTS,))]
+        for topic in topics:
+            old.produce(topic, *((b"%d" % n, {"n": n}) for n in ROWS))
+            old.flush(topic)
+        back_up(old)
+    keys = {"restore.url": old.folder.as_uri(), "object.storage.url": ""}
+    with running_lake(tmp_path / "new", settings=keys) as new:
+        new.kraft(f"configs set --cluster object.storage.url={new.folder.as_uri()} --execute --yes")
+        for topic in topics:
+            new.produce(topic, (b"7", {"n": 7}))
+            assert (new.column(topic, "n"), new.status(topic)["gaps"]) == ([*ROWS, 7], [])

@@ -9,8 +9,7 @@ from kafkawire.private.restore_points import COMPARE_COPIES, CopiesQuery, Partit
 from kraft.admin.operations.backups.status import ask
 from kraft.admin.operations.cluster.elections import PlannedElection
 from kraft.admin.operations.errors import FailureKind, OperationError
-from kraft.admin.operations.iceberg.losses import election_warning
-from kraft.admin.operations.iceberg.tables import tables_by_topic
+from kraft.admin.operations.iceberg.losses import election_warning, table_warnings
 from kraft.admin.operations.target import Target
 
 PARTITIONS_PER_CALL: Final = 1000
@@ -31,9 +30,8 @@ async def uploaded_records_at_stake(target: Target, elections: Sequence[PlannedE
                 break  # otherwise the cluster has no bucket, or does not show it
             if copies.point is not None:
                 lines += filter(None, (stake(found, leader, copies.point) for found in copies.partitions))
-    tables = await tables_by_topic(target) if elections else {}
-    topics = sorted(tables.keys() & {election.topic for election in elections})
-    return lines + [election_warning(tables[topic]) for topic in topics]
+    topics = sorted({election.topic for election in elections})
+    return [*lines, *(await table_warnings(target, topics, election_warning)).values()]
 
 
 def stake(copies: PartitionCopies, leader: int, point: int) -> str | None:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
 from kafkawire.private.iceberg import TableStatus
 from kraft.admin.operations.configs.reading import NewValues
+from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.iceberg.tables import tables_by_topic
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.target import Target
@@ -15,6 +16,22 @@ from kraft.admin.operations.units import format_duration
 _RETENTION: Final = "iceberg.retention.ms"
 _DEBEZIUM: Final = "iceberg.debezium.enable"
 _POLICY: Final = "cleanup.policy"
+
+
+async def table_warnings(
+    target: Target, topics: Collection[str], line_of: Callable[[TableStatus], str | None]
+) -> dict[str, str]:
+    """The line for each of these topics that has a table. If the cluster does not answer, each gets one."""
+    try:
+        tables = await tables_by_topic(target) if topics else {}
+    except OperationError as error:
+        if error.kind in (FailureKind.UNSUPPORTED, FailureKind.DENIED):  # Apache Kafka, or an older node
+            return {}
+        return {
+            topic: f"{topic} may have an Iceberg table, whose rows could not be counted: {error.reason}"
+            for topic in topics
+        }
+    return {topic: line for topic in topics if topic in tables and (line := line_of(tables[topic]))}
 
 
 def way_back(table: TableStatus) -> str:
@@ -41,12 +58,12 @@ def election_warning(table: TableStatus) -> str:
 async def row_losses(target: Target, values: NewValues) -> dict[str, str]:
     """A warning for each topic whose new values, which have no units, would delete rows of its table."""
     touched = [name for name in values if values[name].keys() & {_RETENTION, _DEBEZIUM, _POLICY}]
-    tables = await tables_by_topic(target) if touched else {}
-    filled = (tables[name] for name in touched if name in tables and tables[name].rows)
-    return {table.topic: line for table in filled if (line := _row_loss(table, values[table.topic]))}
+    return await table_warnings(target, touched, lambda table: _row_loss(table, values[table.topic]))
 
 
 def _row_loss(table: TableStatus, new: Mapping[str, str | None]) -> str | None:
+    if not table.rows:
+        return None
     retention, debezium, policy = (
         (new.get(key) or "").strip().lower() for key in (_RETENTION, _DEBEZIUM, _POLICY)
     )

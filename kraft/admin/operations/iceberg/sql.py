@@ -81,7 +81,10 @@ async def run_query(
         except TableError as error:
             raise OperationError(FailureKind.UNAVAILABLE, str(error), "See `kraft cluster`.") from None
         except MissingFileError as error:
-            advice = "Try again. If a file is lost for good, `kraft iceberg drop` builds the table anew."
+            advice = (
+                "Try again. If a file is lost for good, restore the topic from an earlier point. "
+                "`kraft iceberg drop` builds the table anew, but only from the topic's remaining records."
+            )
             raise OperationError(FailureKind.UNAVAILABLE, str(error), advice) from None
         finally:
             query.close()

@@ -109,11 +109,8 @@ async def visible_tables(target: Target, broker_id: int | None = None) -> Iceber
 
 
 async def tables_by_topic(target: Target) -> dict[str, TableStatus]:
-    """The tables, for the preview of a change. Empty if the cluster does not tell."""
-    try:
-        return {status.topic: status for status in await _ask(target, LIST_TABLES, Nothing())}
-    except OperationError:
-        return {}
+    """The tables without their lags. Raises OperationError."""
+    return {status.topic: status for status in await _ask(target, LIST_TABLES, Nothing())}
 
 
 async def find_table(target: Target, topic: str, broker_id: int | None = None) -> TableStatus | None:

@@ -12,8 +12,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.protocol.records.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
 from kraft.admin.operations.errors import OperationError, check, invalid, refusal
-from kraft.admin.operations.iceberg.losses import deletion_warning
-from kraft.admin.operations.iceberg.tables import tables_by_topic
+from kraft.admin.operations.iceberg.losses import deletion_warning, table_warnings
 from kraft.admin.operations.requests import ask_brokers, ask_controller, retry_while_unavailable, timeout_ms
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.listing import is_upper_bound, summarize_topics
@@ -79,7 +78,7 @@ async def plan_topic_deletions(
     for topic in topics:
         refuse_internal(topic)
     summaries = (await summarize_topics(target, topics, measured=measured)).topics
-    tables = await tables_by_topic(target)
+    of_tables = await table_warnings(target, [topic.name for topic in topics], deletion_warning)
     return [
         TopicDeletionPlan(
             topic.name,
@@ -90,7 +89,7 @@ async def plan_topic_deletions(
             summary.records_at_most,
             summary.size_is_local,
             summary.bucket_size,
-            table_warning=deletion_warning(tables[topic.name]) if topic.name in tables else None,
+            table_warning=of_tables.get(topic.name),
         )
         for topic, summary in zip(topics, summaries, strict=True)
     ]
