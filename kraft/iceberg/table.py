@@ -320,7 +320,8 @@ def file_with(file: DataFile, **changes: Any) -> DataFile:
     names = ("content", "file_path", "file_format", "partition", "record_count", "file_size_in_bytes")
     fields: dict[str, Any] = {name: getattr(file, name) for name in names}
     statistics = {kind: getattr(file, kind) or {} for kind in KINDS}
-    return DataFile.from_args(**(fields | statistics | changes))
+    fields.update(statistics | changes)
+    return DataFile.from_args(**fields)
 
 
 def _counts(files: Sequence[DataFile], data_prefix: str, prefix: str) -> dict[str, int]:

@@ -104,10 +104,8 @@ def test_a_lost_file_fails_a_flush_until_its_advice_is_followed(lake):
     lake.produce(topic, {"n": 1}, {"n": 2})
     lake.flush(topic)
     lake.produce(topic, {"n": 2.5})
-    assert (lake.column(topic, "n"), lake.sql(f"select sum(n) as n from {topic}")) == (
-        [1, 2, 2.5],
-        [{"n": 5.5}],
-    )
+    assert lake.column(topic, "n") == [1, 2, None]
+    assert lake.sql(f"select sum(n) as n, sum(n_double) as rest from {topic}") == [{"n": 5.5, "rest": 2.5}]
     for path in set(lake.folder.glob("iceberg/*/data/*")) - before:
         path.unlink()
     assert lake.kraft("iceberg flush --wait 1ms", topic, status=None).status != 0
