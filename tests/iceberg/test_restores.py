@@ -1,14 +1,17 @@
 """A table that is the only copy of its rows, through deletions, restores, moves and damage."""
 
+import asyncio
 import json
 import shutil
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 
 import pytest
 from confluent_kafka import Producer
 
 from kraft.admin.operations.iceberg.losses import row_losses
+from kraft.admin.operations.iceberg.sql import run_query
 from kraft.admin.operations.target import Target
 from tests.iceberg.lakes import running_lake
 from tests.waiting import PATIENCE, eventually
@@ -70,6 +73,25 @@ def test_a_dropped_and_disabled_table_returns_under_another_name_unless_a_file_i
     assert sorted(lake.load("again").scan().to_arrow()["n"].to_pylist()) == ROWS
     shutil.rmtree(folder / "data")
     assert "6 rows is not restored" in said(lake.kraft(f"backups restore {topic} --at {point} --as third"))
+
+
+def test_a_query_begins_again_if_its_table_leaves_its_folder(lake):
+    lake.produce(topic := lake.topic(), {"n": 1})
+    lake.flush(topic)
+    lake.set(topic, "iceberg.enable=false")
+    lake.produce(topic, {"n": 2})
+    undropped = [topic]
+
+    def drop(*_):
+        if undropped:
+            with ThreadPoolExecutor() as thread:
+                thread.submit(lake.kraft, "iceberg drop --execute --yes", undropped.pop()).result()
+
+    async def query():
+        async with Target(lake.bootstrap) as target:
+            return await run_query(target, f"select n from {topic} order by n", on_progress=drop)
+
+    assert asyncio.run(query()).table["n"].to_pylist() == [1, 2]
 
 
 def test_a_changed_bit_fails_each_reader_and_each_check(lake):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import tempfile
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -54,6 +54,20 @@ async def run_query(
 ) -> QueryResult:
     """The result, with all records that are committed now. Raises OperationError."""
     from kraft.iceberg.files import MissingFileError
+
+    with suppress(MissingFileError):  # a restored table may have moved to its own folder during the query
+        return await _attempt(target, text, wait, on_progress)
+    try:
+        return await _attempt(target, text, wait, on_progress)
+    except MissingFileError as error:
+        advice = (
+            "Try again. If a file is lost for good, restore the topic from an earlier point. "
+            "`kraft iceberg drop` builds the table anew, but only from the topic's remaining records."
+        )
+        raise OperationError(FailureKind.UNAVAILABLE, str(error), advice) from None
+
+
+async def _attempt(target: Target, text: str, wait: float, on_progress: OnProgress) -> QueryResult:
     from kraft.iceberg.reading import TableError
     from kraft.iceberg.sql import Query
     from kraft.iceberg.statements import ALL_TABLES, QueryError
@@ -80,12 +94,6 @@ async def run_query(
             raise invalid(str(error).rstrip("!"), advice) from None
         except TableError as error:
             raise OperationError(FailureKind.UNAVAILABLE, str(error), "See `kraft cluster`.") from None
-        except MissingFileError as error:
-            advice = (
-                "Try again. If a file is lost for good, restore the topic from an earlier point. "
-                "`kraft iceberg drop` builds the table anew, but only from the topic's remaining records."
-            )
-            raise OperationError(FailureKind.UNAVAILABLE, str(error), advice) from None
         finally:
             query.close()
     return QueryResult(table, warnings + query.warnings)
