@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import warnings
 from collections.abc import Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -22,15 +23,19 @@ class QueryWarning(UserWarning):
     """The result of a query may be incomplete."""
 
 
-def query(text: str, servers: str | Mapping[str, object], *, wait: float = DEFAULT_WAIT) -> pa.Table:
+def query(
+    text: str, servers: str | Mapping[str, object] | None = None, *, wait: float = DEFAULT_WAIT
+) -> pa.Table:
     """Run one query over topics, and return its result. Raises OperationError, and issues QueryWarning.
 
-    `servers` is "host:port,host:port", or a dictionary of client settings. `wait` is the number of seconds
-    to wait for open transactions.
+    `servers` is "host:port,host:port", or a dictionary of client settings. The default is the variable
+    KRAFT_BOOTSTRAP, or else "localhost:9092". `wait` is the time in seconds to wait for open transactions.
     """
     require_libraries()
     from kraft.iceberg.results import with_unique_names
 
+    if servers is None:
+        servers = os.environ.get("KRAFT_BOOTSTRAP") or "localhost:9092"
     abandoned: Future[None] = Future()
 
     async def run() -> QueryResult:

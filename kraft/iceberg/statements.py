@@ -13,6 +13,7 @@ import duckdb
 ALL_TABLES: Final = ("information_schema", "tables")
 _ALL_COLUMNS: Final = ("information_schema", "columns")
 _COPY: Final = re.compile(rb"copy\b", re.IGNORECASE)
+_PIVOT: Final = re.compile(rb"pivot\b", re.IGNORECASE)
 _TO: Final = re.compile(rb"to\b", re.IGNORECASE)
 
 
@@ -45,6 +46,10 @@ def named_tables(database: duckdb.DuckDBPyConnection, text: str) -> list[tuple[s
         raise QueryError(f"the query is invalid: {tree['error_message']}")
     if tree["error"] and len(split_statements(f"{text}\n;")[0]) == 1:
         tree = next((source for source in map(parsed, _copied_sources(text)) if not source["error"]), tree)
+    if tree["error"] and any(_PIVOT.match(text.encode(), start) for start in _token_starts(text)):
+        raise QueryError(
+            "PIVOT works only in a query that lists its values, as in ON status IN ('new', 'paid')"
+        )
     if tree["error"] or len(tree["statements"]) != 1:
         raise QueryError(
             "kraft sql runs one query: SELECT, FROM, DESCRIBE, SUMMARIZE, SHOW TABLES or COPY TO"

@@ -60,11 +60,29 @@ def test_topics_are_listed_as_tables(lake):
         assert "describe TOPIC" in lake.kraft("sql", text, status=2).stderr
 
 
-def test_queries_from_a_file_and_from_stdin(lake, tmp_path):
-    (file := tmp_path / "report.sql").write_text("select 'é;'; -- a; b\nselect max(n)\nfrom orders", "utf-8")
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_queries_from_a_file_and_from_stdin(lake, tmp_path, encoding):
+    script = "select 'é;'; -- a; b\r\nselect max(n)\nfrom orders"
+    (file := tmp_path / "report.sql").write_bytes(script.encode(encoding))
     assert lake.kraft("sql -o name -f", file).rows == ["é;", "2"]
     assert lake.kraft("sql -o name", input=file.read_bytes()).rows == ["é;", "2"]
     assert "no query" in lake.kraft("sql", input="-- nothing", status=2).stderr
+
+
+@pytest.mark.parametrize("script", ["select '€'".encode("cp1252"), "select 1".encode("utf-16-le")])
+def test_the_encoding_of_a_script_is_not_guessed(lake, script):
+    assert "Save it as UTF-8" in lake.kraft("sql", input=script, status=2).stderr
+
+
+def test_the_advice_for_a_pivot_works(lake):
+    pivot = "pivot (select n from orders) on n {} using count(*)"
+    assert "lists its values" in lake.kraft("sql", pivot.format(""), status=2).stderr
+    assert lake.sql(pivot.format("in (2)")) == [{"2": 1}]
+
+
+def test_the_python_call_takes_its_address_from_the_environment(lake, monkeypatch):
+    monkeypatch.setenv("KRAFT_BOOTSTRAP", lake.bootstrap)
+    assert len(query("from orders")) == 3
 
 
 @pytest.mark.parametrize("rest", ["select 'a;\n", "'a;", "/* a;\n", "select"])
@@ -81,7 +99,7 @@ async def test_the_python_call_of_the_manual_works_within_an_event_loop(lake, ca
 def test_incomplete_rows_are_reported(lake):
     lake.produce(topic := lake.topic(enabled=False), {"n": 1}, b"no json")
     assert "1 of 2 rows are incomplete" in lake.kraft("sql", f"select n from {topic}").stderr
-    with pytest.warns(QueryWarning, match="no JSON"):
+    with pytest.warns(QueryWarning, match="not JSON"):
         query(f"from {topic}", lake.bootstrap)
     with pytest.raises(OperationError, match=r"absent.*incomplete"):
         query(f"select absent from {topic}", lake.bootstrap)
@@ -136,10 +154,14 @@ def test_a_query_names_the_records_behind_an_open_transaction(lake):
     assert query(f"select n from {topic}", lake.bootstrap, wait=PATIENCE).to_pylist() == [{"n": 1}]
 
 
-def test_the_prompt_goes_on_after_an_error(lake):
+def test_the_prompt_goes_on_after_an_error_and_recalls_whole_queries(lake):
     with on_terminal([Path(sys.executable).with_name("kraft"), "sql", "-b", lake.bootstrap], {}) as keyboard:
         keyboard.expect("sql> ")
         keyboard.type("from absent; select max(n) * 1111\n")
         keyboard.expect("  -> ")
         keyboard.type("from orders;\n")
         keyboard.expect("2222")
+        keyboard.type("\x10\x02 where n < 0\n")  # Ctrl-P and Ctrl-B, the same as the up and left arrows
+        keyboard.expect("-1111")
+        keyboard.type("help\n")
+        keyboard.expect("describe TOPIC")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import codecs
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
@@ -83,8 +85,22 @@ def _statements(session: Invocation, query: str | None, file: Path | None) -> li
         raise invalid("both a query and --file were given", "Pass one of them.")
     if query is not None and query != "-":
         return [query]
-    text = session.terminal.stdin.read() if file is None or str(file) == "-" else file.read_text("utf-8")
-    statements, rest = split_statements(text.removeprefix("\ufeff"))
+    statements, rest = split_statements(_script(session, file))
     if not statements and not rest:
         raise invalid("no query was given", "Pass it as an argument, with --file, or on stdin.")
     return [*statements, rest] if rest else statements
+
+
+def _script(session: Invocation, file: Path | None) -> str:
+    """The text of the file, or of stdin. Never guesses a code page, which could change a query's strings."""
+    stdin = session.terminal.stdin
+    if file is not None and file != Path("-"):
+        data = file.read_bytes()
+    else:
+        data = stdin.buffer.read() if hasattr(stdin, "buffer") else stdin.read().encode()
+    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell writes text
+    with suppress(UnicodeDecodeError):
+        text = data.decode("utf-16" if is_utf16 else "utf-8-sig")
+        if "\0" not in text:  # DuckDB would ignore the rest
+            return text.replace("\r\n", "\n")
+    raise invalid("the script is neither UTF-8 nor UTF-16 with a byte order mark", "Save it as UTF-8.")

@@ -14,15 +14,21 @@ from kraft.admin.operations.errors import FAILURES, explain_failure
 from kraft.process.complaints import complaint
 
 _FAREWELLS: Final = ("exit", "quit", ".exit", ".quit", "\\q")
+_HELP_REQUESTS: Final = ("help", ".help", "?", "\\?")
+_HELP: Final = (
+    "End each query with a semicolon. `show tables;` lists the topics, `describe TOPIC;` shows the columns, "
+    "and `exit` leaves."
+)
 
 
 async def run_prompt(session: Invocation, run: Callable[[str], Awaitable[None]]) -> None:
     """Read and run queries until the input ends."""
     from kraft.iceberg.statements import split_statements
 
+    readline = None
     with suppress(ImportError):
-        import_module("readline")  # gives `input` editing and a history
-    session.note("End each query with a semicolon. `show tables;` lists the topics, and `exit` leaves.")
+        readline = import_module("readline")  # gives `input` editing and a history
+    session.note(_HELP)
     unfinished = ""
     while True:
         try:
@@ -34,9 +40,16 @@ async def run_prompt(session: Invocation, run: Callable[[str], Awaitable[None]])
         except EOFError:
             session.note("")
             return
-        if not unfinished and line.strip(" ;").lower() in _FAREWELLS:
+        text = unfinished + line
+        command = text.strip(" ;").lower()
+        if command in _FAREWELLS:
             return
-        statements, unfinished = split_statements(f"{unfinished}{line}\n")
+        if command in _HELP_REQUESTS:
+            session.note(_HELP)
+            continue
+        statements, unfinished = split_statements(f"{text}\n")
+        if readline is not None and statements and text != line:
+            readline.add_history(text)  # the up arrow recalls the whole query, not only its last line
         for statement in statements:
             await _run_one(session, run(statement))
 

@@ -94,7 +94,7 @@ class JsonDecoder(Decoder):
             try:
                 value, kind = self._read(body)
             except (ValueError, RecursionError) as error:
-                yield bad_row(row, error, "the value is no JSON")
+                yield bad_row(row, error, "the value is not JSON")
                 continue
             group = next((group for group in groups if group.grow_to(kind)), None)
             if group is None:
