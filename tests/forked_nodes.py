@@ -23,9 +23,15 @@ from kraft.testing.real.forking import ForkServer
 from tests.applied_metadata import applied_everywhere
 from tests.waiting import PATIENCE
 
+_ROOT = Path(__file__).resolve().parents[1]
+
 
 class Forks:
-    """One fork server for all threads of this process. The first node starts the server."""
+    """One fork server for all threads of this process. The first node starts the server.
+
+    The server outlives the test that happens to start it, so it works in the repository's root: that test's
+    working directory may be deleted.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -44,7 +50,7 @@ class Forks:
                 folder = Path(self._owned.enter_context(tempfile.TemporaryDirectory()))
                 # The server dies with the thread that starts it, and a test's thread may end early.
                 owner = self._owned.enter_context(ThreadPoolExecutor(1, "fork-server"))
-                self._server = owner.submit(ForkServer, folder / "forks.log").result()
+                self._server = owner.submit(ForkServer, folder / "forks.log", _ROOT).result()
                 self._owned.callback(self._server.close)
             return self._server.spawn(arguments, environment, log, ready)
 

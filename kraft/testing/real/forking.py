@@ -41,16 +41,16 @@ class ForkedChild:
 
 
 class ForkServer:
-    """Runs the fork server until `close`."""
+    """Runs the fork server until `close`. All nodes inherit its working directory, `cwd`."""
 
-    def __init__(self, log_path: Path) -> None:
+    def __init__(self, log_path: Path, cwd: Path | None = None) -> None:
         self._log_path = log_path
         self._requests, theirs = socket.socketpair()
         theirs.setblocking(True)  # despite an application's socket.setdefaulttimeout
         command = [sys.executable, "-P", "-m", "kraft.testing.real.fork_server", str(os.getpid())]
         with theirs, log_path.open("wb") as log:
             self._process = subprocess.Popen(
-                command, stdin=theirs.fileno(), stdout=log, stderr=log, start_new_session=True
+                command, stdin=theirs.fileno(), stdout=log, stderr=log, cwd=cwd, start_new_session=True
             )
 
     def spawn(

@@ -16,8 +16,10 @@ from pathlib import Path
 import pytest
 from confluent_kafka.admin import AdminClient
 
+from kraft.launch.local_cluster import LocalCluster, plan_cluster
 from kraft.testing import Cluster, ClusterError
 from kraft.testing.network.callers import descendants
+from tests.forked_nodes import Forks
 from tests.pidfds import pidfd_open
 
 pytestmark = pytest.mark.cluster
@@ -120,3 +122,14 @@ def test_nodes_survive_a_fork_and_end_with_their_program(end: signal.Signals, tm
         program.stdin.close()
         assert all(select.select([process], [], [], 60)[0] for process in processes)
     assert end is signal.SIGKILL or list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.long
+@pytest.mark.linux
+async def test_shared_forks_do_not_keep_the_directory_of_their_first_test(tmp_path: Path) -> None:
+    with contextlib.closing(Forks()) as forks:
+        plan = plan_cluster(1, 1, tmp_path)
+        async with LocalCluster(plan, {}, lambda _: ["kraft-node"], spawn=forks.spawn) as nodes:
+            with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):
+                await nodes.start()
+            assert Path(f"/proc/{nodes.processes[1].pid}/cwd").readlink().exists()
