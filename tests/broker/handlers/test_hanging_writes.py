@@ -143,7 +143,7 @@ async def test_a_larger_request_that_arrives_with_a_batch_leaves_that_batch_inta
         for index in range(2):
             await until(lambda index=index: producer.produce(index, b"first"), lambda code: code == 0)
         for _ in range(FIRST_BATCHES + 10):  # enlarges the buffers, so that one read gets more than a batch
-            await producer.produce(1, bytes(LARGE + LARGE // 2))
+            await producer.produce(0, bytes(LARGE + LARGE // 2))
         (hanging,), (healthy,) = ((data / f"t-{index}").glob("*.log") for index in range(2))
         size_before = healthy.stat().st_size
         nodes.disks[1].before_write = lambda path: "/t-0/" in path and may_go_on.wait()

@@ -41,6 +41,8 @@ class ClientSession:
         self.quota_account: QuotaAccount | None = None
         self.fetch_limit = NO_FETCH_LIMIT
         """The bytes that quotas leave to the current fetch, beside its first batch. 0 throttles the fetch."""
+        self.last_large_write: tuple[bytes, int] | None = None
+        """The topic id and the partition of the client's latest large batch."""
         self.accepted_batches = [0] * (COMPRESSION_MASK + 1)
         """Produced batches by codec, for sampling. Negative after an invalid record."""
         self.listed_partitions: set[tuple[bytes, int]] = set()

@@ -131,7 +131,7 @@ class ProduceHandler:
             self._context.stalls.measured(began, now)
         if isinstance(result, ProduceResult):
             return self._respond(request, produce, [result], uncommitted, now)
-        if isinstance(result, BatchInWriting) and (buffer := request.connection.begin_write()) is not None:
+        if isinstance(result, BatchInWriting) and (buffer := _go_on_behind(request, result)) is not None:
             slot = request.connection.defer(hold=False)
             result.watch(
                 partial(self._respond_after_write, _Progress(request, produce), result, buffer, slot)
@@ -399,6 +399,16 @@ class ProduceHandler:
         hints = yield from hints_in_steps(results)
         endpoints = endpoints_of_hints(self._context.metadata.image, listener, hints)
         return (yield from encode_produce_response_in_steps(version, correlation_id, results, 0, endpoints))
+
+
+def _go_on_behind(request: Request, batch: BatchInWriting) -> memoryview | None:
+    """As `begin_write`, for a client that stays with one partition.
+
+    Batches of different partitions share no trip. Their threads would only take the cores from other clients.
+    """
+    session = request.connection.session
+    previous, session.last_large_write = session.last_large_write, batch.replica.key
+    return request.connection.begin_write() if previous in (None, batch.replica.key) else None
 
 
 def _is_transactional(produce: ProduceRequest) -> bool:
