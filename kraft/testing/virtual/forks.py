@@ -8,11 +8,17 @@ import warnings
 from collections.abc import Callable
 from typing import NoReturn
 
-from kraft.system import posix
+from kraft.system import IS_LINUX, posix
 from kraft.system.parent_exit import die_with_parent
 
 Finish = Callable[[bytes], NoReturn]
 """Sends the result to the parent, and ends the process without running finalizers."""
+
+_UNSAFE_FORK = (
+    "A simulated test runs in a forked process, where the system libraries of macOS can crash. Replace the "
+    "code that uses them with a fake (such as an HTTP client, which looks up the system's proxies), or run "
+    "the test on Linux."
+)
 
 
 class ForkedCall:
@@ -45,8 +51,14 @@ class ForkedCall:
         finally:
             code = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
         if code or not result:
-            raise ChildProcessError(result.decode() or f"the process ended with code {code} and no result")
+            raise ChildProcessError(result.decode() or _describe_death(code))
         return result
+
+
+def _describe_death(code: int) -> str:
+    problem = f"the process ended with code {code} and no result"
+    has_crashed = code < 0
+    return f"{problem}. {_UNSAFE_FORK}" if has_crashed and not IS_LINUX else problem
 
 
 def _run_child(work: Callable[[Finish], object], parent: int, pipe: int) -> NoReturn:

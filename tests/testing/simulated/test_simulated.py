@@ -7,6 +7,7 @@ import logging
 import os
 import random
 import secrets
+import signal
 import time
 import uuid
 from pathlib import Path
@@ -197,3 +198,11 @@ def test_wrong_options_are_refused(options, message: str) -> None:
 def test_a_plain_function_is_refused() -> None:
     with pytest.raises(TypeError, match="async def"):
         simulated()(lambda: None)
+
+
+def test_a_crash_on_macos_names_the_fork(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def crash() -> None:
+        signal.raise_signal(signal.SIGKILL)
+
+    monkeypatch.setattr("kraft.testing.virtual.forks.IS_LINUX", False)
+    assert "forked process, where the system libraries of macOS can crash" in report_of(crash)
