@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
 import logging
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 
 from kafkawire.errors import ErrorCode, KafkaError
 
@@ -24,26 +25,36 @@ async def create_with_fallbacks(
 ) -> Mapping[str, str]:
     """Call `create` until the cluster accepts the configs, and return those configs. Raises KafkaError.
 
-    Each refusal applies one fallback: the first whose key the refusal names, or else the first of all.
     The sizes of segments are always optional. A key without a fallback is never given up.
     """
-    configs, left = dict(wanted), [*_TUNING, *fallbacks]
-    while True:
+    for configs in _candidates(wanted, [*_TUNING, *fallbacks]):
         try:
             await create(configs)
         except KafkaError as error:
             if error.code not in _REFUSALS:
                 raise
-            left = [(key, value) for key, value in left if key in configs and configs[key] != value]
-            if not left:
-                needs = ", ".join(f"{key}={value}" for key, value in configs.items()) or "default configs"
-                message = f"cannot create topic {name!r} with {needs}: {error.message}"
-                raise KafkaError(error.code, message) from error
-            key, value = next((each for each in left if each[0] in error.message), left[0])
-            _log.info("topic %s does without %s=%s after the refusal %s", name, key, configs[key], error)
-            if value is None:
-                del configs[key]
-            else:
-                configs[key] = value
+            _log.info("the cluster refuses topic %s with %s: %s", name, configs, error)
+            refusal = error
         else:
             return configs
+    needs = ", ".join(f"{key}={value}" for key, value in configs.items()) or "default configs"
+    raise KafkaError(
+        refusal.code, f"cannot create topic {name!r} with {needs}: {refusal.message}"
+    ) from refusal
+
+
+def _candidates(wanted: Mapping[str, str], fallbacks: Sequence[Fallback]) -> Iterator[dict[str, str]]:
+    """`wanted`, and then each combination of the fallbacks. The keys of later fallbacks are kept longest.
+
+    A refusal need not name its key. In this order, the first accepted combination has given up only the
+    values that the cluster refuses. The SDK's topics have at most 24 combinations.
+    """
+    choices: dict[str, list[str | None]] = {
+        key: [wanted[key]] for key, _ in reversed(fallbacks) if key in wanted
+    }
+    for key, value in fallbacks:
+        if key in choices and value not in choices[key]:
+            choices[key].append(value)
+    for values in itertools.product(*choices.values()):
+        chosen = {**wanted, **dict(zip(choices, values, strict=True))}
+        yield {key: value for key, value in chosen.items() if value is not None}
