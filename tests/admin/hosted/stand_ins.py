@@ -1,4 +1,7 @@
-"""Stand-ins for hosted Kafka services: a proxy with each service's login and limits, in front of a node."""
+"""Stand-ins for hosted Kafka services: a proxy with each service's login and limits, in front of a node.
+
+docs/hosted.md names the sources.
+"""
 
 from __future__ import annotations
 
@@ -39,6 +42,8 @@ class Service:
     heading = ""
     mechanism = "PLAIN"
     versions = dict.fromkeys({*range(67)} - {ApiKey.DESCRIBE_QUORUM, ApiKey.DESCRIBE_LOG_DIRS}, 99)
+    largest_request = 100 * 2**20
+    """A larger request closes the connection."""
 
     def log_in(self, message, earlier):
         """Answer a SASL message. `earlier` has the messages of both sides on this connection."""
@@ -81,7 +86,7 @@ class Service:
             responses, node = await asyncio.open_connection("127.0.0.1", node_port)
             sasl_messages = []
             with closing(node):
-                while request := await _frame(requests):
+                while len(request := await _frame(requests)) <= self.largest_request:
                     key, version, number, _, body = parse_request_header(memoryview(request))
                     response = self._own_response(key, version, request[body:], sasl_messages)
                     if response is None:
@@ -119,8 +124,10 @@ class MskServerless(Service):
         "cleanup.policy",
         "compression.type",
         "max.message.bytes",
-        "message.timestamp.",
-        "retention.",
+        "message.timestamp.difference.max.ms",
+        "message.timestamp.type",
+        "retention.bytes",
+        "retention.ms",
     )
 
     def __init__(self):
@@ -137,20 +144,39 @@ class MskServerless(Service):
         return _login_result(is_current, "Session too short", session_lifetime_ms=1000)
 
     def refusal_of(self, configs):
-        if all(key.startswith(self._EDITABLE) for key in configs):
+        if (
+            all(key in self._EDITABLE for key in configs)
+            and int(configs.get("max.message.bytes", 0)) <= 2**23
+        ):
             return None
         return ErrorCode.INVALID_CONFIG, "The configuration is not supported."
 
 
 class ConfluentCloud(Service):
-    """A policy bounds the values of configs."""
+    """A policy allows only some configs, and bounds their values."""
 
     heading = "Confluent Cloud"
+    _EDITABLE = (
+        "cleanup.policy",
+        "delete.retention.ms",
+        "max.compaction.lag.ms",
+        "max.message.bytes",
+        "message.timestamp.difference.max.ms",
+        "message.timestamp.type",
+        "min.compaction.lag.ms",
+        "min.insync.replicas",
+        "retention.bytes",
+        "retention.ms",
+        "segment.bytes",
+        "segment.ms",
+    )
 
     def log_in(self, message, earlier):
         return _login_result(message == b"\0API_KEY\0API_SECRET")
 
     def refusal_of(self, configs):
+        if fixed := configs.keys() - self._EDITABLE:
+            return ErrorCode.POLICY_VIOLATION, f"Config property '{min(fixed)}' is not editable."
         for key, allowed in (
             ("segment.ms", range(14_400_000, 2**63)),
             ("segment.bytes", range(52_428_800, 2**30 + 1)),
@@ -162,9 +188,10 @@ class ConfluentCloud(Service):
 
 
 class EventHubs(Service):
-    """Lists no replicas and few configs, and lacks transactions."""
+    """The Standard tier: lists no replicas and few configs, takes small requests, and lacks transactions."""
 
     heading = "Azure Event Hubs"
+    largest_request = 1_046_528
     versions = _versions(
         "0:7 1:6 2:7 3:5 8:8 9:8 10:4 11:9 12:4 13:5 14:3 15:1 16:1 17:1 18:4 19:2 20:2 22:1 23:2 32:2 36:2 "
         "37:1 42:0"

@@ -123,7 +123,15 @@ async def test_records_are_sent_delayed_and_read(service, topic, name):
             assert (await anext(records)).value == "later"
 
 
-@pytest.mark.parametrize("service", [ConfluentCloud], indirect=True)
+@pytest.mark.parametrize("service", [EventHubs], indirect=True)
+async def test_no_request_is_so_large_that_the_service_closes_the_connection(service, topic):
+    with pytest.raises(kraft.RecordTooLargeError):
+        await topic.send("x" * service.largest_request, timeout=PATIENCE)
+    await topic.send_many(["x" * 100_000] * 30)
+    assert len(await topic.values()) == 31
+
+
+@pytest.mark.parametrize("service", [MskServerless, ConfluentCloud], indirect=True)
 async def test_a_dead_letter_topic_gets_the_largest_limit_that_is_allowed(topic, name):
     async with topic.read(group=name, dead_letter=f"{name}.failed") as records:
         await records.handle(lambda record: int(record.value), until_end=True)
