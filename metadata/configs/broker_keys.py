@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from kafkawire.kernels import IS_COMPILED
 from metadata.configs.acl_keys import ACLS
 from metadata.configs.autopilot_keys import AUTOPILOT
 from metadata.configs.bucket_keys import BUCKET
@@ -273,10 +274,10 @@ LOG_MANAGER: Final = (
     broker_setting(
         "log.validate.all.records",
         ConfigType.BOOLEAN,
-        False,
+        IS_COMPILED,
         "Ours. Check every produced record, as Kafka does. With `false`, the broker checks the first batches "
-        "of each connection and codec, doubtful batches and a sample. While the key is not set, a broker "
-        "with compiled record kernels checks every record, and any other broker samples.",
+        "of each connection and codec, doubtful batches and a sample. The default is `true` on a broker "
+        "with compiled record kernels, and `false` on any other.",
         update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(

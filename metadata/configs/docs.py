@@ -200,6 +200,8 @@ def _kafka_row(key: ConfigKey) -> tuple[str, ...]:
 def _row(key: ConfigKey, *where: str) -> tuple[str, ...]:
     default = format_value(key.default)
     shown = "" if default is None else f"`{default}`" if default else "empty"
+    if key.name == "log.validate.all.records":
+        shown = "depends on the build"
     origin = "not in Kafka" if key.doc.startswith("Ours") else ""
     facts = " · ".join(filter(None, (key.type.name.lower(), str(key.limits), *where, origin)))
     meaning = key.doc.removeprefix("Ours. ").replace("Ours, ", "Added ")

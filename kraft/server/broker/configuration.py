@@ -7,7 +7,6 @@ from collections.abc import Callable, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from kafkawire.kernels import IS_COMPILED
 from kraft.server.config.values import Secret
 from kraft.server.security.tls.node_tls import NodeTls
 from logstore.config import LogConfig
@@ -275,8 +274,6 @@ class BrokerConfiguration:
                 continue
             value = values[name.replace("_", ".")]
             settings[name] = format_value(value) if isinstance(value, tuple) else value
-        if not any(_BROKER_ONLY["validate_all_records"] in layer for layer in layers):
-            settings["validate_all_records"] = IS_COMPILED
         settings["segment_bytes"] = values["internal.segment.bytes"] or settings["segment_bytes"]
         if settings["remote_storage_enable"]:  # a broker's default may have changed since the topic's check
             settings["cleanup_policy"] = "delete" if "delete" in str(settings["cleanup_policy"]) else ""
