@@ -12,6 +12,7 @@ from kafkawire.frequent.produce_client import decode_produce_response, encode_pr
 from kafkawire.headers import parse_request_header
 from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult
 from kraft.process.clock import SystemClock
+from kraft.server.broker.disks.cleaner_waits import CleanerWaits
 from kraft.server.broker.disks.disk_waits import DiskWaits
 from kraft.server.broker.handlers.records.produce import ProduceHandler
 from kraft.server.broker.metadata.cache import MetadataCache
@@ -79,13 +80,14 @@ class OwnHandler:
         self.clock = ShiftedClock()
         self._by_topic = {each.topic: each for each in partitions}
         self.traffic = BrokerTraffic(TopicsImage)
+        self.cleaner_waits = CleanerWaits()
         context = SimpleNamespace(
             clock=self.clock,
             replicas=self,
             turns=Turns(self.clock.monotonic),
             transactions=SimpleNamespace(verification=verification),
             stalls=SimpleNamespace(measured=lambda *_: None),
-            log_directories=SimpleNamespace(waits=DiskWaits()),
+            log_directories=SimpleNamespace(waits=DiskWaits(), cleaner_waits=self.cleaner_waits),
             metadata=MetadataCache(),
             traffic=self.traffic,
             rights=SimpleNamespace(enabled=False),

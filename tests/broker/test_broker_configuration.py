@@ -49,8 +49,17 @@ def test_dynamic_configs_take_effect(config: Any, field: str, expected: int) -> 
     assert getattr(configuration.log_config(image_with(config), "t"), field) == expected
 
 
+def test_cleaner_settings_are_cached_until_the_configuration_changes() -> None:
+    image = image_with()
+    settings = CleanerSettings.following(BrokerConfiguration(1, {}), lambda: image)
+    assert settings() is settings()
+    image = image_with((BROKER, CLUSTER_DEFAULT, "log.cleaner.backoff.ms", "2000"))
+    assert settings().backoff == 2
+
+
 def test_compiled_kernels_validate_all_records_unless_the_key_is_set() -> None:
     key = "log.validate.all.records"
+    assert BrokerConfiguration(1, {}).value(key) is IS_COMPILED
     assert BrokerConfiguration(1, {}).log_config(image_with(), "t").validate_all_records is IS_COMPILED
     assert not BrokerConfiguration(1, {key: "false"}).log_config(image_with(), "t").validate_all_records
     image = image_with((BROKER, CLUSTER_DEFAULT, key, "true"))

@@ -195,7 +195,7 @@ def _maintenance(
         base.replicas,
         base.directories,
         base.clock,
-        lambda: CleanerSettings.of(configuration, base.metadata.image),
+        CleanerSettings.following(configuration, lambda: base.metadata.image),
         durability.syncs.sync,
         iceberg.needed_from,
         base.on_failure,

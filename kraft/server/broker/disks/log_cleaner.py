@@ -28,8 +28,9 @@ from logstore.compaction.cleanable import CleanableRange
 from logstore.compaction.compaction import CleaningAborted
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.segments.loads import Load
+from logstore.steps import BlockingRead, LogSteps
 from metadata.delta import MetadataDelta
-from metadata.image import MetadataImage
+from metadata.image import ConfigsImage, MetadataImage
 from replication.backups.cleaning import cleanable_end, purgeable_end
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
@@ -40,6 +41,8 @@ SHORTEST_BACKOFF = 0.004
 """Seconds. With `log.cleaner.backoff.ms=0`, an idle cleaner would keep a core busy."""
 FULL_BACKLOG_BYTES = 256 * 1024 * 1024
 """The dirty bytes at which the cleaner gets its largest share of the event loop."""
+UNTHROTTLED: Final = 1e10
+"""Bytes per second. No cleaner reaches this rate, so such a limit does not throttle it."""
 _KEY_MAP_SECRET: Final = os.urandom(32)
 
 
@@ -69,6 +72,22 @@ class CleanerSettings(msgspec.Struct, frozen=True):
             bytes_per_second=rate,
         )
 
+    @classmethod
+    def following(
+        cls, configuration: BrokerConfiguration, image_now: Callable[[], MetadataImage]
+    ) -> Callable[[], CleanerSettings]:
+        """A function for the current settings. It caches them, because a cleaning asks in every turn."""
+        known: tuple[ConfigsImage, CleanerSettings] | None = None
+
+        def current() -> CleanerSettings:
+            nonlocal known
+            image = image_now()
+            if known is None or known[0] is not image.configs:
+                known = image.configs, cls.of(configuration, image)
+            return known[1]
+
+        return current
+
 
 class LogCleaner(Part):
     """Cleans one log at a time, in rounds. A round serves each due log once, the dirtiest first.
@@ -91,6 +110,7 @@ class LogCleaner(Part):
     ) -> None:
         self._replicas = replicas
         self._directories = directories
+        self._waits = directories.cleaner_waits
         self._clock = clock
         self._settings = settings
         self._sync = sync
@@ -122,11 +142,14 @@ class LogCleaner(Part):
                     await self._clean_next()
         except StorageError as failure:
             self._on_failure(failure)
+        finally:
+            self._waits.suspend()
 
     async def _clean_next(self) -> None:
         # A cleaning purges tombstones by the date, and writes dates into the log.
         partition = None if self._directories.expiry.is_held else await self._next_log()
         if partition is None:
+            self._waits.watch(set())
             await self._back_off()
             return
         began = self._clock.monotonic()
@@ -146,6 +169,7 @@ class LogCleaner(Part):
     async def _next_log(self) -> LocalReplica | None:
         """The dirtiest due log of this round, else of a new round."""
         due = await self._due_logs()
+        self._waits.watch({partition.key for partition in due})
         waiting = [partition for partition in due if partition.key not in self._served]
         if not waiting:
             self._served.clear()
@@ -263,12 +287,22 @@ class LogCleaner(Part):
         )
         with contextlib.closing(steps):
             await spread(
-                steps,
+                self._pacing_producers(steps),
                 self._clock,
                 lambda: self._settings().bytes_per_second,
                 check,
                 self.backlog_bytes / FULL_BACKLOG_BYTES,
             )
+
+    def _pacing_producers(self, steps: LogSteps[None]) -> LogSteps[None]:
+        """Report the reads among the steps. A throttled cleaner is meant to give way, and slows nobody."""
+        for step in steps:
+            if isinstance(step, BlockingRead):
+                if self._settings().bytes_per_second < UNTHROTTLED:
+                    self._waits.suspend()
+                else:
+                    self._waits.note_read(step.size)
+            yield step
 
     def _fixed_settings(self, partition: LocalReplica) -> tuple[int, ...]:
         """The settings that a cleaning reads only at its start."""

@@ -26,6 +26,7 @@ from kafkawire.errors import KafkaError
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.disks.built_logs import BuiltLogs
+from kraft.server.broker.disks.cleaner_waits import CleanerWaits
 from kraft.server.broker.disks.closed_logs import CLOSED_LOGS, ClosedLog, read_closed_logs, write_closed_logs
 from kraft.server.broker.disks.cluster_memory import ClusterMemory
 from kraft.server.broker.disks.deleted_logs import DeletedLogs
@@ -114,6 +115,7 @@ class LogDirectories:
         self.paths = tuple(paths)
         self.reserve = reserve or DiskReserve(storage, paths, clock)
         self.waits = DiskWaits()
+        self.cleaner_waits = CleanerWaits()
         self._load_observers = load_observers
         self.dirty = {path: DirtyRanges(path, self.waits.behind) for path in paths}
         self._census = StrayCensus(storage)

@@ -67,6 +67,8 @@ class Pause(Enum):
     """The client has exceeded a quota. The socket is still read, until the buffer is full."""
     SLOW_DISK = auto()
     """The client produces faster than the disk writes."""
+    SLOW_CLEANER = auto()
+    """The client produces faster than the cleaner compacts."""
     STOPPING = auto()
     """The broker finishes its running writes, and will then close the connection."""
 

@@ -109,6 +109,7 @@ class BatchAppender:
         self._validation: SchemaValidation | None = None
         self._refused = RefusedBatches()
         self._disk_waits = context.log_directories.waits
+        self._cleaner_waits = context.log_directories.cleaner_waits
 
     def append(
         self,
@@ -159,6 +160,13 @@ class BatchAppender:
             connection.pause(Pause.SLOW_DISK)
             wait.add_done_callback(lambda _: connection.resume(Pause.SLOW_DISK))
 
+    def _wait_for_cleaner(self, request: Request, replica: LocalReplica, size: int) -> None:
+        """As `_wait_for_disk`, for a producer that outruns compaction."""
+        connection = request.connection
+        if (wait := self._cleaner_waits.charge(connection, replica.topic, replica.key, size)) is not None:
+            connection.pause(Pause.SLOW_CLEANER)
+            wait.add_done_callback(lambda _: connection.resume(Pause.SLOW_CLEANER))
+
     def _admit(
         self, request: Request, produce: ProduceRequest, part: ProducePartition, flags: int, now: float
     ) -> LocalReplica:
@@ -203,6 +211,8 @@ class BatchAppender:
             uncommitted.append((replica, appended.last_offset + 1, replica.role))
         if self._disk_waits.behind:
             self._wait_for_disk(request, replica, len(records or b""))
+        if self._cleaner_waits.is_active and replica.log.config.compacts:
+            self._wait_for_cleaner(request, replica, len(records or b""))
         traffic = self._traffic[topic]
         traffic.produces += 1
         if not appended.duplicate:
