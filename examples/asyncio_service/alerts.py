@@ -21,7 +21,7 @@ async def serve(servers: str) -> None:
         readings, alerts = k.topic("readings", value=Reading), k.topic("alerts", value=str)
         await readings.create(exist_ok=True)
         await alerts.create(exist_ok=True)
-        async with readings.read(group="alerting") as records:
+        async with readings.read(group="alerting", wait_for_topics=True) as records:
             async for record in records:
                 reading = record.value
                 if reading.celsius > MAX_CELSIUS:

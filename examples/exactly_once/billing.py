@@ -26,7 +26,7 @@ async def serve(servers: str) -> None:
         orders, invoices = k.topic("orders", value=Order), k.topic("invoices", value=Invoice)
         await orders.create(exist_ok=True)
         await invoices.create(exist_ok=True)
-        async for tx in orders.process(group="billing"):
+        async for tx in orders.process(group="billing", wait_for_topics=True):
             order = tx.record.value
             await tx.send(invoices, Invoice(order.id, order.quantity * order.unit_cents), key=order.id)
 

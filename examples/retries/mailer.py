@@ -21,7 +21,9 @@ async def serve(servers: str, deliver: Callable[[Mail], Awaitable[None]]) -> Non
         mail = k.topic("mail", value=Mail)
         await mail.create(exist_ok=True)
         await k.topic("mail.failed").create(exist_ok=True)
-        async with mail.read(group="mailer", retries=2, backoff=0.1, dead_letter="mail.failed") as records:
+        async with mail.read(
+            group="mailer", retries=2, backoff=0.1, dead_letter="mail.failed", wait_for_topics=True
+        ) as records:
             await records.handle(lambda record: deliver(record.value), concurrency=10)
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+import kraft
 from tests.docs.snippets import ROOT, snippets_of
 from tests.sdk.citizen.test_new_cluster import Address, address  # noqa: F401 - a fixture
 from tests.waiting import until
@@ -38,3 +39,49 @@ async def test_the_services_outlast_their_cluster(address: Address, tmp_path: Pa
             await use(100)
             await address.replace()
             await use(200)
+
+
+async def test_the_example_workers_outlast_their_cluster(
+    address: Address,  # noqa: F811
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    printed: list[str] = []
+    alerts, billing, mailer, thumbnails = (
+        runpy.run_path(str(ROOT / f"examples/{name}.py"), {"print": printed.append})
+        for name in (
+            "asyncio_service/alerts",
+            "exactly_once/billing",
+            "retries/mailer",
+            "task_queue/thumbnails",
+        )
+    )
+
+    async def use(number: int) -> None:
+        async with kraft.connect(address.bootstrap) as k:
+            for topic, value in (
+                ("readings", alerts["Reading"]("oven", number)),
+                ("orders", billing["Order"](number, 1, 1)),
+                ("mail", mailer["Mail"]("ada@example.com", f"mail {number}")),
+                ("mail", mailer["Mail"]("nobody", f"mail {number}")),
+                ("pictures", thumbnails["Picture"]("cat", number)),
+            ):
+                await k.topic(topic, value=type(value)).send(value)
+            outputs = ("alerts", "invoices", "mail.failed")
+            await until(k.topics, lambda topics: set(outputs) <= set(topics))
+            for topic in outputs:
+                await until(k.topic(topic, value=str).values, lambda values: str(number) in str(values))
+            await until(lambda: f"mail {number}" in str(printed) and f"cat is {number}" in str(printed))
+
+    async with asyncio.TaskGroup() as group:
+        workers = [
+            group.create_task(each["serve"](address.bootstrap)) for each in (alerts, billing, thumbnails)
+        ]
+        workers.append(group.create_task(mailer["serve"](address.bootstrap, mailer["print_mail"])))
+        await use(100)
+        await address.replace()
+        await until(
+            lambda: all(f"topic {it} was deleted" in caplog.text for it in ("readings", "orders", "mail"))
+        )
+        await use(200)
+        for each in workers:
+            each.cancel()
