@@ -62,7 +62,14 @@ TABLES = (
     Table(
         "Python clients",
         "clients",
-        {"produce 1 KiB": "produce values of 1 KiB", "consume 1 KiB": "consume values of 1 KiB"},
+        {
+            "produce 50 to 150 B": "produce values of 50 to 150 bytes",
+            "produce one by one 50 to 150 B": "produce them with a call for each record",
+            "consume 50 to 150 B": "consume values of 50 to 150 bytes",
+            "consume one by one 50 to 150 B": "consume them one by one",
+            "produce 1 KiB": "produce values of 1 KiB",
+            "consume 1 KiB": "consume values of 1 KiB",
+        },
     ),
     Table("Reading into Arrow", "arrow", {"`to_arrow`, a dataclass": "`to_arrow` of a dataclass"}),
 )
