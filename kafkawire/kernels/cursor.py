@@ -129,15 +129,15 @@ class RecordCursor:
             raise invalid("a record is incomplete") from None
 
         if not at < end <= self._section_end:
-            raise invalid(f"a record of {length} bytes")
+            raise invalid(f"a record's length of {length} bytes does not match its fields or its batch")
         header_count: i64 = data[at] if at < WINDOW_BYTES else self._section[self._window_start + at]
         if (header_count == 0) != (at + 1 == end):
-            raise invalid(f"a record of {length} bytes")
+            raise invalid(f"the headers do not fit a record of {length} bytes")
         if (
             not self.offset_delta < delta <= self._last_offset_delta
             and self._last_offset_delta != ANY_OFFSETS
         ):
-            raise invalid(f"a record at {delta} of a batch that ends at {self._last_offset_delta}")
+            raise invalid(f"the offset delta {delta} is out of order, or beyond the end of its batch")
         self.length = length
         self.offset_delta = delta
         self.value_length = size
