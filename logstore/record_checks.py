@@ -13,8 +13,8 @@ from kafkawire.batches.unpacking import QUICK_BYTES, unpack_quickly
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.kernels import IS_COMPILED
 from kafkawire.kernels.cursor import RECORDS_PER_STEP, RecordCursor
-from kafkawire.kernels.validate import MAX_RECORD_ERRORS, Validation
-from logstore.config import CODECS, CREATE_TIME, LogConfig
+from kafkawire.kernels.validate import MAX_RECORD_ERRORS, Validation, is_plain_record
+from logstore.config import AS_PRODUCED, CODECS, CREATE_TIME, LogConfig
 from logstore.segments.indexes import MAX_TIMESTAMP
 from logstore.steps import LogSteps
 
@@ -38,8 +38,14 @@ def is_valid_as_sent(records: Buffer, header: BatchHeader, config: LogConfig, no
     This is the path of nearly all batches. `logstore.preparation` takes the others: those that are invalid,
     must be rewritten, or take long.
     """
-    is_long = len(records) > _BYTES_AT_ONCE or header.record_count > _STEPS_AT_ONCE * RECORDS_PER_STEP
     codec = header.attributes & COMPRESSION_MASK
+    if header.record_count == 1 and not codec and config.compression_type == AS_PRODUCED:
+        timestamp = header.max_timestamp
+        is_recent = now_ms - timestamp <= config.message_timestamp_before_max_ms
+        has_valid_time = is_recent and timestamp == header.base_timestamp
+        if has_valid_time and is_plain_record(records[BATCH_OVERHEAD:], config.compacts):
+            return True
+    is_long = len(records) > _BYTES_AT_ONCE or header.record_count > _STEPS_AT_ONCE * RECORDS_PER_STEP
     if is_long or CODECS.get(config.compression_type, codec) != codec:
         return False
     section = memoryview(records)[BATCH_OVERHEAD:]

@@ -6,12 +6,28 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
+from kafkawire.aliases import Buffer
 from kafkawire.errors import KafkaError
 from kafkawire.kernels.cursor import RECORDS_PER_STEP, RecordCursor
 
 MAX_RECORD_ERRORS: Final = 1000
 """Limit of the invalid records that one error lists."""
 _NO_TIMESTAMP: Final = -1
+
+
+def is_plain_record(section: Buffer, needs_key: bool) -> bool:
+    """Whether a section is one well-formed record without headers, at its batch's base timestamp.
+
+    For so little, setting up a `Validation` would cost several times more than the check.
+    """
+    cursor = RecordCursor(section, 1, 0)
+    try:
+        cursor.advance()
+    except KafkaError:
+        return False
+    if needs_key and cursor.key_length < 0:
+        return False
+    return cursor.timestamp_delta == 0 and cursor.value_end + 1 == len(section)
 
 
 @final

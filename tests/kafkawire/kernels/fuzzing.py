@@ -84,6 +84,9 @@ class Kernels:
         validation = self._validate(LAST_OFFSET, (EARLIEST, LATEST), True)
         return [index for index, _ in validation.errors][:100], validation.largest_timestamp
 
+    def plain(self) -> object:
+        return self._module("validate").is_plain_record(self._sample.section, True)
+
     def decoded(self) -> Any:
         section, count = self._sample[:2]
         return list(map(Row, *self._module("decoding").decode_columns(section, count, 0, 0)))
@@ -226,6 +229,9 @@ def check_seed(seed: int) -> bool:
                 assert results[name] == plain, name
     is_well_formed = not results["framing_errors"]
     assert is_well_formed != isinstance(results["decoded"], Refused)
+    if count == 1:
+        row = results["decoded"][0] if is_well_formed else Row(0, 0, None, None)
+        assert results["plain"] == (row.key is not None and not (row.offset or row.timestamp or row.headers))
     assert results["decoded"] == rows or not is_intact
     # Like Java, the kernels accept a header's name that is not UTF-8. aiokafka does not.
     if is_well_formed and not any("\ufffd" in name for row in results["decoded"] for name, _ in row.headers):
