@@ -49,6 +49,7 @@ class Scheduler:
         self.turn_ends: float | None = None
         """The end of the running turn. Work that this turn starts is a part of it."""
         self._is_pass_scheduled = False
+        self._has_waiting_lanes = False
 
     @staticmethod
     def current() -> Scheduler:
@@ -73,6 +74,7 @@ class Scheduler:
         """Let a lane wait for a turn."""
         lane.enqueued_at = lane.now()
         self.shares.add(lane, asyncio.get_running_loop().time())
+        self._has_waiting_lanes = True
         self.schedule_pass()
 
     def schedule_pass(self) -> None:
@@ -87,6 +89,9 @@ class Scheduler:
         self.shares.charge(lane, seconds)
 
     def _serve_queues(self) -> None:
+        if not self._has_waiting_lanes:
+            self.spent, self._is_pass_scheduled = 0.0, False
+            return
         now, left = asyncio.get_running_loop().time(), PASS_BUDGET
         unfinished: list[tuple[Lane, Work]] = []
         try:
@@ -97,7 +102,8 @@ class Scheduler:
         finally:  # if some work has raised, the other lanes must go on
             self.spent, self._is_pass_scheduled = 0.0, False
             self.is_congested = bool(self.shares.queues[WorkClass.REQUESTS])
-            if any(self.shares.queues.values()):
+            self._has_waiting_lanes = any(self.shares.queues.values())
+            if self._has_waiting_lanes:
                 self.schedule_pass()
             for owner, work in unfinished:
                 owner.run_later(work)
