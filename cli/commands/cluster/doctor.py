@@ -17,6 +17,8 @@ from kraft.admin.operations.doctor.findings import DoctorLimits
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_duration, parse_duration_ms
 
+_LONGEST_PHRASE: Final = 15
+"""Words of a subject that may share its line with others."""
 _SHOWN_SUBJECTS: Final = 8
 SEVERITY_COLOURS: Final = {"critical": "red", "warning": "yellow", "note": "cyan"}
 _DEFAULTS: Final = DoctorLimits()
@@ -83,7 +85,9 @@ def _view(report: DoctorReport) -> Iterator[Block]:
         if each.subjects:
             rest = len(each.subjects) - _SHOWN_SUBJECTS
             shown = [*each.subjects[:_SHOWN_SUBJECTS], *[f"and {rest:,} more"] * (rest > 0)]
-            are_sentences = any(". " in subject for subject in shown)
+            are_sentences = any(
+                ". " in subject or len(subject.split()) > _LONGEST_PHRASE for subject in shown
+            )
             yield from (indent + line for line in (shown if are_sentences else [", ".join(shown)]))
         yield indent + each.advice
         yield [Styled(f"{indent}$ ", "dim"), Styled(each.command, "green")]
