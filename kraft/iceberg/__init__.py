@@ -15,6 +15,7 @@
     statistics  the bounds and counts of a file's columns
     upkeep      decides what to merge and expire
     copying     copies a table into a new bucket, or for a restored topic
+    scratch     temporary folders, and the removal of those that killed processes have left
     writer      the rounds of one table
     gathering   a topic's rows for a query: the table, and the records behind it
     views       the SQL that shows each field as one column

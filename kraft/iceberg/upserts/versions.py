@@ -6,15 +6,14 @@ keys. It has only digests of the keys, so that all versions are equally small an
 
 from __future__ import annotations
 
-import os
 import tempfile
 from collections.abc import Iterable, Iterator
-from pathlib import Path
 from typing import Any, Final
 
 import duckdb
 import pyarrow as pa
 
+from kraft.iceberg.scratch import ScratchFolder
 from kraft.iceberg.upserts.source import DELETIONS_MICROSECONDS
 
 MEMORY_LIMIT: Final = "192MiB"
@@ -47,7 +46,8 @@ class Versions:
         self._are_events = are_events
         self._schema = EVENT_VERSIONS if are_events else PLAIN_VERSIONS
         self._salt = salt[:8].encode()
-        spill = Path(tempfile.gettempdir(), f"kraft-upserts-{os.urandom(8).hex()}")
+        self._scratch = ScratchFolder()
+        spill = self._scratch.path / "spill"
         settings: Any = {"threads": 1, "memory_limit": MEMORY_LIMIT, "temp_directory": str(spill)}
         self._database = duckdb.connect(config=settings | {"autoinstall_known_extensions": False})
         # Each join builds its hash table from its right side. The planner would take a stream for tiny.
@@ -61,6 +61,7 @@ class Versions:
     def close(self) -> None:
         """Free the memory and the temporary files."""
         self._database.close()
+        self._scratch.close()
 
     def add_new(self, batches: Iterable[pa.RecordBatch]) -> None:
         """Add versions of the draft."""

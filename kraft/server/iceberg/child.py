@@ -24,6 +24,7 @@ import pyarrow as pa
 from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import Connection
 from kraft.iceberg.reading import TableError
+from kraft.iceberg.scratch import remove_abandoned_folders
 from kraft.process.events import configure_logging
 from kraft.server.iceberg import messages
 from kraft.server.iceberg.messages import MessageLink
@@ -129,6 +130,7 @@ def main() -> None:
     children.lower_priority()  # producers go first when they compete with a table for a core
     pa.set_cpu_count(1)
     configure_logging(settings.log_format, node_id=settings.node_id)
+    remove_abandoned_folders()
     with children.parent_socket() as control:
         asyncio.run(_serve(settings, control))
 

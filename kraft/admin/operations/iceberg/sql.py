@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import tempfile
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -69,20 +68,19 @@ async def run_query(
 
 async def _attempt(target: Target, text: str, wait: float, on_progress: OnProgress) -> QueryResult:
     from kraft.iceberg.reading import TableError
+    from kraft.iceberg.scratch import ScratchFolder, remove_abandoned_folders
     from kraft.iceberg.sql import Query
     from kraft.iceberg.statements import ALL_TABLES, QueryError
 
     topics = await fetch_topics(target)
-    with (
-        tempfile.TemporaryDirectory(prefix="kraft-sql-", ignore_cleanup_errors=True) as scratch,
-        translated(),
-    ):
-        query = Query(text, Path(scratch))
+    await asyncio.to_thread(remove_abandoned_folders)
+    with closing(ScratchFolder()) as scratch, translated():
+        query = Query(text, scratch.path)
         try:
             names = query.named_tables()
             named = _topics_of(names, topics)
             needed = {topic.name: topic for _, topic in named}.values()
-            rows, warnings = await _read_topics(target, needed, Path(scratch), wait, on_progress)
+            rows, warnings = await _read_topics(target, needed, scratch.path, wait, on_progress)
             for parts, topic in named:
                 await asyncio.to_thread(query.add, parts, rows[topic.name])
             if ALL_TABLES in names:
