@@ -29,7 +29,7 @@ import pyarrow.compute as pc
 
 from kraft.iceberg.arrow_types import as_struct, field_id, type_name, with_id
 from kraft.iceberg.leftovers import Leftovers, add_field, collected, items_of, leftovers_of
-from kraft.iceberg.origins import Origin, common_time_type, guessed_origin
+from kraft.iceberg.origins import Origin, common_time_type, guessed_origin, has_any_time
 from kraft.sdk.arrow.decoders.misfits import is_partly_converted, split_misfits
 from kraft.sdk.arrow.decoders.shapes import (
     LOCAL_TIME,
@@ -300,6 +300,8 @@ class _Struct:
         origin.aliases = tuple(dict.fromkeys((*origin.aliases, *hints.aliases)))[-_MOST_ALIASES:]
         if origin.required_by != hints.required_by:
             origin.required_by, origin.default = "", None
+        if self._is_plain_json and fitted.column.type == pa.string() and not origin.has_times:
+            origin.has_times = has_any_time(fitted.values)
         if origin.time_type:
             origin.time_type = (
                 common_time_type(origin.time_type, fitted.values) if self._is_plain_json else ""

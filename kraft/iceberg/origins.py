@@ -39,6 +39,8 @@ class Origin(msgspec.Struct, omit_defaults=True):
     """The column was made by a release that recorded no origins, and only its name suggests the field."""
     time_type: str = ""
     """The SQL type of a text column, as long as all of its values are times from JSON without a schema."""
+    has_times: bool = False
+    """Some of the texts are times from JSON without a schema."""
     required_by: str = ""
     """The type of record that has written all values of the column, and never leaves the field null."""
     default: Any = None
@@ -63,6 +65,13 @@ def guessed_origin(column: pa.Field, earlier: Sequence[pa.Field], reserved: Cont
         other.name.casefold() == stem.casefold() for other in earlier
     )
     return Origin(stem, is_guessed=True) if is_taken else Origin(column.name)
+
+
+def has_any_time(texts: pa.Array) -> bool:
+    """Whether some text has the format of a time. The test of one byte spares most texts the pattern."""
+    after_year = pc.binary_slice(texts.cast(pa.binary()), len("2026"), len("2026-"))
+    candidates = texts.filter(pc.starts_with(after_year, "-"))
+    return bool(pc.match_substring_regex(candidates, _TIME_FORMATS["TIMESTAMPTZ"]).true_count)
 
 
 def common_time_type(so_far: str, texts: pa.Array) -> str:

@@ -33,6 +33,9 @@ PATH_ID: Final = 2147483546
 POSITION_ID: Final = 2147483545
 """The ids of the two columns of a delete file."""
 _PROGRESS: Final = "kraft.progress"
+_TIMES_CHECKED: Final = "kraft.times-checked"
+"""Marks a snapshot whose writer has kept each `Origin.time_type` true. Releases before 0.14.0 do not: they
+pass the table's properties on unchanged, but write each summary anew."""
 _MAX_GAPS: Final = 20
 _LOGGED_VERSIONS: Final = 10
 _FULL_MANIFEST: Final = 100
@@ -111,7 +114,11 @@ class Table(NamedTuple):
     def columns(self) -> Columns:
         """The current schema, as a copy that may grow."""
         schema = pa.schema(list(from_iceberg(self.metadata["schemas"][-1])))
-        return Columns(schema, self.metadata["last-column-id"], self.metadata["properties"])
+        columns = Columns(schema, self.metadata["last-column-id"], self.metadata["properties"])
+        if self.snapshots and _TIMES_CHECKED not in self.snapshots[-1]["summary"]:
+            for origin in columns.origins.values():
+                origin.time_type = ""
+        return columns
 
     def warnings(self) -> list[str]:
         """The lines that tell the table's readers how its rows may mislead them."""
@@ -285,6 +292,7 @@ def _write_snapshot(
     counts = _counts(every, "total", "total") | {name: count for name, count in changes.items() if count}
     summary = {name: str(count) for name, count in counts.items()}
     summary |= {"operation": change.operation, _PROGRESS: msgspec.json.encode(change.progress).decode()}
+    summary[_TIMES_CHECKED] = "true"
     if own_files := change.progress.file_names():
         summary[OWN_FILES] = " ".join(own_files)
     snapshot = {

@@ -153,9 +153,14 @@ class View:
             values = [
                 value for value in values if self._has_row(value.for_row(f"{value.sql} IS NOT NULL"))
             ] or values
+        origins = list(map(self._columns.origin, family))
+        has_only_times = len(family) == 1 and origins[0].time_type
+        if not has_only_times and any(origin.has_times for origin in origins):
+            field = origins[0].field
+            self._warn(field, f"{field} has times among other or unchecked values, so it is compared as text")
         if len(family) > 1:
             return f"coalesce({', '.join(self._in_one_type(values))})"
-        origin, (sql,) = self._columns.origin(family[0]), self._in_one_type(values)
+        origin, (sql,) = origins[0], self._in_one_type(values)
         if origin.time_type and self._parses_times:
             return f"{sql}::{origin.time_type}"
         return sql if origin.default is None else self._with_default(sql, struct, family[0])

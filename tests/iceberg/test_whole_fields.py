@@ -12,6 +12,7 @@ from tests.iceberg.queries import QueriedTopic
 from tests.iceberg.test_hard_columns import connect_value, record
 
 AS_TEXT = "t: {} has numbers among other values, so it is compared as text"
+TIMES_AS_TEXT = "t: v has times among other or unchecked values, so it is compared as text"
 
 
 async def committed(*documents, **settings):
@@ -51,6 +52,7 @@ async def with_json_schema(properties, *documents):
 async def test_a_field_is_one_column_in_any_order(values, expected, step):
     topic = await committed(*({"v": value} for value in values[::step]))
     warnings = [AS_TEXT.format("v")] if "free" in values else []
+    warnings += [TIMES_AS_TEXT] if "2026-01-02" in values else []
     assert (topic.select("v")[::step], topic.warnings) == (expected, warnings)
 
 
@@ -161,6 +163,25 @@ async def test_times_in_plain_json_compare_as_times_and_stay_usable_as_text():
     assert topic.select("day") == [date(2026, 1, 2)] * 2
     assert topic.select("made like '2026-01-02T%'") == [True, False]
     assert topic.column("made") == texts
+
+
+async def test_a_query_says_that_one_empty_text_makes_times_compare_as_text():
+    topic = QueriedTopic()
+    await topic.write({"v": "", "code": "1234-5"}, {"v": "2026-01-02T01:00:00Z"}, {"v": None})
+    assert (topic.select("v")[0], topic.warnings) == ("", [TIMES_AS_TEXT])
+    assert (topic.select("code")[0], topic.warnings) == ("1234-5", [])
+
+
+async def test_a_timestamp_from_an_older_writer_is_not_cut_to_a_date():
+    texts = ["2026-01-02", "2026-01-02T03:04:05"]
+    topic = await committed({"v": texts[0]})
+    properties = topic.writer.table.metadata["properties"]
+    await topic.write({"v": texts[1]})
+    topic.writer.table.metadata["properties"] = properties  # as release 0.13 leaves the table
+    del topic.writer.table.snapshots[-1]["summary"]["kraft.times-checked"]
+    assert (topic.select("v"), topic.warnings) == (texts, [TIMES_AS_TEXT])
+    await topic.write({"v": texts[0]})
+    assert (topic.select("v")[:2], topic.warnings) == (texts, [TIMES_AS_TEXT])
 
 
 async def test_nan_and_half_a_surrogate_pair_cost_no_row():
