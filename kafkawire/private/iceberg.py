@@ -11,6 +11,11 @@ from kafkawire.access.acls import AclOperation
 from kafkawire.private.call import Nothing, PrivateCall
 
 NO_EXTRA: Final = "Iceberg tables and SQL need the extra `iceberg`: pip install 'kraft-node[iceberg]'"
+CONNECTOR_SETTINGS: Final = (
+    "Debezium's connector requires skipped.operations=none, value.converter.replace.null.with.default=false "
+    "and the default unavailable.value.placeholder. These settings are not checked. Without them, truncated "
+    "rows stay, NULL becomes the column's default, and placeholders are stored as data"
+)
 TABLES_FOLDER: Final = "iceberg"
 """The folder of the bucket that has a folder for each table."""
 METADATA_SUFFIX: Final = "metadata.json"

@@ -125,6 +125,19 @@ def test_a_setting_that_removes_rows_says_so_first(lake, setting):
     assert "among 2 rows" in said(lake.kraft("configs set --dry-run --topic", topic, setting))
 
 
+def test_the_commands_name_the_settings_that_debezium_needs(lake):
+    topic, setting = lake.topic(), "iceberg.debezium.enable=true"
+    for command in (
+        f"topics create captured --dry-run -c {setting}",
+        f"topics alter {topic} --dry-run -c {setting}",
+        f"configs set --topic {topic} {setting}",
+        f"iceberg flush {topic}",
+        "iceberg status",
+        "doctor",
+    ):
+        assert "skipped.operations=none" in said(lake.kraft(command, status=None)), command
+
+
 async def test_a_preview_says_that_it_could_not_count_the_rows(tmp_path):
     async with AsyncExitStack() as stack:
         with running_lake(tmp_path) as stopping:

@@ -40,5 +40,5 @@ def tables(evidence: Evidence) -> Iterator[Finding]:
     if warned := [table for table in found if table.warnings]:
         summary = f"The rows of {counted(len(warned), 'Iceberg table')} may mislead their readers."
         subjects = tuple(f"{table.topic}: {line}" for table in warned for line in table.warnings)
-        advice = "Check the queries that other engines run on these tables."
+        advice = "Check any settings that are named, and the queries that other engines run on these tables."
         yield Finding("iceberg-warning", "note", summary, subjects, advice, _STATUS)

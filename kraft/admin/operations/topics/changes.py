@@ -17,6 +17,7 @@ from kraft.admin.operations.configs.changes import (
 )
 from kraft.admin.operations.configs.reading import ConfigScope, topic_values
 from kraft.admin.operations.errors import OperationError, check, invalid
+from kraft.admin.operations.iceberg.connectors import connector_warnings
 from kraft.admin.operations.requests import retry_while_unavailable
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.batches import NewTopic, add_partitions, new_topic, request_topics
@@ -144,7 +145,7 @@ async def plan_topic_change(
             "For fewer partitions, use `kraft copy` and a new topic.",
         )
     planned = await _plan_configs(target, name, configs or {}, set(unset))
-    warnings = list(planned.warnings)
+    warnings = [*planned.warnings, *connector_warnings(configs or {})]
     warnings += await undone_configs(target, [(name, each.key, each.after) for each in planned.changes])
     if after > before:
         refuse_internal(topic)
