@@ -66,6 +66,27 @@ def expire_rows(draft: Draft, before_ms: int) -> None:
             )
 
 
+def count_expired(draft: Draft, before_ms: int, most_read: int = 5_000_000) -> int:
+    """At most how many rows `expire_rows` would delete.
+
+    The bounds decide for most files. Of the others, up to `most_read` timestamps are read, and the remaining
+    files count in full.
+    """
+    limit, count = before_ms * 1000, 0
+    for path, file in draft.data.items():
+        bounds = draft.stored.bounds(file, draft.columns.schema.field("_timestamp"))
+        if bounds is None or bounds[0] >= limit:
+            continue
+        if bounds[1] < limit or file.record_count > most_read:
+            count += file.record_count - (draft.deletes[path].record_count if path in draft.deletes else 0)
+            continue
+        most_read -= file.record_count
+        batches = draft.stored.batches(path, ["_timestamp"])
+        is_old = pa.concat_arrays([pc.less(rows[0].cast(pa.int64()), limit) for rows in batches])
+        count += is_old.true_count - is_old.take(draft.stored.deleted(path)).true_count
+    return count
+
+
 def cut_rows(draft: Draft, partition: int, offset: int) -> None:
     """Delete a partition's rows from an offset on."""
 

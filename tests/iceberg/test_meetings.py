@@ -239,7 +239,7 @@ def test_an_unclean_election_removes_the_rows_of_the_lost_records(tmp_path, poli
         lake.run(processes[1].start())
         eventually(
             lambda: lake.kraft("elect --unclean --topic orders", status=None).stderr,
-            lambda preview: "the Iceberg table orders loses" in preview,
+            lambda preview: "table orders loses the rows of the lost records, an estimated 2 of" in preview,
         )
         eventually(
             lambda: (

@@ -122,7 +122,31 @@ def test_a_changed_bit_fails_each_reader_and_each_check(lake):
 def test_a_setting_that_removes_rows_says_so_first(lake, setting):
     lake.produce(topic := lake.topic(), {"n": 1}, {"n": 2})
     lake.flush(topic)
-    assert "among 2 rows" in said(lake.kraft("configs set --dry-run --topic", topic, setting))
+    assert "the 2 rows of the Iceberg table" in said(
+        lake.kraft("configs set --dry-run --topic", topic, setting)
+    )
+
+
+def test_the_preview_of_a_retention_counts_the_old_rows_that_are_not_deleted(lake):
+    topic = lake.topic("cleanup.policy=compact", enabled=False)
+    lake.produce(topic, *((b"%d" % n, {"n": n}) for n in range(6)), timestamp=1000)
+    lake.produce(topic, (b"new", {"n": 6}))
+    lake.set(topic, "iceberg.enable=true")
+    for key, timestamp in ((b"a", 1000), (b"0", 0)):  # 0 stands for now
+        lake.flush(topic)
+        lake.produce(topic, (key, {"n": 7}), timestamp=timestamp)
+    lake.flush(topic)
+    preview = lake.kraft("configs set iceberg.retention.ms=1d --dry-run --topic", topic)
+    assert "at most 6 of the 8 rows" in said(preview)
+
+
+def test_the_preview_of_a_default_names_the_tables_that_inherit_it(lake):
+    for topic in (lake.topic(name="heir"), lake.topic("cleanup.policy=delete", name="pinned")):
+        lake.produce(topic, {"n": 1})
+        lake.flush(topic)
+    preview = said(lake.kraft("configs set --cluster log.cleanup.policy=compact --dry-run"))
+    assert "1 row of the Iceberg table heir" in preview
+    assert "pinned" not in preview
 
 
 def test_the_commands_name_the_settings_that_debezium_needs(lake):

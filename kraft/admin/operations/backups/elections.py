@@ -18,6 +18,9 @@ PARTITIONS_PER_CALL: Final = 1000
 async def uploaded_records_at_stake(target: Target, elections: Sequence[PlannedElection]) -> list[str]:
     """A line for each partition of which the bucket may have more than the new leader, and each table."""
     lines = []
+    new_ends: dict[str, dict[int, int]] = {}
+    for election in elections:  # a leader that does not answer may have nothing
+        new_ends.setdefault(election.topic, {})[election.partition] = 0
     for leader in sorted({election.after for election in elections}):
         led = [(election.topic, election.partition) for election in elections if election.after == leader]
         for first in range(0, len(led), PARTITIONS_PER_CALL):
@@ -28,10 +31,15 @@ async def uploaded_records_at_stake(target: Target, elections: Sequence[PlannedE
                 if error.kind is FailureKind.UNAVAILABLE:
                     lines.append(f"broker {leader} has not compared its logs with a bucket: {error.reason}")
                 break  # otherwise the cluster has no bucket, or does not show it
+            for found in copies.partitions:
+                kept_in_bucket = (found.uploaded_end or 0) if found.is_tiered else 0
+                new_ends[found.topic][found.partition] = max(found.local_end, kept_in_bucket)
             if copies.point is not None:
                 lines += filter(None, (stake(found, leader, copies.point) for found in copies.partitions))
-    topics = sorted({election.topic for election in elections})
-    return [*lines, *(await table_warnings(target, topics, election_warning)).values()]
+    of_tables = await table_warnings(
+        target, sorted(new_ends), lambda table: election_warning(table, new_ends[table.topic])
+    )
+    return [*lines, *of_tables.values()]
 
 
 def stake(copies: PartitionCopies, leader: int, point: int) -> str | None:

@@ -12,7 +12,7 @@ from kafkawire.protocol.configs.describe_configs import DescribeConfigsResponse
 from kraft.admin.operations.backups.status import visible_status
 from kraft.admin.operations.configs.reading import ConfigScope, NewValues, describe_request, inherited_value
 from kraft.admin.operations.errors import OperationError
-from kraft.admin.operations.iceberg.losses import row_losses
+from kraft.admin.operations.iceberg.losses import inherited_row_losses, row_losses
 from kraft.admin.operations.records.copying.topic_configs import retention_limit
 from kraft.admin.operations.requests import ask_any
 from kraft.admin.operations.target import Target
@@ -63,12 +63,13 @@ async def record_losses(
     `models` may name for a topic another topic with the same old and new values, to save describing both.
     """
     if scope in (ConfigScope.CLUSTER, ConfigScope.BROKER):
-        return {
+        of_records = {
             name: f"{key} of {scope.label(name)} may delete records of each topic that inherits the value"
             for name, configs in values.items()
             for key in _OF_BROKERS
             if configs.get(key, "-1") != "-1"
-        } | await _backup_losses(target, values)
+        }
+        return of_records | await _backup_losses(target, values) | await inherited_row_losses(target, values)
     if scope is not ConfigScope.TOPIC:
         return {}
     losses = await _topic_losses(target, values, models)
