@@ -13,7 +13,7 @@ from kafkawire.private.call import Nothing, PrivateCall
 NO_EXTRA: Final = "Iceberg tables and SQL need the extra `iceberg`: pip install 'kraft-node[iceberg]'"
 CONNECTOR_SETTINGS: Final = (
     "Debezium's connector requires skipped.operations=none, value.converter.replace.null.with.default=false "
-    "and the default unavailable.value.placeholder. These settings are not checked. Without them, truncated "
+    "and the default unavailable.value.placeholder. The table cannot check these. Without them, truncated "
     "rows stay, NULL becomes the column's default, and placeholders are stored as data"
 )
 TABLES_FOLDER: Final = "iceberg"

@@ -162,6 +162,22 @@ def test_the_commands_name_the_settings_that_debezium_needs(lake):
         assert "skipped.operations=none" in said(lake.kraft(command, status=None)), command
 
 
+def test_the_doctor_checks_the_stored_settings_of_connectors(lake):
+    lake.flush(lake.topic("iceberg.debezium.enable=true", name="shop.public.orders"))
+    plain = {"connector.class": "io.debezium.connector.mysql.MySqlConnector", "topic.prefix": "shop"}
+    wrong = plain | {"value.converter": "JsonConverter", "unavailable.value.placeholder": "hunter2"}
+    lake.produce(
+        lake.topic(name="connect-configs", enabled=False),
+        *((b"connector-" + name, {"properties": wrong}) for name in (b"wrong", b"mended", b"deleted")),
+        (b"connector-mended", {"properties": plain | {"skipped.operations": "none"}}),
+        (b"connector-deleted", None),
+        (b"connector-unrelated", {"properties": wrong | {"topic.prefix": "other"}}),
+    )
+    report = json.dumps(lake.json("doctor", status=None))
+    assert report.count("the connector ") == report.count("the connector wrong ") == 3
+    assert "hunter2" not in report
+
+
 async def test_a_preview_says_that_it_could_not_count_the_rows(tmp_path):
     async with AsyncExitStack() as stack:
         with running_lake(tmp_path) as stopping:

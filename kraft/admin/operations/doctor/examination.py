@@ -38,6 +38,7 @@ from kraft.admin.operations.doctor import (
     queue_rules,
     topic_rules,
 )
+from kraft.admin.operations.doctor.connector_settings import connector_mistakes
 from kraft.admin.operations.doctor.coverage import UNKNOWN_AGES, UNKNOWN_REPLICAS, Coverage, Source
 from kraft.admin.operations.doctor.findings import DoctorLimits, Evidence, Finding, Severity
 from kraft.admin.operations.groups.listing import GroupList, list_groups
@@ -267,6 +268,9 @@ async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Covera
         backup=backup or BackupStatus(),
         mirrors=mirrors.mirrors,
         iceberg_tables=iceberg.tables if iceberg else (),
+        connector_mistakes=await connector_mistakes(
+            target, evidence.topics, iceberg.tables if iceberg else ()
+        ),
     )
 
 

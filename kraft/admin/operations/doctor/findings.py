@@ -98,6 +98,7 @@ class Evidence(msgspec.Struct, frozen=True):
     knows_moves: bool = True
     """Whether an empty `moves` means that nothing moves."""
     loads: Mapping[int, BrokerLoad] = {}
+    connector_mistakes: Sequence[str] = ()
 
     @property
     def mirrored_topics(self) -> set[str]:
