@@ -229,7 +229,7 @@ def check_seed(seed: int) -> bool:
                 assert results[name] == plain, name
     is_well_formed = not results["framing_errors"]
     assert is_well_formed != isinstance(results["decoded"], Refused)
-    if count == 1:
+    if count == 1 and (is_intact or results["plain"]):  # a padded varint is left to the full validation
         row = results["decoded"][0] if is_well_formed else Row(0, 0, None, None)
         assert results["plain"] == (row.key is not None and not (row.offset or row.timestamp or row.headers))
     assert results["decoded"] == rows or not is_intact
