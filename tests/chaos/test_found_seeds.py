@@ -12,6 +12,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.simulation]
 FOUND = [
     ("bucket", 1202),  # a former coordinator went on reporting that its repacking had failed
     ("bucket", 1424),  # the same
+    ("operations", 3074669547),  # slow brokers were fenced while they opened a large topic's logs
     ("soak", 61203213),  # the share coordinator remembered the keys of deleted queues
 ]
 

@@ -13,6 +13,8 @@ T = TypeVar("T")
 
 FULL_BACKLOG_AFTER: Final = 10.0
 """Seconds of waiting for turns after which a background job has its largest share."""
+MAX_ITEMS_PER_TURN: Final = 200
+"""Ends a turn where the clock cannot: it stands still in a simulated callback, and is coarse on Windows."""
 
 
 class Pace:
@@ -53,8 +55,9 @@ async def in_turns(
 ) -> AsyncIterator[T]:
     """Yield the items, and pause whenever a turn is used up."""
     pace = Pace(clock.monotonic, work_class)
-    for item in items:
-        await pace.pause()
+    for number, item in enumerate(items, 1):
+        if number % MAX_ITEMS_PER_TURN == 0 or pace.is_turn_over:
+            await pace.next_turn()
         yield item
 
 

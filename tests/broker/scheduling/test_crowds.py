@@ -19,6 +19,7 @@ from kraft.server.http_api.relay.pipe import Carrier, PipeEnd
 from kraft.server.stepping import scheduler
 from kraft.server.stepping.coroutines import run_in_lane
 from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.pace import MAX_ITEMS_PER_TURN, in_turns
 from kraft.server.stepping.scheduler import PASS_BUDGET, TURN, Lane
 from kraft.server.stepping.turns import Turns
 from tests.broker.network.test_request_memory import Slow, framed
@@ -117,3 +118,12 @@ async def test_a_failure_in_a_queued_turn_closes_the_connection(monkeypatch):
     await passes(10)
     assert connection.closed
     assert [type(error) for error in errors] == [ZeroDivisionError]
+
+
+async def test_a_long_scan_gives_way_although_the_clock_stands_still():
+    seen, seen_at_first_pause = [], []
+    asyncio.get_running_loop().call_soon(lambda: seen_at_first_pause.append(len(seen)))
+    async for item in in_turns(range(1000), SimpleNamespace(monotonic=float)):
+        seen += [item]
+    assert seen == list(range(1000))
+    assert seen_at_first_pause[0] <= MAX_ITEMS_PER_TURN
