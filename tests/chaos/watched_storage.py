@@ -14,6 +14,7 @@ from logstore.disk.memory import MemoryStorage
 _STARTS_AND_STOPS = {
     "NodeProcess._start",
     "ClusterMemory.record",
+    "FormatMarker.note",  # once for each level, which must be durable before a file of that level exists
     "LogDirectories._clear_clean_shutdown",
     "NodeProcess._leave",
 }
