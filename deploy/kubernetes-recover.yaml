@@ -1,4 +1,4 @@
-# Holds the volume of a stopped node for `kraft-node recover`: see docs/deployment.md.
+# Holds the volume of a stopped node for `kraft-node recover`: see docs/kubernetes.md.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,4 +1,4 @@
-# Three nodes. They need the Secret kraft-join-token and your image: see docs/deployment.md.
+# Three nodes. They need the Secret kraft-join-token and your image: see docs/kubernetes.md.
 apiVersion: v1
 kind: Service
 metadata:

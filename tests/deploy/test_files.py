@@ -33,7 +33,10 @@ from tests.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
 KRAFT = (sys.executable, "-m", "kraft")
-MANUAL = (ROOT / "docs/deployment.md").read_text(encoding="utf-8")
+MANUAL = "".join(
+    (ROOT / f"docs/{page}.md").read_text(encoding="utf-8")
+    for page in ("deployment", "containers", "kubernetes")
+)
 UNIT = dict(re.findall(r"(?m)^(\w+)=(.*)$", (ROOT / "deploy/kraft-node.service").read_text()))
 IMAGE = dict(re.findall(r"(?m)^([A-Z]+) (.*)$", (ROOT / "deploy/Containerfile").read_text()))
 SERVICES = yaml.safe_load((ROOT / "deploy/compose.yaml").read_text())["services"]
