@@ -2,51 +2,38 @@
 
 from __future__ import annotations
 
-import asyncio
-import os
 import re
 import shlex
 import socket
 import subprocess
-import sys
 import tempfile
-import tomllib
-from collections.abc import Iterator, Mapping
-from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
 
 import pytest
 import yaml
 
 from cli.plain_arguments import read_arguments
 from cli.run import read_start
-from kraft.client.cluster import ClusterClient
 from kraft.launch.children import reserve_port
 from kraft.server.config.network import DEFAULT_KAFKA_PORT, DEFAULT_NODE_PORT
 from kraft.server.joining.membership import ClusterSecrets, MembershipFile
 from kraft.server.joining.secure_files import SecureFiles
 from kraft.server.joining.settings import member_config
-from tests.deploy.probes import OWN, PATIENT, TIMEOUT, until_ready
-from tests.registry.rest_client import Rest
-from tests.waiting import until
+from tests.deploy.machine import KRAFT, ROOT, Machine, replaced
+from tests.deploy.probes import OWN, TIMEOUT, until_ready
 
-ROOT = Path(__file__).resolve().parents[2]
-KRAFT = (sys.executable, "-m", "kraft")
 MANUAL = "".join(
     (ROOT / f"docs/{page}.md").read_text(encoding="utf-8")
     for page in ("deployment", "containers", "kubernetes")
 )
 UNIT = dict(re.findall(r"(?m)^(\w+)=(.*)$", (ROOT / "deploy/kraft-node.service").read_text()))
 IMAGE = dict(re.findall(r"(?m)^([A-Z]+) (.*)$", (ROOT / "deploy/Containerfile").read_text()))
-SERVICES = yaml.safe_load((ROOT / "deploy/compose.yaml").read_text())["services"]
 OBJECTS = {
     (each["kind"], each["metadata"]["name"]): each["spec"]
     for each in yaml.safe_load_all((ROOT / "deploy/kubernetes.yaml").read_text())
 }
 STATEFUL_SET = OBJECTS["StatefulSet", "kraft"]
 (CONTAINER,) = STATEFUL_SET["template"]["spec"]["containers"]
-NODES = [name for name in SERVICES if name != "token"]
 
 
 def unit_lines() -> list[list[str]]:
@@ -56,27 +43,11 @@ def unit_lines() -> list[list[str]]:
 
 
 def test_each_command_line_is_one_of_run() -> None:
-    lines = [*unit_lines(), yaml.safe_load(IMAGE["CMD"]), CONTAINER["args"]]
-    lines += [SERVICES[name]["command"] for name in NODES]
-    assert len(lines) == 7
+    lines = [*unit_lines(), CONTAINER["args"]]
+    assert len(lines) == 3
     for verb, *flags in lines:
         assert verb == "run"
         assert read_arguments(flags) is not None, flags
-
-
-def test_the_image_gets_every_package() -> None:
-    wheel = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]["targets"]["wheel"]
-    copied = re.findall(r"(?m)^!(.*)", (ROOT / ".dockerignore").read_text())
-    assert set(wheel["packages"]) <= set(copied)
-    assert [each for each in copied if not (ROOT / each).exists()] == []
-
-
-def test_the_image_has_the_libraries_of_every_schema_format() -> None:
-    extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
-    (chosen,) = re.findall(r"/source\[(.*)\]", (ROOT / "deploy/Containerfile").read_text())
-    assert "registry" in chosen.split(",")
-    for name in ("avro", "protobuf", "protoc", "json-schema"):
-        assert set(extras[name]) <= set(extras["registry"])
 
 
 def test_no_pod_waits_for_the_readiness_of_another() -> None:
@@ -86,7 +57,6 @@ def test_no_pod_waits_for_the_readiness_of_another() -> None:
     assert ports == {"kafka": DEFAULT_KAFKA_PORT, "node": DEFAULT_NODE_PORT}
     assert CONTAINER["readinessProbe"]["httpGet"] == {"path": OWN, "port": "node"}
     assert IMAGE["USER"].startswith(f"{STATEFUL_SET['template']['spec']['securityContext']['runAsUser']}:")
-    assert [[*SERVICES[name]["depends_on"]] for name in NODES] == [["token"]] * 3
 
 
 def test_the_unit_follows_the_clock_and_not_the_target_that_wants_it() -> None:
@@ -129,35 +99,6 @@ def test_a_pod_has_its_zone_as_rack_and_the_bootstrap_name_in_its_certificate(
     assert {"kraft-bootstrap", "kraft-bootstrap.shop.svc"} <= set(files.folder().read("node", "node").hosts)
 
 
-class Machine:
-    """Runs commands as processes, which end with the test."""
-
-    def __init__(self, directory: Path, stack: ExitStack) -> None:
-        self.directory = directory
-        self._stack = stack
-        self.environment = {k: v for k, v in os.environ.items() if not k.startswith(("KRAFT_", "KAFKA_"))}
-
-    def start(self, name: str, arguments: list[str], variables: Mapping[str, str]) -> subprocess.Popen[bytes]:
-        log = self._stack.enter_context((self.directory / f"{name}.log").open("a"))
-        environment = self.environment | dict(variables)
-        process = subprocess.Popen([*KRAFT, *arguments], env=environment, stderr=log, cwd=ROOT)
-        self._stack.enter_context(process)
-        self._stack.callback(process.kill)
-        return process
-
-
-@pytest.fixture
-def machine(tmp_path: Path) -> Iterator[Machine]:
-    with ExitStack() as stack:
-        yield Machine(tmp_path, stack)
-
-
-def replaced(words: list[str], replacements: Mapping[str, Any]) -> list[str]:
-    """The words with each key replaced, in one pass. Earlier keys win."""
-    pattern = re.compile("|".join(map(re.escape, replacements)))
-    return [pattern.sub(lambda found: str(replacements[found[0]]), word) for word in words]
-
-
 def own_ports(node_port: int) -> list[str]:
     return [f"--listeners=PLAINTEXT://127.0.0.1:{reserve_port()}", f"--node-listener=127.0.0.1:{node_port}"]
 
@@ -179,45 +120,6 @@ def test_the_unit_tells_systemd(machine: Machine) -> None:
         node.terminate()
         assert systemd.recv(4096).startswith(b"STOPPING=1\n")
         assert node.wait(TIMEOUT) == 0
-
-
-@pytest.mark.cluster
-@pytest.mark.long
-async def test_the_compose_cluster_has_a_listener_for_the_host(machine: Machine) -> None:
-    inner, outer, ports, registries = ({name: reserve_port() for name in NODES} for _ in range(4))
-    paths = dict.fromkeys(("/var/lib/kraft", "/run/kraft"), machine.directory)
-    addresses = {f"{name}:{DEFAULT_NODE_PORT}": f"127.0.0.1:{port}" for name, port in ports.items()}
-    script = replaced(
-        SERVICES["token"]["command"], paths | addresses | {"kraft join": f"{shlex.join(KRAFT)} join"}
-    )
-    tokens = set()
-    for _ in range(2):
-        subprocess.run([*SERVICES["token"]["entrypoint"], *script], env=machine.environment, check=True)
-        tokens.add((machine.directory / "join-token").read_text())
-    assert len(tokens) == 1
-    for name in NODES:
-        service = SERVICES[name]
-        _, published, target = service["ports"][0].split(":")
-        assert published == target
-        own = {"://:": "://127.0.0.1:", name: "127.0.0.1", target: outer[name], "9092": inner[name]}
-        arguments = [*replaced(service["command"], paths | own), f"--node-listener=127.0.0.1:{ports[name]}"]
-        registry = f"127.0.0.1:{registries[name]}"
-        environment = {key: text.replace(":8081", registry) for key, text in service["environment"].items()}
-        machine.start(name, arguments, {**environment, "KRAFT_LOG_DIRS": f"{machine.directory}/{name}"})
-    for name in NODES:
-        await until_ready(ports[name], OWN)
-    for listener in (inner, outer):
-        async with (
-            asyncio.timeout(TIMEOUT),
-            ClusterClient(f"127.0.0.1:{listener[NODES[0]]}", PATIENT) as client,
-        ):
-            brokers = (await until(lambda: client.metadata([]), lambda seen: len(seen.brokers) >= 3)).brokers
-        assert {each.port for each in brokers} == set(listener.values())
-    assert Rest(registries[NODES[0]]).get("/subjects") == []
-    _, _, *check = replaced(SERVICES[NODES[0]]["healthcheck"]["test"], {"9093": ports[NODES[0]]})
-    await until(
-        lambda: asyncio.to_thread(subprocess.call, [sys.executable, *check]), lambda status: status == 0
-    )
 
 
 @pytest.mark.cluster
