@@ -34,7 +34,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: tools demo lint lint-console bench docs pictures interop bytecode kernels lock clean release test-newest \
 	test test-without-lint test-rest test-full test-long test-simulations test-planted test-properties test-tools \
-	test-lowest test-pythons test-bytecode test-celery compiled test-compiled \
+	test-lowest test-pythons test-bytecode test-celery test-containers compiled test-compiled \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest \
 	prepare-windows test-windows lint-platforms release-check search select-tests
 
@@ -246,6 +246,14 @@ test-celery: $(WITH)test-celery bytecode
 	$(BIN)/python -m pip download --quiet --disable-pip-version-check --constraint $(LOCK) --no-deps \
 		--no-binary celery,kombu --no-build-isolation --dest $(SOURCE_PACKAGES) celery kombu
 	$(BIN)/python -m interop.celery $(SOURCE_PACKAGES) $(ARGS)
+
+# The image under the user's Docker or podman, or else in the rig of tests/containers/rig. The chart runs in the rig.
+$(VENV)/testcontainers: $(RUNTIME)
+	$(INSTALL) --upgrade --target $@ 'testcontainers>=4.15,<5'
+	touch $@
+
+test-containers: $(WITH)test $(VENV)/testcontainers
+	PYTHONPATH=$(abspath $(VENV))/testcontainers $(PYTEST) --target=test-containers -o faulthandler_timeout=3000 $(ARGS)
 
 bench: tools bytecode
 	$(BIN)/python -m benchmarks $(ARGS)

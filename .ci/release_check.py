@@ -28,6 +28,7 @@ STAGES = {
     "test-windows": ("wine", "wineserver", "x86_64-w64-mingw32-ld"),
     "test-apache": ("javac", "mvn", "chromium-headless-shell", "curl", "jq"),
     "test-celery": ("redis-server",),
+    "test-containers": ("javac", "mvn"),
     "search": (),
 }
 """Each stage, with the programs that it needs."""
@@ -88,7 +89,7 @@ def main() -> None:
     source = source_digest()
     print()
     for stage in STAGES:
-        print(f"{stage:<15}{describe(stage, source)}")
+        print(f"{stage:<17}{describe(stage, source)}")
     sys.exit(1 if failed else 0)
 
 

@@ -21,6 +21,7 @@ from tests.started_processes import noting_processes
 TESTS = Path(__file__).parent
 TARGETS = {
     "apache": "test-apache",
+    "containers": "test-containers",
     "tools": "test-tools",
     "planted": "test-planted",
     "long": "test-long",
@@ -88,7 +89,7 @@ def _target(item: pytest.Item) -> str:
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     is_protocol = str(item.path).startswith(PROTOCOL_FOLDER)
-    item.stash[_MAY_START] = _target(item) in ("test-apache", "test-tools") or bool(
+    item.stash[_MAY_START] = _target(item) in ("test-apache", "test-containers", "test-tools") or bool(
         item.get_closest_marker("cluster") or (str(item.path).startswith(PROCESS_FOLDERS) and not is_protocol)
     )
     if is_protocol and not item.stash[_MAY_START]:
@@ -98,10 +99,11 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Keep the target's tests. Without a target, leave out those that need Java, unless `-m` names them."""
+    """Keep the target's tests. Without a target, only `-m` selects those that need Java or containers."""
     wanted = set(config.option.target or ALL_TARGETS)
-    if not config.option.target and "apache" not in config.option.markexpr:
-        wanted.remove("test-apache")
+    for marker in ("apache", "containers"):
+        if not config.option.target and marker not in config.option.markexpr:
+            wanted.remove(TARGETS[marker])
     config.hook.pytest_deselected(items=[item for item in items if _target(item) not in wanted])
     # A test that its own target would not find stays, and fails in its setup.
     items[:] = [item for item in items if _target(item) in wanted or not _is_found(item)]
