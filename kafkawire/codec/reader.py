@@ -69,6 +69,10 @@ class FieldReader:
         self.position += struct.size
         return values
 
+    def peek(self, size: int) -> memoryview:
+        """Up to `size` of the next bytes, which stay unread."""
+        return self._data[self.position : self.position + size]
+
     def uuid(self) -> bytes:
         value: bytes = _UUID.unpack_from(self._data, self.position)[0]
         self.position += 16

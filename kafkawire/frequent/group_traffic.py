@@ -31,6 +31,9 @@ _FLEXIBLE_HEARTBEAT = Struct(">iiBihB")  # tags of the header and of the body
 _INT32 = Struct(">i")
 _INDEX_OFFSET = Struct(">iq")
 _INDEX_OFFSET_EPOCH = Struct(">iqi")
+_BARE_PARTITION = Struct(">iqiH")
+_BARE_METADATA = {0x0000: None, 0x0100: ""}
+"""The metadata of a partition without tags, by its compact length and the number of tags."""
 _INDEX_ERROR = Struct(">ih")
 _INDEX_ERROR_TAGS = Struct(">ihB")
 _FRAME_HEADER = Struct(">ii")
@@ -179,9 +182,12 @@ def _offset_commit(version: int, reader: FieldReader) -> OffsetCommitRequest:
 
 
 def _partitions(version: int, reader: FieldReader, most: int) -> list[CommittedPartition]:
+    items = reader.required_items(most)
+    if version >= 8 and (bare := _bare_partitions(reader, len(items))) is not None:
+        return bare
     partitions = []
     epoch = -1
-    for _ in reader.required_items(most):
+    for _ in items:
         if version >= 6:
             index, offset, epoch = reader.fields(_INDEX_OFFSET_EPOCH)
         else:
@@ -189,6 +195,26 @@ def _partitions(version: int, reader: FieldReader, most: int) -> list[CommittedP
         partitions.append(tuple.__new__(CommittedPartition, (index, offset, epoch, reader.nullable_string())))
         if version >= 8:
             reader.skip_tags()
+    return partitions
+
+
+def _bare_partitions(reader: FieldReader, count: int) -> list[CommittedPartition] | None:
+    """Read flexible partitions that have neither metadata nor tags, as nearly all do. Otherwise read nothing.
+
+    Such partitions have a fixed size. The first one that differs shows this in its last two bytes, which are
+    still at their expected place.
+    """
+    section = reader.peek(count * _BARE_PARTITION.size)
+    if len(section) < count * _BARE_PARTITION.size:
+        return None
+    try:
+        partitions = [
+            tuple.__new__(CommittedPartition, (index, offset, epoch, _BARE_METADATA[ending]))
+            for index, offset, epoch, ending in _BARE_PARTITION.iter_unpack(section)
+        ]
+    except KeyError:
+        return None
+    reader.position += len(section)
     return partitions
 
 

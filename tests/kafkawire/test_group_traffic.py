@@ -99,6 +99,14 @@ def test_hostile_bytes_are_refused_as_with_the_schema(
     assert_decoders_agree(key, version, body)
 
 
+@settings(max_examples=scaled(50), deadline=None)
+@given(endings=st.lists(st.sampled_from([b"\0\0", b"\1\0", b"\2\0\0", b"\1\1\5\0", b"\0"]), max_size=4))
+def test_partitions_with_and_without_metadata_or_tags_may_be_mixed(endings: list[bytes]) -> None:
+    partitions = b"".join(struct.pack(">iqi", index, 7, 1) + ending for index, ending in enumerate(endings))
+    topic = b"\2t" + bytes([len(endings) + 1]) + partitions + b"\0"
+    assert_decoders_agree(ApiKey.OFFSET_COMMIT, 8, b"\2g" + bytes(4) + b"\1\0\2" + topic + b"\0")
+
+
 def test_a_name_that_is_read_as_nine_tagged_fields() -> None:
     # Two topics, but a count of one: the second name's length becomes the request's count of tags.
     topics = b"\x01\x01\x00" + b"\x09" + bytes(8) + b"\x02" + bytes(16) + b"\x01\x00\x00"

@@ -338,14 +338,13 @@ class ShardHost(Generic[S]):
         producer_id, producer_epoch = NO_PRODUCER_ID, -1
         if producer is not None:
             producer_id, producer_epoch = producer.producer_id, producer.producer_epoch
-        for each in written:
+        transactional = producer is not None
+        first_offset, self._end = self._end, self._end + len(written)
+        for offset, each in enumerate(written, first_offset):
+            key, value = each.key, each.value
             timestamp = each.timestamp_ms if each.timestamp_ms >= 0 else now_ms
-            self._records.append((timestamp, each.key, each.value))
-            offset, self._end = self._end, self._end + 1
-            transactional = producer is not None
-            record = LogRecord(
-                each.key, each.value, timestamp, offset, producer_id, producer_epoch, transactional
-            )
+            self._records.append((timestamp, key, value))
+            record = LogRecord(key, value, timestamp, offset, producer_id, producer_epoch, transactional)
             try:
                 self.shard.replay(record)
             except KafkaError as unreadable:
