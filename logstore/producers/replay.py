@@ -30,7 +30,7 @@ def control_of(buffer: Buffer, position: int, header: BatchHeader) -> ControlRec
     """
     if not (header.is_control and header.has_producer and header.record_count):
         return None
-    return parse_control_record(next(records(buffer, position)))
+    return parse_control_record(next(records(buffer, position, header=header)))
 
 
 def note_batch(
