@@ -21,6 +21,7 @@ from kraft.server.config.start import Start, StartFlags
 from kraft.server.data_directories import FormatError, deriving_cluster_id
 from kraft.server.joining.errors import JoinError
 from kraft.system.parent_exit import die_with_parent
+from metadata.configs.join_keys import JOINING
 from metadata.configs.restore_keys import RESTORE_POINT, RESTORE_URL
 
 KEYS: Final = {
@@ -81,7 +82,8 @@ def _plain_config(start: Start) -> NodeConfig:
 
 def _member_config(start: Start, check: Callable[[NodeConfig], object] | None = None) -> NodeConfig | None:
     """Found or join a cluster if the user asks for that. None for a node that is no member."""
-    if not (start.flags.init or start.has_token or start.has_membership):
+    is_declared = any(key.name in start.given for key in JOINING)
+    if not (start.flags.init or start.has_token or start.has_membership or is_declared):
         return None
     import_node()
     from kraft.server.joining.entry import enter

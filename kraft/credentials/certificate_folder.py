@@ -296,25 +296,28 @@ def _common_name(certificate: x509.Certificate) -> str:
     return certificate.subject.rfc4514_string().removeprefix("CN=")
 
 
-def _read_pem(path: Path) -> bytes:
-    with path.open("rb") as file:
-        return decode_text(file.read(_MAX_FILE_BYTES)).encode()
+def _read_pem(*paths: Path) -> bytes:
+    texts = []
+    for path in paths:
+        with path.open("rb") as file:
+            texts.append(decode_text(file.read(_MAX_FILE_BYTES)))
+    return "\n".join(texts).encode()
 
 
-def _read_certificates(path: Path) -> list[x509.Certificate]:
+def _read_certificates(path: Path, *further: Path) -> list[x509.Certificate]:
     try:
-        return x509.load_pem_x509_certificates(_read_pem(path))
+        return x509.load_pem_x509_certificates(_read_pem(path, *further))
     except (ValueError, x509.InvalidVersion):
         raise CertificateFolderError(
             f"{path} has no certificate in PEM. Restore or remove the file."
         ) from None
 
 
-def read_identity(path: Path) -> CertifiedKey:
-    """The key and the certificates of a PEM file. Raises CertificateFolderError or OSError."""
-    certificate, *issuers = _read_certificates(path)
+def read_identity(path: Path, *further: Path) -> CertifiedKey:
+    """The key and the certificates of one or more PEM files. Raises CertificateFolderError or OSError."""
+    certificate, *issuers = _read_certificates(path, *further)
     try:
-        key = serialization.load_pem_private_key(_read_pem(path), None)
+        key = serialization.load_pem_private_key(_read_pem(path, *further), None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
         key = None
     if (

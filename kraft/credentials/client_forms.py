@@ -50,14 +50,14 @@ func {user}Options() []kgo.Opt {{
 	return []kgo.Opt{{
 		kgo.SeedBrokers({brokers}),
 		kgo.DialTLSConfig(&tls.Config{{RootCAs: authorities}}),
-		kgo.SASL(scram.Auth{{User: "{user}", Pass: "{password}"}}.AsSha512Mechanism()),
+		kgo.SASL(scram.Auth{{User: "{user}", Pass: {password}}}.AsSha512Mechanism()),
 	}}
 }}
 """
 
 
 class ClientLogin(msgspec.Struct, frozen=True):
-    """All that a client needs. `user` and `password` need no quoting, and `authority` is a PEM file."""
+    """All that a client needs. `user` needs no quoting, and `authority` is a PEM file."""
 
     bootstrap: str
     user: str
@@ -75,9 +75,10 @@ class ClientLogin(msgspec.Struct, frozen=True):
     def java(self) -> dict[str, str]:
         """The properties of Java's client and Kafka's tools."""
         module = "org.apache.kafka.common.security.scram.ScramLoginModule"
+        login = f'username="{self.user}" password={_quoted(self.password)}'
         return {
             **self._common(),
-            "sasl.jaas.config": f'{module} required username="{self.user}" password="{self.password}";',
+            "sasl.jaas.config": f"{module} required {login};",
             "ssl.truststore.type": "PEM",
             "ssl.truststore.location": str(self.authority),
         }
@@ -133,7 +134,7 @@ class ClientLogin(msgspec.Struct, frozen=True):
         return {**common, "sasl_plain_username": self.user, "sasl_plain_password": self.password}
 
     def _aiokafka_module(self) -> str:
-        lines = (f'    "{key}": "{value}",' for key, value in self._python_keywords().items())
+        lines = (f'    "{key}": {_quoted(value)},' for key, value in self._python_keywords().items())
         return _AIOKAFKA.format(settings="\n".join(lines), authority=ascii(str(self.authority)))
 
     def _kafkajs_json(self) -> str:
@@ -147,7 +148,13 @@ class ClientLogin(msgspec.Struct, frozen=True):
     def _franz_go_source(self) -> str:
         brokers = ", ".join(f'"{each}"' for each in self.bootstrap.split(","))
         authority = self.authority.read_text()
-        return _FRANZ_GO.format(user=self.user, password=self.password, authority=authority, brokers=brokers)
+        password = _quoted(self.password)
+        return _FRANZ_GO.format(user=self.user, password=password, authority=authority, brokers=brokers)
+
+
+def _quoted(text: str) -> str:
+    """A string literal of JAAS, Python and Go."""
+    return json.dumps(text, ensure_ascii=False)
 
 
 def java_properties(settings: Mapping[str, str]) -> str:

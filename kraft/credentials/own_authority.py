@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime
 from itertools import pairwise
 from pathlib import Path
@@ -21,10 +22,10 @@ _CONTENT: Final = (
 )
 
 
-def read_own_authority(path: Path, now: datetime) -> CertifiedKey:
-    """The authority in a PEM file. Raises CertificateFolderError or OSError."""
+def read_own_authority(path: Path, now: datetime, further: Sequence[Path] = ()) -> CertifiedKey:
+    """The authority in a PEM file, which `further` files continue. Raises CertificateFolderError, OSError."""
     try:
-        authority = read_identity(path)
+        authority = read_identity(path, *further)
     except CertificateFolderError:
         raise CertificateFolderError(f"{path} lacks a certificate or its key. {_CONTENT}") from None
     if problem := _problem(authority, now):

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 from collections.abc import Awaitable, Callable
 from functools import partial
+from typing import Final
 
 from kraft.process.bind_errors import bind_failure
 from kraft.process.events import Events
@@ -18,6 +20,9 @@ from metadata.records import Endpoint, PeerEndpoint, SecuredListener
 
 Bind = Callable[[str, int], Awaitable[int]]
 """Binds a host and port, and returns the bound port."""
+
+DNS_LAG: Final = 60.0
+"""Seconds for which DNS may have no address, or the former address, for a machine that has just started."""
 
 
 class ListenError(Exception):
@@ -74,19 +79,31 @@ class NodePorts:
 
     async def check_advertised(self) -> None:
         """Warn of each advertised listener that clients can reach only if its address is forwarded."""
-        for name, (host, port) in self._network.advertised_listeners:
-            bound = self._bound[name]
-            advertised = Address(host, port or bound.port)
-            if problem := await advertised_problem(advertised, bound):
-                better = f"{name}://{local_address(bound)}"
-                if bound.is_wildcard:
-                    better += " for local clients, or this machine's address for remote clients"
-                Events("node").warning(
-                    "listener.unreachable",
-                    listener=name,
-                    advertised=str(advertised),
-                    reason=f"{problem}. Unless the address is forwarded here, advertise {better}.",
-                )
+        await asyncio.gather(*(self._check(*each) for each in self._network.advertised_listeners))
+
+    async def _check(self, name: str, given: Address) -> None:
+        bound = self._bound[name]
+        advertised = given._replace(port=given.port or bound.port)
+        problem = await advertised_problem(advertised, bound)
+        if problem and may_be_dns_lag(advertised, bound):
+            await asyncio.sleep(DNS_LAG)
+            problem = await advertised_problem(advertised, bound)
+        if problem:
+            better = f"{name}://{local_address(bound)}"
+            if bound.is_wildcard:
+                better += " for local clients, or this machine's address for remote clients"
+            Events("node").warning(
+                "listener.unreachable",
+                listener=name,
+                advertised=str(advertised),
+                reason=f"{problem}. Unless the address is forwarded here, advertise {better}.",
+            )
+
+
+def may_be_dns_lag(advertised: Address, bound: Address) -> bool:
+    """Whether a later answer of DNS could lead `advertised` to the listener: its host is a domain name."""
+    _, dot, domain = advertised.host.rpartition(".")
+    return advertised.port == bound.port and bound.is_wildcard and bool(dot) and not domain.isdecimal()
 
 
 def local_address(bound: Address) -> Address:

@@ -13,6 +13,7 @@ from metadata.configs.acl_keys import ACLS
 from metadata.configs.autopilot_keys import AUTOPILOT
 from metadata.configs.bucket_keys import BUCKET
 from metadata.configs.group_keys import GROUPS
+from metadata.configs.join_keys import JOINING
 from metadata.configs.link_keys import LINKS
 from metadata.configs.network_keys import NETWORK
 from metadata.configs.node_keys import (
@@ -443,6 +444,7 @@ _GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("TLS", TLS),
     ("Logins", LOGINS),
     ("Links between nodes, and secrets", LINKS),
+    ("The identity of a deployment", JOINING),
     ("Client quotas", QUOTAS),
     ("Mirrors", MIRRORS),
     ("Console", CONSOLE),

@@ -338,7 +338,7 @@ async def test_a_waiting_node_keeps_few_connections(monkeypatch: pytest.MonkeyPa
             callers.append(await asyncio.open_connection(*address))
             reader, writer = callers[-1]
             writer.write(b"GET /health HTTP/1.1\r\nHost: a\r\n\r\n")
-            await reader.readuntil(b"waiting to join\n")
+            assert (await reader.readuntil(b"waiting to join\n")).startswith(b"HTTP/1.1 503 ")
         assert await callers[0][0].read() == b""
         assert await ask(address, token, Question(), 60) == Waiting("attempt")
         for _, writer in callers:

@@ -43,20 +43,12 @@ async def create(
 
     Start each node with --init --join FILE. The first node founds the cluster once all listed nodes run.
     """
-    from kraft.server.config.network import DEFAULT_NODE_PORT
-    from kraft.server.config.values import parse_items, parse_servers
-    from kraft.server.joining.tokens import MAX_ADDRESSES, founding_token
+    from kraft.server.joining.tokens import founding_token, parse_nodes
 
-    items = parse_items(",".join(nodes))
-    with_ports = (each if ":" in each.rpartition("]")[2] else f"{each}:{DEFAULT_NODE_PORT}" for each in items)
     try:
-        addresses = parse_servers(",".join(with_ports))
+        addresses = parse_nodes(",".join(nodes))
     except ValueError as error:
         raise invalid(str(error)) from None
-    if not 0 < len(addresses) <= MAX_ADDRESSES or any(
-        each.is_wildcard or " " in each.host for each in addresses
-    ):
-        raise invalid(f"a token lists 1 to {MAX_ADDRESSES} nodes", "Give addresses that the nodes can reach.")
     token = founding_token(addresses, is_secure=secure)
     _keep_private(session.terminal.out)
     session.show(NewToken(token.text, token.cluster_id), lambda: [token.text], [token.text])

@@ -19,6 +19,10 @@ _NO_BROKER: Final = (
     "Check --bootstrap-server. If the broker is running, see its log: "
     "it refuses clients until it has registered with the controllers."
 )
+_USE_ADMIN_FILE: Final = (
+    "For a cluster made with --secure, pass --command-config with clients/admin.properties "
+    "of a node's data directory."
+)
 _USE_LISTENERS: Final = "Use a port from the broker's `listeners`."
 _CORRELATION_ID: Final = 1
 _TLS_ALERT: Final = b"\x15\x03"
@@ -90,7 +94,8 @@ def _mismatch(response: bytes, security: Security) -> tuple[str, str]:
         return "does not use TLS", f"Pass -X security.protocol={'SASL_' if security.sasl else ''}PLAINTEXT."
     if not is_kafka and not security.tls:
         finding = "expects TLS" if response else "closed the connection, and may expect TLS"
-        return finding, f"Pass -X security.protocol={'SASL_' if security.sasl else ''}SSL, or check the port."
+        advice = f"Pass -X security.protocol={'SASL_' if security.sasl else ''}SSL, or check the port."
+        return finding, advice if security.sasl else f"{advice} {_USE_ADMIN_FILE}"
     if security.sasl:
         return "closed the connection", "Check sasl.mechanism, and see the broker's log."
     expected = "a SASL login or a client certificate" if security.tls else "a SASL login"

@@ -44,6 +44,10 @@ LOG_INTERVAL: Final = 10.0
 MAX_CALLERS: Final = 64
 """Connections to a waiting node. A further caller displaces the oldest."""
 _BACKLOG: Final = 32
+_UNNAMED: Final = (
+    "none of these names leads to this node. If this is a new cluster, its token or join.nodes must have "
+    "the names that its nodes get with --host"
+)
 
 
 class Silent(msgspec.Struct, frozen=True):
@@ -86,7 +90,11 @@ def verdict(
             # The name of a new replica often resolves some seconds after its start.
             if isinstance(each, Refused) and not (is_replica and each.is_unreachable):
                 return each
-    return Deferred("; ".join(f"{address}: {_state(each)}" for address, each in others.items()))
+    states = [f"{address}: {_state(each)}" for address, each in others.items()]
+    is_unnamed = len(others) == len(answers) and all(isinstance(each, Silent) for each in others.values())
+    if is_replica and token.may_found and is_unnamed:
+        states.append(_UNNAMED)
+    return Deferred("; ".join(states))
 
 
 def _state(answer: Answer | Silent) -> str:
@@ -160,7 +168,7 @@ async def listening(address: Address, token: JoinToken, attempt: str) -> AsyncIt
     async def handle(request: web.Request) -> web.Response:
         if request.path == JOIN_PATH:
             return await respond(request, token, waiting)
-        return web.Response(status=200 if request.path == "/health" else 503, text="waiting to join\n")
+        return web.Response(status=503, text="waiting to join\n")
 
     app = web.Application()
     Routes(app, tls=None, refused=lambda *_: None).add("*", "/{path:.*}", handle, PROBES)

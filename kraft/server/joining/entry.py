@@ -9,34 +9,42 @@ from __future__ import annotations
 import os
 import secrets
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
+from kraft.credentials.private_files import PRIVATE
 from kraft.process.events import Events, configure_logging
 from kraft.server.config import Address, ConfigError, NodeConfig
-from kraft.server.config.start import JOIN_VARIABLE, Start, StartFlags
-from kraft.server.config.values import parse_address
+from kraft.server.config.start import JOIN_VARIABLE, MEMBERSHIP_FILE, Start, StartFlags
+from kraft.server.config.values import Secret, parse_address
 from kraft.server.data_directories import check_stays_secure, derived_cluster_id, locked_directories
 from kraft.server.joining.applicant import NoClusterYet, apply, check_ports
+from kraft.server.joining.declaration import Declaration, read_declaration
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import Application, Granted, fingerprints
 from kraft.server.joining.former_cluster import check_nobody_calls
 from kraft.server.joining.former_data import check_may_found, owner_of
 from kraft.server.joining.membership import ClusterSecrets, MembershipFile, read_membership, write_membership
 from kraft.server.joining.own_host import choose_host, is_guess, present_host
+from kraft.server.joining.renaming import check_consent, is_copy, separated
+from kraft.server.joining.secure_layout import SecureLayout
 from kraft.server.joining.settings import SECRET_KEYS, member_config
 from kraft.server.joining.tokens import (
     PREFIX,
     SECRET_BYTES,
+    TOKEN_FILE,
     JoinToken,
     new_cluster_id,
     parse_token,
     read_token,
 )
 from kraft.system import loops
+from kraft.system.files import has_mode
 from logstore.checkpoints import MetaProperties
+from metadata.configs.join_keys import ADMIN_PASSWORD, AUTHORITY_FILES, COPIED_FROM, JOIN_NODES, JOIN_SECRET
 
 if TYPE_CHECKING:
     from kraft.server.joining.secure_files import SecureFiles
@@ -64,12 +72,13 @@ def enter(start: Start, check: Callable[[NodeConfig], object] | None = None) -> 
     `check` may refuse a first start, before anything is stored. Raises ConfigError, JoinError, FormatError.
     """
     _check_flags(start.flags)
-    stored = read_membership(start.directory)
-    if not (start.flags.init or start.has_token or stored_config(start)):
+    stored, declared = read_membership(start.directory), read_declaration(start)
+    if not (start.flags.init or start.has_token or declared.secret or stored_config(start)):
+        _check_secure_keys(start, declared, is_secure=False)
         return None
     configure_logging(start.process.log_format)
     try:
-        stored = _first_start(start, check) if stored is None else _restart(start, stored)
+        stored = _first_start(start, declared, check) if stored is None else _restart(start, declared, stored)
     except OSError as error:
         raise JoinError(
             f"cannot write to {start.directory}: {error.strerror}. Check its permissions and its disk."
@@ -77,7 +86,36 @@ def enter(start: Start, check: Callable[[NodeConfig], object] | None = None) -> 
     config = _config_of(start, stored, start.host or _awaited_host(stored))
     if stored.is_secure:
         _secure_files(start).provide(config)
-    return config
+    return replace(config, warnings=(*config.warnings, *_warnings(start, declared, stored)))
+
+
+def _warnings(start: Start, declared: Declaration, stored: MembershipFile) -> Iterator[str]:
+    """Name each declared credential that the data overrules, and each secret that others can read."""
+    if declared.admin_password and stored.secrets.admin_password not in {"", declared.admin_password}:
+        yield (
+            f"{ADMIN_PASSWORD} applies only to a new cluster, and this cluster began with another password. "
+            f"Log in with the files in {start.directory}/clients, and change the password with `kraft users`."
+        )
+    layout = SecureLayout(start.directory)
+    if declared.authority_files and not _secure_files(start).trusts(declared.authority_files):
+        yield (
+            f"{AUTHORITY_FILES} applies only to a new cluster, and this cluster has another authority. "
+            f"Give clients {layout.trust_store}, or see `kraft certificates rollover --help`."
+        )
+    private = (Path(start.directory, MEMBERSHIP_FILE), layout.certificates / "ca.key", layout.key_store)
+    if exposed := [str(each) for each in private if each.exists() and not has_mode(each, PRIVATE)]:
+        yield (
+            f"the secrets in {', '.join(exposed)} should have mode 600. Run chmod. On Kubernetes, also set "
+            "fsGroupChangePolicy: OnRootMismatch."
+        )
+
+
+def _check_secure_keys(start: Start, declared: Declaration, *, is_secure: bool) -> None:
+    if not is_secure and (declared.admin_password or declared.authority_files):
+        key = ADMIN_PASSWORD if declared.admin_password else AUTHORITY_FILES
+        raise start.mistake(
+            key, "has no effect in a cluster without --secure. Add the flag, or remove the key"
+        )
 
 
 def _secure_files(start: Start) -> SecureFiles:
@@ -134,7 +172,9 @@ def _config_of(start: Start, stored: MembershipFile, host: str) -> NodeConfig:
     return replace(config, former_address=former if stored.has_served else None, anchor=stored.anchor)
 
 
-def _token_of(start: Start) -> JoinToken | None:
+def _token_of(start: Start, declared: Declaration) -> JoinToken | None:
+    if declared.secret:
+        return declared.token(is_secure=start.flags.secure)
     if start.flags.join is not None:
         return read_token(start.flags.join)
     text = start.join_variable
@@ -144,16 +184,20 @@ def _token_of(start: Start) -> JoinToken | None:
 
 
 def _other_cluster(directory: str, cluster_id: str, token: JoinToken) -> JoinError:
+    source, own_token = JOIN_SECRET if token.is_declared else "the join token", Path(directory, TOKEN_FILE)
+    former = f"use the token in {own_token}" if own_token.exists() else "use that cluster's token"
     return JoinError(
-        f"{directory}: belongs to cluster {cluster_id}, and the join token is for cluster "
-        f"{token.cluster_id}. Use the right token, or an empty directory."
+        f"{directory}: belongs to cluster {cluster_id}, and {source} is for cluster {token.cluster_id}. "
+        f"To keep the data, set cluster.id={cluster_id} on all nodes, or "
+        f"{'restore the former secret' if token.is_declared else former}. "
+        "To give the data up, use an empty directory."
     )
 
 
-def _restart(start: Start, stored: MembershipFile) -> MembershipFile:
+def _restart(start: Start, declared: Declaration, stored: MembershipFile) -> MembershipFile:
     """A member needs no token. A token that can be read must fit the data, and adds its addresses."""
     flags, directory = start.flags, start.directory
-    if flags.init and not stored.is_founder and not start.has_token:
+    if flags.init and not stored.is_founder and not (start.has_token or declared.secret):
         raise JoinError(
             f"{directory}: has joined cluster {stored.cluster_id} as node {stored.node_id}, and cannot found "
             "another. Start the node with --join, or use an empty directory."
@@ -163,24 +207,55 @@ def _restart(start: Start, stored: MembershipFile) -> MembershipFile:
             f"{directory}: cluster {stored.cluster_id} was founded without --secure. Remove the flag; "
             "docs/security.md shows how to secure a running cluster."
         )
+    _check_secure_keys(start, declared, is_secure=stored.is_secure)
+    host = _config_of(start, stored, start.host or stored.host).network.advertised_node_listener.host
+    check_consent(stored, host, declared, directory)
+    if is_copy(stored, host, declared):
+        stored = _as_copy(start, stored)
     try:
-        token = _token_of(start)
+        token = _token_of(start, declared)
     except JoinError:
         token = None
     if token is None:
         return stored
     if token.cluster_id != stored.cluster_id:
-        raise _other_cluster(directory, stored.cluster_id, token)
+        if declared.cluster_id != stored.cluster_id:
+            raise _other_cluster(directory, stored.cluster_id, token)
+        Events("join").warning(
+            "join.token_ignored",
+            reason=f"the join token is for cluster {token.cluster_id}, and admits no node to this cluster",
+            advice=f"Replace it with {Path(directory, TOKEN_FILE)}.",
+        )
+        return stored
     # All nodes that this node knows may have been replaced while it was down.
     others = tuple(dict.fromkeys((*stored.others, *token.addresses))) if stored.others else ()
     return replace(stored, others=others)
 
 
+def _as_copy(start: Start, original: MembershipFile) -> MembershipFile:
+    """Raises ConfigError if a given secret would open the links to the original."""
+    copy = separated(original)
+    cluster = member_config(start, copy).cluster
+    if Secret(original.secrets.link_secret) in (cluster.secret, cluster.previous_secret):
+        raise start.mistake(COPIED_FROM, "the copy has the original's cluster.secret. Give it another one")
+    Events("join").warning(
+        "join.copied", original=original.host, advice="Do not give this copy the original's bucket."
+    )
+    return copy
+
+
 # -- the first start ------------------------------------------------------------------------------
 
 
-def _first_start(start: Start, check: Callable[[NodeConfig], object] | None) -> MembershipFile:
-    token = _token_of(start)
+def _first_start(
+    start: Start, declared: Declaration, check: Callable[[NodeConfig], object] | None
+) -> MembershipFile:
+    token = _token_of(start, declared)
+    if token is not None and not declared.is_named_by(token):
+        raise JoinError(
+            f"the join token names {token.addresses[0].host}, and none of {JOIN_NODES}, such as "
+            f"{declared.nodes[0].host}. Use a token with the names of this deployment."
+        )
     if token is not None and start.flags.secure and not token.is_secure:
         raise JoinError("--secure: the join token is of a cluster without security. Remove the flag.")
     own = ClusterSecrets(
@@ -201,6 +276,7 @@ def _first_start(start: Start, check: Callable[[NodeConfig], object] | None) -> 
     )
     config = member_config(start, draft)
     _check_owner(start, config, owner, token)
+    _check_secure_keys(start, declared, is_secure=draft.is_secure)
     if draft.is_secure:
         _secure_files(start).check_hosts(config)
     else:
@@ -209,7 +285,7 @@ def _first_start(start: Start, check: Callable[[NodeConfig], object] | None) -> 
         check(config)
     if token is None:
         loops.run(check_ports(config.network))
-        founded = _found(start, config, draft, owner)
+        founded = _found(start, declared, config, draft, owner)
         if start.host is None and is_guess(founded.host):
             Events("join").warning("join.host_guessed", host=founded.host, advice=_GIVE_HOST)
         return founded
@@ -219,7 +295,7 @@ def _first_start(start: Start, check: Callable[[NodeConfig], object] | None) -> 
     )
     result = loops.run(apply(token, application, config.network, is_replica=start.flags.init))
     if isinstance(result, NoClusterYet):
-        return _found(start, config, draft, owner)
+        return _found(start, declared, config, draft, owner)
     return _join(start, draft, token, result)
 
 
@@ -236,27 +312,34 @@ def _check_owner(
 
 
 def _found(
-    start: Start, config: NodeConfig, draft: MembershipFile, owner: MetaProperties | None
+    start: Start,
+    declared: Declaration,
+    config: NodeConfig,
+    draft: MembershipFile,
+    owner: MetaProperties | None,
 ) -> MembershipFile:
+    authority = _secure_files(start).read_authority(declared.authority_files) if draft.is_secure else None
     if owner is None and SECRET_KEYS.isdisjoint(start.given):  # nodes with that secret may wait already
         loops.run(check_nobody_calls(config.network.node_listener))
     cluster_id = config.cluster.cluster_id or draft.cluster_id
-    is_free = owner is None and "cluster.id" not in start.given and not start.has_token
+    is_free = owner is None and "cluster.id" not in start.given and not (start.has_token or declared.secret)
     if is_free and not SECRET_KEYS.isdisjoint(start.given):
         cluster_id = derived_cluster_id(config.cluster.secret)  # as any other node with this secret does
-    password = secrets.token_hex(16) if draft.is_secure else ""
+    password = (declared.admin_password or secrets.token_hex(16)) if draft.is_secure else ""
     own = replace(draft.secrets, link_secret=config.cluster.secret.reveal().decode(), admin_password=password)
     membership = replace(draft, node_id=config.node_id, cluster_id=cluster_id, secrets=own)
     with locked_directories([start.directory]):
         check_may_found(config, has_secret=not SECRET_KEYS.isdisjoint(start.given), is_secure=draft.is_secure)
         if membership.is_secure:
-            _secure_files(start).found(password)
+            _secure_files(start).found(password, authority)
         write_membership(start.directory, membership)
     return membership
 
 
 def _join(start: Start, draft: MembershipFile, token: JoinToken, granted: Granted) -> MembershipFile:
     authority = granted.authority
+    if token.is_declared and token.is_secure != (authority is not None):
+        raise JoinError("cannot join: this node and its cluster differ in --secure. Give all nodes the same.")
     if token.is_secure != (authority is not None) or (
         authority is not None and token.authority not in {"", *fingerprints(authority.trusted)}
     ):

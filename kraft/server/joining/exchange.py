@@ -151,6 +151,8 @@ class Asking:
         ours = self._token
         again = "Copy the file join-token from a running node again."
         match decode_value(body):
+            case [str(cluster_id), int(generation)] if ours.is_declared:
+                return Refused(_declaration_mismatch(ours, address, cluster_id, generation))
             case [str(cluster_id), int()] if cluster_id != ours.cluster_id:
                 return Refused(
                     f"the join token is for cluster {ours.cluster_id}, and {address} belongs to cluster "
@@ -163,6 +165,17 @@ class Asking:
             case [str(), int()]:
                 return Refused(f"the secret of the join token is wrong. {again}")
         raise ProtocolError("a refusal that is not [cluster id, generation]")
+
+
+def _declaration_mismatch(ours: JoinToken, address: Address, cluster_id: str, generation: int) -> str:
+    if cluster_id != ours.cluster_id:
+        return (
+            f"this node's settings stand for cluster {ours.cluster_id}, and {address} belongs to cluster "
+            f"{cluster_id[:64]!a}. Give all nodes the same join.secret and cluster.id."
+        )
+    if generation:
+        return "the join token was rotated, so join.secret admits no node. Give the token of a running node."
+    return f"{address} has another join.secret. Give all nodes the same secret, and restart them."
 
 
 class Answering:

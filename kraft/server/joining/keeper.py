@@ -25,6 +25,7 @@ from kraft.server.broker.cluster.lifecycle import BrokerSupersededError
 from kraft.server.config import Address, NodeConfig
 from kraft.server.controller.quorum_member import QuorumMember
 from kraft.server.joining.admission import JoinAdmission
+from kraft.server.joining.declaration import token_secret
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import JOIN_PATH, Granted
 from kraft.server.joining.membership import (
@@ -39,6 +40,7 @@ from kraft.server.security.join_audit import JoinAudit
 from kraft.server.transport.server.routes import PROBES
 from kraft.server.transport.server.server import NodeServer
 from kraft.system.files import has_mode
+from metadata.configs.join_keys import JOIN_SECRET
 from metadata.controller.commands.client_commands import AlterUserScramCredentials, ScramUpsertion
 from metadata.image import MetadataImage, ScramKey
 from metadata.levels import Level, allows
@@ -67,6 +69,8 @@ class MembershipKeeper:
         self._stored = stored
         self._copied: MembershipFile | None = None
         self._secrets = replace(stored.secrets, link_secret=config.cluster.secret.reveal().decode())
+        if declared := config.secrets.get(JOIN_SECRET):
+            self._secrets = replace(self._secrets, first_token=token_secret(declared.reveal()))
         self._secure: SecureFiles | None = None
         if stored.is_secure:
             from kraft.server.joining import secure_files
@@ -88,7 +92,7 @@ class MembershipKeeper:
         broker.lifecycle.removal_advice = (
             f"node {config.node_id} was removed from the cluster. To add this machine again, empty "
             f"{' and '.join(dict.fromkeys((config.metadata_dir, *config.log_dirs)))}, "
-            "and start it with --join."
+            "and start it with --join. On Kubernetes, delete the pod's volume claim, and then the pod."
         )
 
     @property

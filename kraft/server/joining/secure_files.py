@@ -9,6 +9,7 @@ The clock may be wrong, so a renewal only widens: the new certificate is good wh
 from __future__ import annotations
 
 import socket
+from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -22,7 +23,14 @@ from kraft.credentials.certificate_folder import (
     CertificateFolderError,
     StoredCertificate,
 )
-from kraft.credentials.certificates import CLOCK_SKEW, LOOPBACK, Validity, is_issued_by, normal_hosts
+from kraft.credentials.certificates import (
+    CLOCK_SKEW,
+    LOOPBACK,
+    CertifiedKey,
+    Validity,
+    is_issued_by,
+    normal_hosts,
+)
 from kraft.credentials.client_forms import ClientLogin
 from kraft.credentials.initial_users import (
     INITIAL_USERS,
@@ -30,6 +38,7 @@ from kraft.credentials.initial_users import (
     parse_initial_users,
     write_initial_users,
 )
+from kraft.credentials.own_authority import read_own_authority
 from kraft.credentials.private_files import replace_file
 from kraft.credentials.shared_authority import Authority, SharedAuthority
 from kraft.process.events import Events
@@ -38,6 +47,7 @@ from kraft.server.data_directories import SECURE_FILE
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import fingerprints
 from kraft.server.joining.secure_layout import ADMIN, MECHANISMS, NODE_NAME, SecureLayout
+from metadata.configs.join_keys import AUTHORITY_FILES
 
 RENEW_WITHIN: Final = timedelta(days=120)
 MAX_KEPT_HOSTS: Final = 100
@@ -64,12 +74,33 @@ class SecureFiles:
         self._directory = directory
         self._layout = SecureLayout(directory)
 
-    def found(self, admin_password: str) -> None:
-        """Make the authority, and let an empty metadata log begin with the user `admin`."""
+    def read_authority(self, files: Sequence[Path]) -> CertifiedKey | None:
+        """The authority in the files of `secure.authority.files`. Raises only JoinError."""
+        try:
+            return read_own_authority(files[0], datetime.now(UTC), files[1:]) if files else None
+        except CertificateFolderError as error:
+            raise JoinError(f"{AUTHORITY_FILES}: {error}") from None
+        except OSError as error:
+            raise JoinError(f"{AUTHORITY_FILES}: cannot read {error.filename}: {error.strerror}.") from None
+
+    def trusts(self, files: Sequence[Path]) -> bool:
+        """Whether clients that trust the certificates in the readable `files` accept this node."""
+        declared = set()
+        for path in files:
+            with suppress(OSError, ValueError):
+                declared.update(fingerprints(path.read_text("utf-8")))
+        try:
+            issuing = fingerprints(self.folder().authority_key.read_text("utf-8"))
+        except (OSError, ValueError):
+            return True  # the renewal reports the damage
+        return not declared.isdisjoint(issuing)
+
+    def found(self, admin_password: str, authority: CertifiedKey | None = None) -> None:
+        """Store or make the authority, and let an empty metadata log begin with the user `admin`."""
         folder = self.folder()
         if not folder.trust_store.exists():
             folder.authority_key.unlink(missing_ok=True)  # of a first start that was interrupted
-            folder.make_authority()
+            folder.make_authority(own=authority)
         path = Path(self._directory, INITIAL_USERS)
         try:
             users = parse_initial_users(path.read_text("utf-8")) if path.exists() else []

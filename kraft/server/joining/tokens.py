@@ -18,7 +18,8 @@ import msgspec
 
 from kafkawire.codec.properties import decode_text
 from kraft.server.config import Address
-from kraft.server.config.values import parse_servers
+from kraft.server.config.network import DEFAULT_NODE_PORT
+from kraft.server.config.values import parse_items, parse_servers
 from kraft.server.data_directories import id_text
 from kraft.server.joining.errors import JoinError
 
@@ -46,6 +47,8 @@ class JoinToken(msgspec.Struct, frozen=True):
     """The fingerprint of the authority of a secure cluster, unless the token `may_found`."""
     may_found: bool = False
     """Whether the token was made before its cluster."""
+    is_declared: bool = False
+    """Whether the token was derived from `join.secret`. Only the advice in messages differs."""
 
     def __repr__(self) -> str:
         return f"<join token of {self.cluster_id}>"
@@ -72,6 +75,18 @@ def founding_token(addresses: Sequence[Address], *, is_secure: bool) -> JoinToke
     """The token of a cluster that the node at the first address will found."""
     secret = secrets.token_bytes(SECRET_BYTES)
     return JoinToken(tuple(addresses), new_cluster_id(), secret, is_secure=is_secure, may_found=True)
+
+
+def parse_nodes(text: str) -> tuple[Address, ...]:
+    """The first nodes of a cluster, from a list of `host[:port]`. Raises ValueError."""
+    items = parse_items(text)
+    with_ports = (each if ":" in each.rpartition("]")[2] else f"{each}:{DEFAULT_NODE_PORT}" for each in items)
+    addresses = parse_servers(",".join(with_ports))
+    if not 0 < len(addresses) <= MAX_ADDRESSES or any(
+        each.is_wildcard or " " in each.host for each in addresses
+    ):
+        raise ValueError(f"a token lists 1 to {MAX_ADDRESSES} nodes, at addresses that the nodes can reach")
+    return addresses
 
 
 def parse_token(text: str, origin: str) -> JoinToken:

@@ -23,6 +23,7 @@ from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.security.tls.settings import TlsError
 from metadata.configs.acl_keys import STANDARD_AUTHORIZER
 from metadata.configs.foreign_keys import foreign_keys
+from metadata.configs.join_keys import ADMIN_PASSWORD, JOIN_SECRET
 from metadata.configs.keys import BROKER_KEYS
 from tests.security.links.test_http_logins import basic
 from tests.security.sasl.logins import PLAIN_MODULE
@@ -70,7 +71,9 @@ def test_launchers_know_every_secret_key_by_its_name() -> None:
 async def test_a_running_node_shows_no_secret(tmp_path: Path) -> None:
     plan = plan_cluster(1, 1, tmp_path)
     seen: list[object] = []
-    async with LocalCluster(plan, SETTINGS) as cluster:
+    # These two keys need --init. tests/joining/test_declared_identity.py looks for their values.
+    settings = {key: text for key, text in SETTINGS.items() if key not in {JOIN_SECRET, ADMIN_PASSWORD}}
+    async with LocalCluster(plan, settings) as cluster:
         await cluster.start(120)
         async with ClusterClient(plan.bootstrap) as client:
             await client.metadata([])

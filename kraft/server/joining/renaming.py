@@ -1,0 +1,59 @@
+"""Decides whether a member may start under another host name. No I/O.
+
+A host name stands for one node, as in a StatefulSet. A volume that turns up under another name is either
+that node after a move, or a copy, such as a snapshot that was restored into another namespace. The node
+cannot tell which. A copy would take its original's place in the original cluster, so the operator must say.
+
+An IP address may change at any start, and a node that knows no other node has no cluster to enter.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+
+from msgspec.structs import replace
+
+from kraft.server.joining.declaration import Declaration
+from kraft.server.joining.errors import JoinError
+from kraft.server.joining.membership import MembershipFile
+from kraft.server.transport.handshake import mac
+from metadata.configs.join_keys import COPIED_FROM, MOVED_FROM
+
+
+def is_copy(stored: MembershipFile, host: str, declared: Declaration) -> bool:
+    """Whether this is the first start of a declared copy."""
+    return not _is_same(host, stored.host) and _is_same(declared.copied_from, stored.host)
+
+
+def check_consent(stored: MembershipFile, host: str, declared: Declaration, directory: str) -> None:
+    """Raise JoinError if the advertised `host` renames the node, and the settings do not say why."""
+    is_renamed = not _is_same(host, stored.host) and bool(stored.others) and not _is_address(stored.host)
+    if is_renamed and not any(
+        _is_same(each, stored.host) for each in (declared.moved_from, declared.copied_from)
+    ):
+        raise JoinError(
+            f"{directory}: belongs to the node {stored.host}, and this node is {host}. If the data is a "
+            f"copy, set {COPIED_FROM}={stored.host} to run it as a separate cluster. If the node has "
+            f"moved, and will never run under its old name again, set {MOVED_FROM}={stored.host}."
+        )
+
+
+def separated(stored: MembershipFile) -> MembershipFile:
+    """The membership of a copy. All copied nodes derive the same secret, which opens no link of the original.
+
+    The node stores this secret together with its new host, so a secret is derived once for each copy.
+    """
+    link_secret = mac(stored.secrets.link_secret.encode(), "copy").hex()
+    return replace(stored, secrets=replace(stored.secrets, link_secret=link_secret))
+
+
+def _is_same(host: str, other: str) -> bool:
+    return host.lower().rstrip(".") == other.lower().rstrip(".")
+
+
+def _is_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
