@@ -32,7 +32,7 @@ SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 # The processes of a target share the modules that one of them has compiled.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: tools demo lint lint-console bench docs pictures interop bytecode kernels lock clean release test-newest \
+.PHONY: tools demo lint lint-console bench docs pictures interop bytecode kernels lock clean release manifest test-newest \
 	test test-without-lint test-rest test-full test-long test-simulations test-planted test-properties test-tools \
 	test-lowest test-pythons test-bytecode test-celery test-containers compiled test-compiled \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest \
@@ -254,6 +254,10 @@ $(VENV)/testcontainers: $(RUNTIME)
 
 test-containers: $(WITH)test $(VENV)/testcontainers
 	PYTHONPATH=$(abspath $(VENV))/testcontainers $(PYTEST) --target=test-containers -o faulthandler_timeout=3000 $(ARGS)
+
+# deploy/kubernetes.yaml, from the chart. Takes helm from the PATH, or installs it with micromamba.
+manifest: $(RUNTIME)
+	$(BIN)/python -m tests.deploy.chart
 
 bench: tools bytecode
 	$(BIN)/python -m benchmarks $(ARGS)

@@ -1,4 +1,15 @@
 # Three nodes. They need the Secret kraft-join-token and your image: see docs/kubernetes.md.
+# `make manifest` generates this file from deploy/chart.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: kraft
+  labels: {app.kubernetes.io/name: kraft}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: kraft}
+---
 apiVersion: v1
 kind: Service
 metadata:
@@ -25,16 +36,6 @@ spec:
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: kraft
-  labels: {app.kubernetes.io/name: kraft}
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app.kubernetes.io/name: kraft}
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -58,13 +59,13 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 10001
         runAsNonRoot: true
         runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        # Otherwise each mount would make the node's secrets readable for the group.
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        seccompProfile:
+          type: RuntimeDefault
       # Two pods on one machine would lose the majority together. A pod without a machine stays Pending.
       affinity:
         podAntiAffinity:
@@ -72,7 +73,7 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app.kubernetes.io/name: kraft}
-      # Only a preference, because machines may have no zone. With three zones, use DoNotSchedule.
+      # Only a preference, because machines may have no zone.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -83,6 +84,10 @@ spec:
         - name: kraft
           image: localhost/kraft-node
           imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
           args:
             - run
             - --init
@@ -110,6 +115,8 @@ spec:
             - name: KRAFT_JOIN
               valueFrom:
                 secretKeyRef: {name: kraft-join-token, key: join-token}
+            - name: KRAFT_JOIN_NODES
+              value: "kraft-0.kraft.$(POD_NAMESPACE).svc,kraft-1.kraft.$(POD_NAMESPACE).svc,kraft-2.kraft.$(POD_NAMESPACE).svc"
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: node, containerPort: 9093}
@@ -119,12 +126,11 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
           resources:
-            requests: {cpu: "1", memory: 1Gi}
-            limits: {memory: 2Gi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: "1"
+              memory: 1Gi
           volumeMounts:
             - {name: data, mountPath: /var/lib/kraft}
             - {name: tmp, mountPath: /tmp}

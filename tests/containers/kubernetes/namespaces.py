@@ -1,0 +1,113 @@
+"""A namespace of the rig's Kubernetes, with the release `kraft` and a counted load."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import subprocess
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from tests.containers.engines import Engine
+from tests.waiting import eventually
+
+OLD_COMMIT = "ea24dbc4"
+"""The release 0.12.0, from whose image and manifest the chart must upgrade."""
+OLD_IMAGE = f"localhost/kraft-node:{OLD_COMMIT}"
+TOPIC = "counted"
+TIMEOUT = "--timeout=9m"
+_CLUSTER_NAMES = {"LOCALDOMAIN": "cluster.local"}
+
+
+@dataclass(frozen=True)
+class Namespace:
+    rig: Engine
+    name: str
+
+    def kubectl(self, *words: str, stdin: str = "", check: bool = True) -> str:
+        return self.rig.run("kubectl", "-n", self.name, *words, stdin=stdin, check=check).stdout
+
+    def helm(self, *words: str, stdin: str = "", check: bool = True) -> subprocess.CompletedProcess[str]:
+        return self.rig.run("helm", "-n", self.name, *words, TIMEOUT, stdin=stdin, check=check)
+
+    def deploy(
+        self, values: Mapping[str, Any], *flags: str, check: bool = True
+    ) -> subprocess.CompletedProcess[str]:
+        """Install or upgrade the release. Waits only for the hooks."""
+        chart, text = str(self.rig.source / "deploy/chart"), json.dumps({"image": self.rig.image, **values})
+        return self.helm("upgrade", "--install", "kraft", chart, "-f", "-", *flags, stdin=text, check=check)
+
+    def uninstall(self) -> None:
+        self.helm("uninstall", "kraft")
+        self.until_gone()
+
+    def until_gone(self) -> None:
+        self.kubectl("wait", "--for=delete", "pod", "-l", "app.kubernetes.io/name=kraft", TIMEOUT)
+
+    def until_ready(self) -> None:
+        """Wait until all pods have the current template, and are in sync."""
+        self.kubectl("rollout", "status", "statefulset/kraft", TIMEOUT)
+
+    def until_logged(self, pod: str, text: str) -> str:
+        """The first line of a pod's log with this text."""
+        log = eventually(lambda: self.kubectl("logs", pod, check=False), lambda seen: text in seen)
+        return next(line for line in log.splitlines() if text in line)
+
+    def kraft(self, *words: str) -> Any:
+        """The JSON of a command in the first pod."""
+        return json.loads(self.kubectl("exec", "kraft-0", "--", "kraft", *words, "--output=json"))
+
+    def host(self, index: int) -> str:
+        return f"kraft-{index}.kraft.{self.name}.svc"
+
+    def brokers(self, *flags: str) -> dict[str, dict[str, Any]]:
+        """The registered brokers, by host."""
+        listed = self.kraft("brokers", "list", *flags)["brokers"]
+        return {each["address"].partition(":")[0]: each for each in listed}
+
+    def volume(self, index: int) -> str:
+        """The folder of a pod's volume."""
+        claim = f"pvc/data-kraft-{index}"
+        self.kubectl("wait", "--for=jsonpath={.status.phase}=Bound", claim, TIMEOUT)
+        return "/srv/pv/" + self.kubectl("get", claim, "--output=jsonpath={.spec.volumeName}")
+
+    def _client(self, verb: str, settings: Mapping[str, str]) -> list[str]:
+        servers = ",".join(f"{self.host(index)}:9092" for index in range(3))
+        words = (f"{key}={value}" for key, value in {"bootstrap.servers": servers, **settings}.items())
+        script = self.rig.source / "tests/containers/kubernetes/counted_load.py"
+        return self.rig.command("python3", script, verb, TOPIC, *words, variables=_CLUSTER_NAMES)
+
+    def numbers(self, settings: Mapping[str, str] | None = None) -> list[int]:
+        """The numbers in the topic, with any duplicates."""
+        return json.loads(subprocess.check_output(self._client("read", settings or {})))
+
+    @contextlib.contextmanager
+    def counted_load(self, settings: Mapping[str, str] | None = None) -> Iterator[Load]:
+        """Write during the block. Afterwards, the topic must have each record exactly once."""
+        line = self._client("write", settings or {})
+        with subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as writer:
+            load = Load(writer)
+            load.goes_on("the start")
+            yield load
+            result = json.loads(writer.communicate()[0])
+        assert (result["errors"], result["acknowledged"]) == ([], result["sent"])
+        assert self.numbers(settings) == list(range(result["sent"]))
+        print(f"{result['sent']} records were sent, acknowledged, and read exactly once")
+
+
+class Load:
+    """A running writer."""
+
+    def __init__(self, writer: subprocess.Popen[str]) -> None:
+        self._writer = writer
+
+    def acknowledged(self) -> int:
+        print(file=self._writer.stdin, flush=True)
+        return int(self._writer.stdout.readline())
+
+    def goes_on(self, step: str) -> None:
+        """Wait until further records are acknowledged after a step."""
+        before = self.acknowledged()
+        now = eventually(self.acknowledged, lambda count: count >= before + 20)
+        print(f"after {step}: {now} acknowledged", flush=True)

@@ -1,0 +1,134 @@
+"""What the chart renders, and the decisions of its hooks. tests/containers/kubernetes runs the chart."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+from runpy import run_path
+from typing import Any
+
+import pytest
+import yaml
+
+from cli.plain_arguments import read_arguments
+from cli.run import read_start
+from kraft.server.joining.declaration import read_declaration
+from kraft.server.joining.membership import ClusterSecrets, MembershipFile
+from kraft.server.joining.settings import member_config
+from kraft.version import __version__
+from tests.deploy.chart import CHART, DEPLOY, manifest, render
+
+Release = run_path(str(CHART / "files/hook.py"))["Release"]
+EVERYTHING = {
+    "secure": True,
+    "identity": {"copiedFrom": "old.live"},
+    "external": {"enabled": True},
+    "registry": {"enabled": True},
+    "metrics": {"podMonitor": True},
+    "bucket": {"url": "file:///tmp/$(POD_NAMESPACE)"},
+    "settings": {
+        "log.retention.ms": 604800000,
+        "log.cleanup.policy": ["compact", "delete"],
+        "broker.rack": "r",
+    },
+    "apply": {"topics": {"orders": {"partitions": 3}}},
+}
+
+
+def objects(values: dict[str, Any], release: str = "kraft") -> dict[tuple[str, str], Any]:
+    text = render(
+        *(f"--set-json={key}={json.dumps(value)}" for key, value in values.items()), release=release
+    )
+    return {(each["kind"], each["metadata"]["name"]): each for each in yaml.safe_load_all(text) if each}
+
+
+def test_the_chart_has_the_version_of_the_project() -> None:
+    chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+    assert chart["version"] == chart["appVersion"] == __version__
+
+
+def test_the_hooks_know_a_broker_by_its_pod_and_not_by_its_id() -> None:
+    release = Release("k", "shop", 2)
+    addresses = [
+        "k-10.k.shop.svc:9092",
+        "k-1.k.shop.svc:9092",
+        "k-0.k.shop.svc:9092",
+        "k-2.k.other.svc:1",
+        None,
+    ]
+    brokers = [{"address": each, "state": "up"} for each in addresses]
+    assert [release.index_of(each) for each in brokers] == [10, 1, 0, None, None]
+    assert release.surplus(brokers) == brokers[:1]
+    assert not release.is_complete(brokers[:3])
+    assert not release.is_complete(brokers[1:2])
+    assert release.is_complete([brokers[0] | {"state": "down"}, *brokers[1:3]])
+
+
+@pytest.mark.tools
+def test_the_manifest_is_generated_from_the_chart() -> None:
+    assert (DEPLOY / "kubernetes.yaml").read_text() == manifest(), "run `make manifest`"
+
+
+@pytest.mark.tools
+def test_a_node_takes_all_that_the_chart_sets(tmp_path: Path) -> None:
+    (container,) = objects(EVERYTHING)["StatefulSet", "kraft"]["spec"]["template"]["spec"]["containers"]
+    given = {"POD_NAME": "kraft-1", "POD_NAMESPACE": "shop", "POD_INDEX": "1", "HOST_IP": "10.0.0.1"}
+    variables: dict[str, str] = {}
+
+    def expanded(text: str) -> str:
+        return re.sub(r"\$\((\w+)\)", lambda name: variables[name[1]], text)
+
+    for each in container["env"]:
+        variables[each["name"]] = (
+            expanded(each["value"]) if "value" in each else given.get(each["name"], "s" * 16)
+        )
+    flags = [expanded(each).replace("/var/lib/kraft", str(tmp_path)) for each in container["args"][1:]]
+    start = read_start(read_arguments(flags), variables)
+    declared = read_declaration(start)
+    assert [each.host for each in declared.nodes] == [f"kraft-{n}.kraft.shop.svc" for n in range(3)]
+    assert declared.copied_from == "old-1.old.live.svc"
+    membership = MembershipFile(1, "c", ClusterSecrets("s" * 16, b"", b""), start.host, is_secure=True)
+    config = member_config(start, membership)
+    assert config.warnings == ()
+    advertised = [str(each.address) for each in config.network.advertised_listeners]
+    assert advertised == ["kraft-1.kraft.shop.svc:9092", "10.0.0.1:30091"]
+    assert (config.settings["log.retention.ms"], config.rack) == (604800000, "r")
+
+
+@pytest.mark.tools
+def test_scaling_beyond_three_pods_restarts_none() -> None:
+    three, five = (objects(EVERYTHING | {"replicas": n})["StatefulSet", "kraft"]["spec"] for n in (3, 5))
+    assert three["template"] == five["template"]
+
+
+@pytest.mark.tools
+def test_two_releases_share_a_namespace() -> None:
+    one, two = objects(EVERYTHING, "one"), objects(EVERYTHING, "two")
+    assert one.keys().isdisjoint(two)
+    assert one["Service", "one-bootstrap"]["spec"]["selector"] == {"app.kubernetes.io/name": "one"}
+
+
+@pytest.mark.tools
+def test_the_platform_can_assign_the_user() -> None:
+    ids = ("runAsUser", "runAsGroup", "fsGroup")
+    assert "10001" not in render("--no-hooks", *(f"--set=podSecurityContext.{each}=null" for each in ids))
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        ("secured=true", "secured"),
+        ("replicas=0", "replicas"),
+        ("external.enabled=true", "without logins"),
+        ("secure=true,external.enabled=true,external.port=30090", "its own address"),
+        ("secure=true,external.enabled=true,external.type=LoadBalancer", "Set external.host"),
+        ("identity.hasToken=true", "Set identity.secretName"),
+        ("identity.copiedFrom=shop", "copiedFrom"),
+        ("identity.copiedFrom=a.b,identity.movedFrom=a.b", "contradicts"),
+    ],
+)
+def test_wrong_values_are_refused(values: str, expected: str) -> None:
+    with pytest.raises(ValueError, match=expected):
+        render(f"--set={values}")
