@@ -239,7 +239,9 @@ def _as_copy(start: Start, original: MembershipFile) -> MembershipFile:
     if Secret(original.secrets.link_secret) in (cluster.secret, cluster.previous_secret):
         raise start.mistake(COPIED_FROM, "the copy has the original's cluster.secret. Give it another one")
     Events("join").warning(
-        "join.copied", original=original.host, advice="Do not give this copy the original's bucket."
+        "join.copied",
+        original=original.host,
+        advice="The original's nodes will reject this copy. Give it neither their secret nor their bucket.",
     )
     return copy
 

@@ -18,7 +18,16 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.containers, pytest.mark.linux]
 
 NewNamespace = Callable[[str], Namespace]
-SMALL = {"onePodPerMachine": False, "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}}}
+SMALL = {
+    "onePodPerMachine": False,
+    "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}},
+    "settings": {
+        "broker.session.timeout.ms": 9000,
+        "controller.quorum.election.timeout.ms": 3000,
+        "controller.quorum.fetch.timeout.ms": 2500,
+    },
+}
+"""For a machine whose few cores serve Kubernetes and all pods."""
 WITH_TOKEN = {"identity": {"secretName": "kraft-join-token", "hasToken": True}}
 POD_MONITORS = """
 apiVersion: apiextensions.k8s.io/v1
