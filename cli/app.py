@@ -12,7 +12,7 @@ from typing import Annotated
 import typer
 
 from cli.frame.changes import ChangeMode, DryRun, Execute, ExecuteAfterPreview, Yes
-from cli.frame.help import HelpedCommand
+from cli.frame.help import HelpedCommand, WrappingCommand
 from cli.frame.root import RootGroup
 from cli.terminal.streams import current_terminal
 from kraft.version import __version__, is_compiled
@@ -236,8 +236,18 @@ def recover(
     raise typer.Exit(run_recover(node, ChangeMode(True, dry_run, execute, yes).checked()))
 
 
-@app.command(cls=HelpedCommand, epilog="kraft dev --brokers 3")
+@app.command(cls=WrappingCommand, epilog="kraft dev --brokers 3\nkraft dev --port 0 -- kraft topics list")
 def dev(
+    command: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="COMMAND", help="A program to run, with the cluster in its environment"),
+    ] = None,
+    apply: Annotated[
+        list[Path] | None,
+        typer.Option(
+            metavar="FILE", help="Topics, schemas and users to create, as for `kraft apply`; can be repeated"
+        ),
+    ] = None,
     controllers: Annotated[int, typer.Option(help="Number of controllers")] = 1,
     brokers: Annotated[int, typer.Option(help="Number of brokers")] = 1,
     data_dir: Annotated[
@@ -262,14 +272,34 @@ def dev(
     rest_port: Annotated[
         int | None, typer.Option(help="Opens the HTTP API on this port, usually 8082; 0 picks a free port")
     ] = None,
+    container_host: Annotated[
+        str | None,
+        typer.Option(
+            metavar="NAME",
+            help="Also listen on all interfaces, for containers that reach this machine as NAME",
+        ),
+    ] = None,
 ) -> None:
-    """Run a whole cluster on this machine until Ctrl-C.
+    """Run a whole cluster on this machine, until Ctrl-C or for one command.
 
     Each node is a process. One controller and one broker make a single node with both roles.
+
+    A COMMAND finds the brokers in KRAFT_BOOTSTRAP, KAFKA_BOOTSTRAP_SERVERS and KAFKA_BROKERS. When it ends,
+    the cluster stops, and dev exits with the command's status.
     """
     from cli.dev import DevOptions, run_dev
 
     options = DevOptions(
-        controllers, brokers, data_dir, port, tuple(set_ or ()), secure, registry_port, rest_port
+        controllers,
+        brokers,
+        data_dir,
+        port,
+        tuple(set_ or ()),
+        secure,
+        registry_port,
+        rest_port,
+        container_host,
+        files=tuple(apply or ()),
+        command=tuple(command or ()),
     )
     raise typer.Exit(run_dev(options))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import sys
 
@@ -19,3 +20,9 @@ def announce(line: str) -> None:
         print(printable(line, keep="\n"), flush=True)
     except OSError:
         discard_output()
+
+
+def remark(line: str) -> None:
+    """Like `announce`, on stderr."""
+    with contextlib.suppress(OSError):
+        print(printable(line, keep="\n"), file=sys.stderr, flush=True)

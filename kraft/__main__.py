@@ -30,7 +30,7 @@ def find_server() -> None:
 def main() -> None:
     """The console scripts `kraft-node` and `kraft`, and `python -m kraft`."""
     if sys.argv[1:2] in (["run"], ["dev"]):
-        exit_on_stop_signals()
+        exit_on_stop_signals(is_failure="--" in sys.argv)  # the command of `dev` has not run
     else:
         exit_on_sigterm_as_pid_1()
     find_server()

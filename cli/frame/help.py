@@ -121,6 +121,26 @@ class HelpedCommand(HelpPage, TyperCommand):
             return super().invoke(ctx)
 
 
+class WrappingCommand(HelpedCommand):
+    """A command whose argument `command` is another program's command line, which must follow `--`."""
+
+    def usage(self) -> str:
+        """The words that follow the command's name."""
+        return "[OPTIONS] [-- COMMAND...]"
+
+    def parse_args(self, ctx: AnyContext, args: list[str]) -> list[str]:
+        """Called by Typer, which alone would take the other program's flags for this command's flags."""
+        wrapped = args[args.index("--") + 1 :] if "--" in args else None
+        extra = super().parse_args(ctx, args)
+        if ctx.resilient_parsing:
+            return extra
+        if wrapped == []:
+            ctx.fail("No command follows --.")
+        if list(ctx.params["command"] or ()) != (wrapped or []):
+            ctx.fail("Too many arguments. A command to run must follow --.")
+        return extra
+
+
 class HelpedGroup(HelpPage, TyperGroup):
     """A noun with its verbs."""
 

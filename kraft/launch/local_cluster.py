@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Self
 import msgspec
 
 from kraft.credentials.secret_keys import is_secret_key, variable_of
+from kraft.launch import CONTAINER_LISTENER
 from kraft.launch.children import ManagedProcess, Spawn, concurrently, reserve_port, spawn_program
 from kraft.process.readiness import NodeAddresses
 
@@ -42,12 +43,15 @@ PER_NODE_KEYS = frozenset(
 )
 """Keys that per-node flags override, so a cluster-wide value would have no effect."""
 
+_PROTOCOL_MAP = "listener.security.protocol.map"
+
 
 class NodePlan(msgspec.Struct, frozen=True):
     """A node's id, roles in Kafka's notation, and ports. `kafka_port` is None on a controller.
 
     `reached_at` optionally gives the advertised (node port, Kafka port), such as a proxy's ports.
     `plain_port` gives a broker of a secure cluster a second listener, without TLS and logins.
+    `container_port` gives a broker a listener on all interfaces; see `ClusterPlan.container_host`.
     """
 
     node_id: int
@@ -58,6 +62,7 @@ class NodePlan(msgspec.Struct, frozen=True):
     registry_port: int | None = None
     plain_port: int | None = None
     rest_port: int | None = None
+    container_port: int | None = None
 
     @property
     def votes(self) -> bool:
@@ -91,6 +96,8 @@ class ClusterPlan(msgspec.Struct, frozen=True):
     """Whether each broker has a second log directory, which lies in the first."""
     listening_host: str = HOST
     """The host that the ports for clients bind. With `localhost`, they serve ::1 as well."""
+    container_host: str | None = None
+    """The name of this machine in containers. With it, the registry and the HTTP API bind all interfaces."""
 
     def log_dirs(self, node: NodePlan) -> tuple[Path, ...]:
         """The data directories of a node."""
@@ -101,6 +108,12 @@ class ClusterPlan(msgspec.Struct, frozen=True):
     def bootstrap(self) -> str:
         """`host:port,…` of all brokers."""
         return ",".join(f"{self.client_host}:{node.public_kafka_port}" for node in self.nodes if node.serves)
+
+    @property
+    def container_bootstrap(self) -> str:
+        """`host:port,…` of all brokers for containers; empty without `container_host`."""
+        ports = filter(None, (node.container_port for node in self.nodes))
+        return ",".join(f"{self.container_host}:{port}" for port in ports)
 
     @property
     def brokers(self) -> list[int]:
@@ -150,6 +163,19 @@ def with_http_api(plan: ClusterPlan, port: int | None = None) -> ClusterPlan:
     return _with_first_broker(plan, rest_port=port or reserve_port(HOST))
 
 
+def with_container_listeners(plan: ClusterPlan, host: str, port: int | None = None) -> ClusterPlan:
+    """Give each broker a further listener, which advertises `host`. Ports count up from `port`, or are free.
+
+    One listener cannot serve both sides: this machine may not know the name that containers use for it.
+    """
+    ports = {
+        node_id: reserve_port(HOST) if port is None else port + index
+        for index, node_id in enumerate(plan.brokers)
+    }
+    nodes = tuple(msgspec.structs.replace(it, container_port=ports.get(it.node_id)) for it in plan.nodes)
+    return msgspec.structs.replace(plan, nodes=nodes, container_host=host)
+
+
 def _with_first_broker(plan: ClusterPlan, **ports: int) -> ClusterPlan:
     first = next(node for node in plan.nodes if node.serves)
     changed = msgspec.structs.replace(first, **ports)
@@ -191,12 +217,17 @@ class LocalCluster:
         if secure:
             from kraft.launch.secure import local_security
 
-            self.security = local_security.LocalSecurity(plan.directory, plan.bootstrap)
+            self.security = local_security.LocalSecurity(
+                plan.directory, plan.bootstrap, container_host=plan.container_host
+            )
             self.settings = self.security.node_settings(self.settings)
             environment |= self.security.node_environment()
         environment |= {variable_of(key): text for key, text in self.settings.items() if is_secret_key(key)}
         public = {key: text for key, text in self.settings.items() if not is_secret_key(key)}
         listener = "SASL_SSL" if secure else "PLAINTEXT"
+        if plan.container_host is not None:
+            protocols = public.get(_PROTOCOL_MAP, f"{listener}:{listener}")
+            public[_PROTOCOL_MAP] = f"{protocols},{CONTAINER_LISTENER}:{listener}"
         self.processes: dict[int, ManagedProcess] = {
             node.node_id: ManagedProcess(
                 node.name,
@@ -222,6 +253,22 @@ class LocalCluster:
         for process in self.processes.values():
             if process.running:
                 await process.wait()
+
+    @property
+    def scheme(self) -> str:
+        """The scheme of all URLs of the cluster."""
+        return "http" if self.security is None else "https"
+
+    def registry_url(self, host: str = HOST) -> str | None:
+        """The URL of the schema registry, if the registry has a port."""
+        return self._url(host, [node.registry_port for node in self.plan.nodes])
+
+    def http_api_url(self, host: str = HOST) -> str | None:
+        """Likewise for the HTTP API."""
+        return self._url(host, [node.rest_port for node in self.plan.nodes])
+
+    def _url(self, host: str, ports: Sequence[int | None]) -> str | None:
+        return next((f"{self.scheme}://{host}:{port}" for port in ports if port), None)
 
     def pids(self) -> list[int]:
         """The ids of the running processes."""
@@ -257,21 +304,27 @@ def _arguments(plan: ClusterPlan, node: NodePlan, listener: str, settings: Mappi
     arguments += ["--controller-quorum-voters", plan.voters]
     arguments += ["--node-listener", f"{HOST}:{node.node_port}"]
     arguments += ["--log-dirs", ",".join(map(str, plan.log_dirs(node)))]
-    if node.kafka_port is not None:
-        plain = "" if node.plain_port is None else f",PLAINTEXT://{HOST}:{node.plain_port}"
-        arguments += ["--listeners", f"{listener}://{plan.listening_host}:{node.kafka_port}{plain}"]
+    listeners = [f"{listener}://{plan.listening_host}:{node.kafka_port}"]
+    advertised = [f"{listener}://{plan.client_host}:{node.public_kafka_port}"]
+    if node.plain_port is not None:
+        listeners.append(f"PLAINTEXT://{HOST}:{node.plain_port}")
+    if node.container_port is not None:
+        listeners.append(f"{CONTAINER_LISTENER}://:{node.container_port}")
+        advertised.append(f"{CONTAINER_LISTENER}://{plan.container_host}:{node.container_port}")
+    if node.serves:
+        arguments += ["--listeners", ",".join(listeners)]
+    http_host = plan.listening_host if plan.container_host is None else ""
     if node.registry_port is not None:
-        arguments += ["--set", f"schema.registry.listener={plan.listening_host}:{node.registry_port}"]
+        arguments += ["--set", f"schema.registry.listener={http_host}:{node.registry_port}"]
     if node.rest_port is not None:
-        arguments += ["--set", f"http.api.listener={plan.listening_host}:{node.rest_port}"]
+        arguments += ["--set", f"http.api.listener={http_host}:{node.rest_port}"]
     if node.reached_at is not None:
         arguments += ["--set", f"advertised.node.listener={HOST}:{node.public_node_port}"]
-    advertises_other_address = node.reached_at is not None or plan.listening_host != plan.client_host
+    advertises_other_address = (
+        node.reached_at is not None or plan.listening_host != plan.client_host or len(advertised) > 1
+    )
     if advertises_other_address and node.serves and "advertised.listeners" not in settings:
-        arguments += [
-            "--set",
-            f"advertised.listeners={listener}://{plan.client_host}:{node.public_kafka_port}",
-        ]
+        arguments += ["--set", f"advertised.listeners={','.join(advertised)}"]
     for key, value in settings.items():
         arguments += ["--set", f"{key}={value}"]
     return arguments

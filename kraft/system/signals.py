@@ -15,14 +15,15 @@ def stop_signals() -> list[signal.Signals]:
     return [signal.SIGTERM, signal.SIGINT, *([] if under_nohup else [signal.SIGHUP])]
 
 
-def exit_on_stop_signals() -> None:
+def exit_on_stop_signals(*, is_failure: bool = False) -> None:
     """Exit at once with status 0, until the event loop installs the handlers for a controlled shutdown.
 
     The kernel drops signals for which PID 1 has no handler, so a starting container would miss its SIGTERM.
+    With `is_failure`, the status is the one that a shell gives a process which the signal has ended.
     """
     for number in stop_signals():
         # Python would swallow a SystemExit that interrupts a finalizer, and imports run many finalizers.
-        signal.signal(number, lambda *_: os._exit(0))
+        signal.signal(number, lambda received, _: os._exit(128 + received if is_failure else 0))
 
 
 def exit_on_sigterm_as_pid_1() -> None:

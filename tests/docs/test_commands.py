@@ -109,6 +109,10 @@ def kraft(arguments: list[str], terminal: Terminal) -> int:
     match arguments:
         case [*_, "--help"]:
             return run(arguments, terminal)
+        case ["dev", *words] if "--" in words:  # the pages' commands need other languages' tools
+            flags = words[: words.index("--")]
+            command = [*KRAFT, "dev", *flags, "--port=0", "--", *KRAFT, "--version"]
+            return subprocess.run(command, stdout=terminal.out, stderr=terminal.err, check=False).returncode
         case ["dev", *flags]:
             flags += [f"--registry-port={reserve_port()}"] if "--registry-port" in flags else []
             with dev_cluster(*flags, "--port", "0", temporary=Path.cwd()) as (process, _):

@@ -16,8 +16,9 @@ from kafkawire.private.registry import ASK_REGISTRY, RegistryRequest
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest
 from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.launch.local_cluster import plan_cluster, with_registry
+from kraft.launch.secure import USERS
 from kraft.launch.secure.accounts import Accounts, add_accounts, remove_accounts
-from kraft.launch.secure.local_security import ACLS, USERS
+from kraft.launch.secure.local_security import ACLS
 from tests.forked_nodes import forked_cluster
 from tests.registry.rest_client import IDS_FROM_1, Refused, Rest, record, reference
 from tests.waiting import FAILED_REQUESTS, PATIENCE, until

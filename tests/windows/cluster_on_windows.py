@@ -10,6 +10,7 @@ import subprocess
 import sys
 import urllib.request
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,6 +25,7 @@ ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 BOOTSTRAP = re.compile(r"^bootstrap: (\S+)\s", re.MULTILINE)
 REGISTRY = re.compile(r"^schema registry: (\S+)", re.MULTILINE)
+CONSOLE = re.compile(r"^console: (\S+)", re.MULTILINE)
 QUICK = ("log.retention.check.interval.ms=200", "log.cleaner.backoff.ms=200")
 
 
@@ -62,6 +64,7 @@ def running(command: list[str], screen: Path, ready: str) -> Iterator[str]:
 class DevCluster(NamedTuple):
     bootstrap: str
     registry: str
+    console: str
     data: Path
 
 
@@ -79,7 +82,7 @@ def dev(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
         with pytest.MonkeyPatch.context() as environment:
             environment.setenv("KRAFT_BOOTSTRAP", bootstrap)
             environment.setenv("KRAFT_TIMEOUT", f"{PATIENCE:g}s")
-            yield DevCluster(bootstrap, REGISTRY.findall(printed)[0], data)
+            yield DevCluster(bootstrap, REGISTRY.findall(printed)[0], CONSOLE.findall(printed)[0], data)
         assert [node for node in nodes if not node.is_running()] == []
     assert psutil.wait_procs(nodes, timeout=PATIENCE)[1] == []
     for log in data.glob("*.log"):
@@ -185,6 +188,48 @@ def test_a_backup_to_a_folder(dev: DevCluster, tmp_path: Path) -> None:
     output_of(["kraft", "configs", "set", "--cluster", f"object.storage.url={bucket}"])
     output_of(["kraft", "backups", "create", "--execute"])
     output_of(["kraft", "backups", "verify", bucket])
+
+
+def test_the_console_gets_its_connections_from_the_node(dev: DevCluster) -> None:
+    """The node passes each connection to the console's process, and waits for the receipt."""
+    without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+    def page() -> bytes:
+        with without_proxy.open(dev.console, timeout=PATIENCE) as response:
+            return response.read()
+
+    assert b"<html" in eventually(page, despite=(OSError,))
+    with ThreadPoolExecutor(4) as browsers:
+        assert all(b"<html" in each.result() for each in [browsers.submit(page) for _ in range(8)])
+
+
+def test_dev_runs_a_batch_file_in_a_cluster_and_returns_its_status(tmp_path: Path) -> None:
+    """`npm` is such a file, and is called without its extension."""
+    (tmp_path / "cluster.yaml").write_text("topics: {orders: {partitions: 2}}")
+    (tmp_path / "check.cmd").write_text(
+        "@echo off\nkraft produce orders\nkraft consume orders --exit\nexit /b %1\n", newline="\r\n"
+    )
+    ran = subprocess.run(
+        ["kraft-node", "dev", "--port", "0", "--apply", "cluster.yaml", "--", "check", "7"],
+        input="tea\n",
+        capture_output=True,
+        encoding="utf-8",
+        cwd=tmp_path,
+        check=False,
+        timeout=2 * PATIENCE,
+    )
+    assert (ran.returncode, ran.stdout) == (7, "tea\n"), ran.stderr
+    assert "applied: created 1 topic" in ran.stderr
+    assert not Path(re.findall(r"data in (.*), removed", ran.stderr)[0]).exists()
+
+
+def test_the_command_of_dev_ends_with_a_killed_dev(tmp_path: Path) -> None:
+    program = "import os, threading; print('command pid', os.getpid(), flush=True); threading.Event().wait()"
+    command = ["kraft-node", "dev", "--port", "0", "--", sys.executable, "-c", program]
+    with running(command, tmp_path / "output", ready="command pid") as printed:
+        processes = [psutil.Process(int(pid)) for pid in re.findall(r"pid (\d+)", printed)]
+        assert len(processes) == 2, printed
+    assert psutil.wait_procs(processes, timeout=PATIENCE)[1] == []
 
 
 def test_a_feature_for_linux_says_so_in_one_line() -> None:

@@ -50,16 +50,18 @@ async def apply(
     wanted, rate = wanted_resources(session.terminal, files, more), throttle_rate(throttle)
     await session.connect(retry=True)
     plan = session.previewed(await plan_cluster(session.target, wanted, prune=prune, may_read_only=False))
-    passwords, sources, missing = await _secrets(plan)
+    passwords, sources, missing = await secrets_for(plan)
     show_plan(session, plan, list(map(str, missing)) if session.is_preview else ())
     for obstacle in plan.obstacles if session.is_preview else (*plan.obstacles, *missing):
         raise obstacle
     action = tally(Counter((each.action, each.resource.kind) for each in plan.steps))
     if plan.steps and session.proceeds(action, Impact.DESTROYS if plan.destroys else Impact.ALTERS):
-        await _carry_out(session, plan, passwords, sources, rate)
+        session.note(f"Done: {await carry_out(session, plan, passwords, sources, rate)}.")
 
 
-async def _secrets(plan: ClusterPlan) -> tuple[dict[str, str], dict[str, MirrorSource], list[OperationError]]:
+async def secrets_for(
+    plan: ClusterPlan,
+) -> tuple[dict[str, str], dict[str, MirrorSource], list[OperationError]]:
     """The users' passwords and the mirrors' sources for the plan, and an error for each missing secret."""
     passwords, sources, missing = {}, {}, []
     for _, resource, values in (each for each in plan.steps if each.action is not Action.DELETE):
@@ -73,13 +75,14 @@ async def _secrets(plan: ClusterPlan) -> tuple[dict[str, str], dict[str, MirrorS
     return passwords, sources, missing
 
 
-async def _carry_out(
+async def carry_out(
     session: Invocation,
     plan: ClusterPlan,
     passwords: dict[str, str],
     sources: dict[str, MirrorSource],
     rate: int | None,
-) -> None:
+) -> str:
+    """Apply the plan, and return a summary such as `created 2 topics`."""
     finished: Counter[tuple[Action, Kind]] = Counter()
 
     def done(action: Action, kind: Kind, count: int) -> None:
@@ -91,4 +94,4 @@ async def _carry_out(
             await execute_moves(session, moves, rate, elect=False)
 
     await apply_plan(session.target, plan, Caller(passwords, move, done, sources))
-    session.note(f"Done: {tally(finished, past=True)}.")
+    return tally(finished, past=True)

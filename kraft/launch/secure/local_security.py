@@ -28,8 +28,9 @@ from kraft.credentials.certificate_folder import CertificateFolder, CertificateF
 from kraft.credentials.certificates import LOOPBACK
 from kraft.credentials.client_forms import MECHANISM, PROTOCOL, ClientLogin
 from kraft.credentials.private_files import replace_file
+from kraft.launch import CONTAINER_LISTENER
 from kraft.launch.children import StartError
-from kraft.launch.secure import PASSWORD_FILE
+from kraft.launch.secure import ADMIN, PASSWORD_FILE, READER, USERS, WRITER
 from kraft.launch.secure.accounts import (
     Accounts,
     accounts_of,
@@ -40,7 +41,6 @@ from kraft.launch.secure.accounts import (
 )
 from kraft.process.fair_timeout import ProcessIds, fair_timeout
 
-ADMIN, WRITER, READER = USERS = ("admin", "writer", "reader")
 LAUNCHER: Final = "kraft-launcher"
 
 ACLS: Final = (
@@ -53,6 +53,7 @@ ACLS: Final = (
 
 RENEW_WITHIN: Final = timedelta(days=60)
 
+_USERS_MECHANISMS: Final = f"{MECHANISM},SCRAM-SHA-256"
 _NODES: Final = "local"
 """The name of the certificate that all nodes share, since they share their addresses."""
 _LISTS: Final = {"super.users": ";", "sasl.enabled.mechanisms": ","}
@@ -63,12 +64,16 @@ _PASSWORD: Final = re.compile(r"[\w-]+", re.ASCII)
 class LocalSecurity:
     """The certificates and passwords below a cluster's directory. Raises StartError or OSError.
 
-    The constructor makes what is missing, and renews what expires soon. Clients connect to `bootstrap`.
+    The constructor makes what is missing, and renews what expires soon. Clients connect to `bootstrap`,
+    or to `container_host`.
     """
 
-    def __init__(self, directory: Path, bootstrap: str, now: datetime | None = None) -> None:
+    def __init__(
+        self, directory: Path, bootstrap: str, now: datetime | None = None, container_host: str | None = None
+    ) -> None:
         self.clients = directory / "clients"
         self._bootstrap = bootstrap
+        self._serves_containers = container_host is not None
         self._password_file = directory / PASSWORD_FILE
         self._kept = _read_passwords(self._password_file)
         self.passwords: Mapping[str, str] = self._kept or {user: secrets.token_hex(16) for user in USERS}
@@ -77,6 +82,7 @@ class LocalSecurity:
         self._folder = CertificateFolder(directory / "certificates", now)
         self.authority = self._folder.trust_store
         hosts = [*LOOPBACK, *(each.rpartition(":")[0] for each in bootstrap.split(","))]
+        hosts += [container_host] if container_host else []
         try:
             with self._folder.locked():
                 _provide_certificates(self._folder, hosts, now + RENEW_WITHIN)
@@ -91,11 +97,13 @@ class LocalSecurity:
             "ssl.keystore.location": str(self._folder.key_store("node", _NODES)),
             "ssl.truststore.type": "PEM",
             "ssl.truststore.location": str(self.authority),
-            "sasl.enabled.mechanisms": f"{MECHANISM},SCRAM-SHA-256,PLAIN",
+            "sasl.enabled.mechanisms": f"{_USERS_MECHANISMS},PLAIN",
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users": f"User:{ADMIN};User:{LAUNCHER}",
             "console.writes.enable": "true",  # the ACLs decide
         }
+        if self._serves_containers:  # PLAIN is for the launcher, which never connects there
+            own[f"listener.name.{CONTAINER_LISTENER.lower()}.sasl.enabled.mechanisms"] = _USERS_MECHANISMS
         joined = {
             key: mark.join(
                 dict.fromkeys(filter(None, map(str.strip, f"{own[key]}{mark}{given[key]}".split(mark))))

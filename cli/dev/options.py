@@ -1,0 +1,23 @@
+"""The command line of `dev`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+
+
+class DevOptions(msgspec.Struct, frozen=True):
+    """Port 0 takes free ports. Without `data_dir` nothing is kept. `files` are those of `--apply`."""
+
+    controllers: int
+    brokers: int
+    data_dir: Path | None
+    port: int
+    assignments: tuple[str, ...]
+    secure: bool = False
+    registry_port: int | None = None
+    rest_port: int | None = None
+    container_host: str | None = None
+    files: tuple[Path, ...] = ()
+    command: tuple[str, ...] = ()

@@ -1,0 +1,155 @@
+"""Turns the options of `dev` into a cluster that has not started yet."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import msgspec
+
+from cli.dev.options import DevOptions
+from cli.dev.report import Say, warn
+from kraft.credentials.secret_keys import is_secret_key
+from kraft.launch.children import StartError, reserve_port
+from kraft.launch.local_cluster import (
+    DEVELOPMENT_SETTINGS,
+    HOST,
+    PER_NODE_KEYS,
+    ClusterPlan,
+    LocalCluster,
+    plan_cluster,
+    with_container_listeners,
+    with_http_api,
+    with_registry,
+)
+from kraft.launch.secure import PASSWORD_FILE
+from kraft.process.bind_errors import bind_failure
+from kraft.server.config import ConfigError
+from kraft.server.config.sources import from_assignments
+from kraft.server.transport.binding import LOOPBACKS, bind_addresses
+from logstore.checkpoints import META_PROPERTIES, MetaPropertiesError, read_meta_properties
+from logstore.disk.storage import LocalStorage
+
+CONSOLE_PORT_DISTANCE = 1000
+"""The console's port is this far below `--port`. The ports above belong to further brokers."""
+CONTAINER_PORT_DISTANCE = 10_000
+"""The first port for containers is this far above `--port`, if such a port exists."""
+_FIRST_USER_PORT = 1024
+_PORTS = range(65536)
+_LISTENER_KEYS = frozenset({"advertised.listeners", "listener.security.protocol.map"})
+
+
+def prepare_cluster(options: DevOptions, directory: Path, say: Say) -> LocalCluster:
+    """Check the options against the ports and the kept data. Raises ValueError, ConfigError or StartError."""
+    given = _given(options.assignments)
+    plan = plan_cluster(options.controllers, options.brokers, directory.absolute(), options.port or None)
+    if options.registry_port is not None:
+        plan = with_registry(plan, options.registry_port)
+    if options.rest_port is not None:
+        plan = with_http_api(plan, options.rest_port)
+        given = {"http.api.enable": "true", **given}
+    if options.container_host is not None:
+        _check_container_host(options.container_host, given)
+        first_port = options.port + CONTAINER_PORT_DISTANCE
+        is_fixed = options.port != 0 and first_port + options.brokers - 1 in _PORTS
+        plan = with_container_listeners(plan, options.container_host, first_port if is_fixed else None)
+    kept = _kept_cluster(plan)
+    _check_ports(plan)
+    plan = _with_console_port(plan, options.port - CONSOLE_PORT_DISTANCE)
+    plan = msgspec.structs.replace(plan, listening_host="localhost")
+    _check_security(plan, say, secure=options.secure, is_kept=bool(kept))
+    plan.directory.mkdir(parents=True, exist_ok=True)
+    return LocalCluster(plan, {**DEVELOPMENT_SETTINGS, **kept, **given}, secure=options.secure)
+
+
+def has_data(directory: Path) -> bool:
+    """Whether a cluster has run in the directory before."""
+    return any(directory.glob(f"*/{META_PROPERTIES}"))
+
+
+def _check_container_host(host: str, given: dict[str, str]) -> None:
+    """Raise ConfigError unless the brokers can advertise `host`."""
+    if not re.fullmatch(r"[\w.-]+", host, re.ASCII) or host == "0.0.0.0":
+        raise ConfigError(
+            f"--container-host {host}: not a host name or an IPv4 address that a client can connect to. "
+            "Give the name by which containers reach this machine, such as host.docker.internal."
+        )
+    for key in sorted(_LISTENER_KEYS & given.keys()):
+        raise ConfigError(f"--set {key}: --container-host sets this key for each broker. Remove one of them.")
+
+
+def _given(assignments: tuple[str, ...]) -> dict[str, str]:
+    """The settings for all nodes; raises ConfigError."""
+    given = {key: setting.text for key, setting in from_assignments(assignments).items()}
+    for key in sorted(PER_NODE_KEYS & given.keys()):
+        raise ConfigError(
+            f"--set {key}: dev gives each node its own. Use --port or --data-dir, or `kraft-node run`."
+        )
+    for key in filter(is_secret_key, given):
+        warn(f"--set {key}: every user of this machine can read dev's command line.")
+    return given
+
+
+def _kept_cluster(plan: ClusterPlan) -> dict[str, str]:
+    """The setting that keeps the cluster id of existing data.
+
+    Otherwise the nodes would derive a different id from the new secret. Raises ConfigError for unreadable
+    data or a changed set of controllers. A majority of new controllers would lack the metadata.
+    """
+    found = {path.parent.name for path in plan.directory.glob(f"*/{META_PROPERTIES}")}
+    voters = {name for name in found if name.startswith("controller")}
+    if voters and voters != {node.name for node in plan.nodes if node.votes}:
+        raise ConfigError(
+            f"{plan.directory}: has data of {', '.join(sorted(voters))}, "
+            "and the set of controllers is fixed at the start. Use the earlier counts, or another --data-dir."
+        )
+    for name in sorted(voters):
+        try:
+            meta = read_meta_properties(LocalStorage(), str(plan.directory / name))
+        except MetaPropertiesError as error:
+            raise ConfigError(f"{plan.directory / name}/{META_PROPERTIES}: {error}") from None
+        if meta is not None:
+            return {"cluster.id": meta.cluster_id}
+    return {}
+
+
+def _check_security(plan: ClusterPlan, say: Say, *, secure: bool, is_kept: bool) -> None:
+    """Announce that existing data become secure. Raises ConfigError if a forgotten flag would open them."""
+    passwords = plan.directory / PASSWORD_FILE
+    if is_kept and not secure and passwords.exists():
+        raise ConfigError(
+            f"{plan.directory}: has data of a secure cluster. Add --secure. "
+            f"To open the data to everybody, remove {passwords.parent} and start again."
+        )
+    if is_kept and secure and not passwords.exists():
+        say("the cluster becomes secure: its data stay, and clients need the new files in clients/")
+
+
+def _check_ports(plan: ClusterPlan) -> None:
+    """Raise StartError if a port is in use on either loopback address, before any node starts."""
+    ports = [(port, "--port") for node in plan.nodes for port in (node.kafka_port, node.container_port)]
+    ports += [(node.registry_port, "--registry-port") for node in plan.nodes]
+    ports += [(node.rest_port, "--rest-port") for node in plan.nodes]
+    for port, flag in ports:
+        if port is None:
+            continue
+        if port not in _PORTS:
+            raise ValueError(f"port {port}: out of range. Choose a {flag} up to 65535.")
+        try:
+            for probe in bind_addresses(LOOPBACKS, port):
+                probe.close()
+        except OSError as error:
+            reason = bind_failure(f"port {port}", error)
+            raise StartError(f"{reason}. Choose another with {flag}.") from None
+
+
+def _with_console_port(plan: ClusterPlan, port: int) -> ClusterPlan:
+    """Move the first node's HTTP port to `port` if that is free, so that a bookmark outlasts a restart."""
+    planned = {each for it in plan.nodes for each in (it.node_port, it.registry_port, it.rest_port)}
+    if port < _FIRST_USER_PORT or port in planned:
+        return plan
+    try:
+        first = msgspec.structs.replace(plan.nodes[0], node_port=reserve_port(HOST, port))
+    except OSError:
+        return plan
+    return msgspec.structs.replace(plan, nodes=(first, *plan.nodes[1:]))
