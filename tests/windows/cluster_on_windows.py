@@ -20,6 +20,7 @@ import pytest
 import kraft
 from kraft.launch.children import reserve_pair
 from tests.waiting import PATIENCE, equal_to, eventually
+from tests.windows.programs import running
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
@@ -42,23 +43,6 @@ def output_of(command: list[str]) -> str:
     )
     assert ran.returncode == 0, ran.stdout + ran.stderr
     return ran.stdout
-
-
-@contextlib.contextmanager
-def running(command: list[str], screen: Path, ready: str) -> Iterator[str]:
-    """Start a program, and wait for the text `ready` in its output. The program is killed at the end."""
-    with screen.open("wb") as output:
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
-    try:
-        printed = eventually(
-            lambda: screen.read_text(encoding="utf-8", errors="replace"),
-            lambda text: ready in text or process.poll() is not None,
-        )
-        assert process.poll() is None, printed
-        yield printed
-    finally:
-        process.kill()
-        process.wait(PATIENCE)
 
 
 class DevCluster(NamedTuple):
@@ -201,35 +185,6 @@ def test_the_console_gets_its_connections_from_the_node(dev: DevCluster) -> None
     assert b"<html" in eventually(page, despite=(OSError,))
     with ThreadPoolExecutor(4) as browsers:
         assert all(b"<html" in each.result() for each in [browsers.submit(page) for _ in range(8)])
-
-
-def test_dev_runs_a_batch_file_in_a_cluster_and_returns_its_status(tmp_path: Path) -> None:
-    """`npm` is such a file, and is called without its extension."""
-    (tmp_path / "cluster.yaml").write_text("topics: {orders: {partitions: 2}}")
-    (tmp_path / "check.cmd").write_text(
-        "@echo off\nkraft produce orders\nkraft consume orders --exit\nexit /b %1\n", newline="\r\n"
-    )
-    ran = subprocess.run(
-        ["kraft-node", "dev", "--port", "0", "--apply", "cluster.yaml", "--", "check", "7"],
-        input="tea\n",
-        capture_output=True,
-        encoding="utf-8",
-        cwd=tmp_path,
-        check=False,
-        timeout=2 * PATIENCE,
-    )
-    assert (ran.returncode, ran.stdout) == (7, "tea\n"), ran.stderr
-    assert "applied: created 1 topic" in ran.stderr
-    assert not Path(re.findall(r"data in (.*), removed", ran.stderr)[0]).exists()
-
-
-def test_the_command_of_dev_ends_with_a_killed_dev(tmp_path: Path) -> None:
-    program = "import os, threading; print('command pid', os.getpid(), flush=True); threading.Event().wait()"
-    command = ["kraft-node", "dev", "--port", "0", "--", sys.executable, "-c", program]
-    with running(command, tmp_path / "output", ready="command pid") as printed:
-        processes = [psutil.Process(int(pid)) for pid in re.findall(r"pid (\d+)", printed)]
-        assert len(processes) == 2, printed
-    assert psutil.wait_procs(processes, timeout=PATIENCE)[1] == []
 
 
 def test_a_feature_for_linux_says_so_in_one_line() -> None:
