@@ -9,7 +9,7 @@ import pytest
 import kraft
 from tests.docs.snippets import ROOT, snippets_of
 from tests.sdk.citizen.test_new_cluster import Address, address  # noqa: F401 - a fixture
-from tests.waiting import until
+from tests.waiting import PATIENCE, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
@@ -85,3 +85,27 @@ async def test_the_example_workers_outlast_their_cluster(
         await use(200)
         for each in workers:
             each.cancel()
+
+
+async def test_requests_and_delays_outlast_their_cluster(address: Address) -> None:  # noqa: F811
+    """The pages show both in short programs, but a service keeps its reply reader and its relay."""
+    reminded: list[str] = []
+    async with kraft.connect(address.bootstrap) as k:
+        questions, prices = k.topic("price-requests", value=str), k.topic("prices", value=int)
+        reminders = k.topic("reminders", value=str)
+
+        async def answer(record: kraft.Record[bytes, str]) -> None:
+            await prices.reply(record, 100 * len(record.value))
+
+        async def use(item: str) -> None:
+            for topic in (questions, prices, reminders):
+                await topic.create(exist_ok=True)
+            await reminders.send(item, after=0.2)
+            assert await questions.request(item, replies=prices, timeout=PATIENCE) == 100 * len(item)
+            await until(lambda: item in reminded)
+
+        questions.read(group="pricing").handle_in_background(answer)
+        reminders.read().handle_in_background(lambda record: reminded.append(record.value))
+        await use("pear")
+        await address.replace()
+        await use("plums")

@@ -1,0 +1,115 @@
+"""The examples' servers and workers start on an empty cluster, and go on when another one replaces it."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection
+from pathlib import Path
+
+import pytest
+
+import kraft
+from tests.docs.snippets import ROOT
+from tests.sdk.citizen.test_new_cluster import Address, address  # noqa: F401 - a fixture
+from tests.waiting import PATIENCE, until
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long]
+
+
+class Examples:
+    """Runs the examples' programs against one address."""
+
+    def __init__(self, cluster: Address, folder: Path, stack: ExitStack) -> None:
+        self.cluster, self._stack = cluster, stack
+        variables = {
+            "BOOTSTRAP_SERVERS": cluster.bootstrap,
+            "SEND_TIMEOUT": str(PATIENCE),
+            "PYTHONPATH": os.pathsep.join(map(str, ROOT.glob("examples/*/"))),
+            **dict.fromkeys(["HOME", "XDG_RUNTIME_DIR"], str(folder)),  # for gunicorn's control socket
+        }
+        self._place = {"cwd": folder, "env": os.environ | variables}
+
+    def start(self, *arguments: object, **options: object) -> None:
+        command = [sys.executable, *map(str, arguments)]
+        process = subprocess.Popen(command, start_new_session=True, **self._place, **options)
+        self._stack.enter_context(process)
+        self._stack.callback(os.killpg, process.pid, signal.SIGKILL)
+
+    def serve(self, command: str) -> int:
+        """Start a web server with a listener's descriptor in place of `{}`, and return the port."""
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            self.start("-m", *command.format(listener.fileno()).split(), pass_fds=[listener.fileno()])
+            return listener.getsockname()[1]
+
+    async def output(self, *arguments: object) -> str:
+        command = [sys.executable, *map(str, arguments)]
+        return await asyncio.to_thread(
+            subprocess.check_output, command, text=True, timeout=PATIENCE, **self._place
+        )
+
+    async def wait_for(self, topic: str, values: list[str]) -> None:
+        async with kraft.connect(self.cluster.bootstrap) as k:
+            await until(k.topics, lambda topics: topic in topics)
+            await until(k.topic(topic, value=str).values, lambda stored: stored == values)
+
+
+@pytest.fixture
+def examples(address: Address, tmp_path: Path) -> Iterator[Examples]:  # noqa: F811
+    with ExitStack() as stack:
+        yield Examples(address, tmp_path, stack)
+
+
+def post(port: int, path: str, body: str, content_type: str) -> int:
+    with closing(HTTPConnection("127.0.0.1", port, timeout=PATIENCE)) as connection:
+        connection.request("POST", path, body, {"Content-Type": f"application/{content_type}"})
+        return connection.getresponse().status
+
+
+async def test_the_celery_worker(examples: Examples) -> None:
+    examples.start("-m", "celery", "-A", "invoices", "worker", "--queues=celery,mail", "--concurrency=1")
+    assert await examples.output("-m", "invoices") == "mailed an invoice of 16.49 in attempt 2\n"
+    await examples.cluster.replace()
+    assert await examples.output("-m", "invoices") == "mailed an invoice of 16.49 in attempt 2\n"
+
+
+@pytest.mark.parametrize("flags", [(), ("--time-limit=1h",)], ids=["threads", "time-limit"])
+async def test_the_django_worker(examples: Examples, flags: tuple[str, ...]) -> None:
+    manage = ROOT / "examples/django_reports/reports.py"
+    order = (manage, "shell", "--verbosity=0", "--command", "import reports; reports.order()")
+    await examples.output(manage, "migrate")
+    examples.start(manage, "kraft_worker", *flags)
+    assert await examples.output(*order) == "16.49\nreminded Ada\n"
+    await examples.cluster.replace()
+    assert await examples.output(*order) == "16.49\nreminded Ada\n"
+
+
+async def test_the_django_site(examples: Examples) -> None:
+    port = examples.serve("gunicorn --preload --bind fd://{} signups")
+
+    async def sign_up(name: str) -> None:
+        assert await asyncio.to_thread(post, port, "/signups", f"name={name}", "x-www-form-urlencoded") == 201
+        await examples.wait_for("signups", [name])
+
+    await sign_up("ada")
+    await examples.cluster.replace()
+    await sign_up("bob")
+
+
+async def test_the_fastapi_service(examples: Examples) -> None:
+    port = examples.serve("uvicorn shop:app --fd {}")
+
+    async def order(name: str) -> None:
+        body = f'{{"id": "{name}", "cents": 1250}}'
+        assert await asyncio.to_thread(post, port, "/orders", body, "json") == 202
+        await examples.wait_for("receipts", [f"{name}: 12.50 EUR"])
+
+    await order("A-1")
+    await examples.cluster.replace()
+    await order("A-2")
