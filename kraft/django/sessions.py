@@ -23,8 +23,14 @@ _WATCH_CLIENT = (
     "select set_config('client_connection_check_interval', '250ms', false) "
     "where current_setting('client_connection_check_interval', true) = '0'"
 )
-_IDENTIFY = "select pid, backend_start from pg_stat_get_activity(pg_backend_pid())"
-_TERMINATE = "select pg_terminate_backend(pid) from pg_stat_get_activity(%s) where backend_start = %s"
+_SESSION = "set_config('role', 'none', true) role, pg_stat_get_activity(case role when 'none' then {} end)"
+"""The session with a process id, as the user who has logged in sees it.
+
+The role of Django's `assume_role` may neither see nor end a session. So `set_config` drops the role for this
+transaction. The process id depends on that call, which therefore runs first.
+"""
+_IDENTIFY = f"select pid, backend_start from {_SESSION.format('pg_backend_pid()')}"
+_TERMINATE = f"select pg_terminate_backend(pid) from {_SESSION.format('%s')} where backend_start = %s"
 
 
 class DatabaseSession(NamedTuple):

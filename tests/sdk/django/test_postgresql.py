@@ -23,11 +23,11 @@ class Site:
     def __init__(self, project: Project, database: psycopg.Connection) -> None:
         self.project, self.database = project, database
 
-    def settings(self, **options: str) -> dict[str, Any]:
+    def settings(self, login: str = "postgres", **options: str) -> dict[str, Any]:
         server = {
             "HOST": "127.0.0.1",
             "PORT": self.database.info.port,
-            "USER": "postgres",
+            "USER": login,
             "NAME": "postgres",
         }
         database = {"ENGINE": "django.db.backends.postgresql", "OPTIONS": options, **server}
@@ -63,6 +63,10 @@ def site(project: Project) -> Iterator[Site]:
         site = Site(project, database)
         site.manage("migrate")
         database.execute("create table account as select 0 as cents")
+        database.execute("create role humble; create role guest login")
+        database.execute("grant all on all tables in schema public to humble, guest")
+        database.execute("revoke execute on function pg_terminate_backend from public")
+        database.execute("grant execute on function pg_terminate_backend to humble")
         yield site
 
 
@@ -76,15 +80,23 @@ def _clean_up(site: Site) -> Iterator[None]:
     site.database.execute("delete from kraft_storedtask")
 
 
-def test_a_statement_has_ended_when_its_task_has_timed_out(site: Site) -> None:
-    site.start_update("--time-limit=3", options="-c client_connection_check_interval=1h")
+@pytest.mark.parametrize("role", [{}, {"assume_role": "humble"}], ids=["login", "assumed-role"])
+def test_a_statement_has_ended_when_its_task_has_timed_out(site: Site, role: dict[str, str]) -> None:
+    site.start_update("--time-limit=3", options="-c client_connection_check_interval=1h", **role)
     assert "time limit of 3 s, and was killed.\n" in site.error()
     assert site.rows("select cents from account for update nowait") == [(0,)]
 
 
+def test_a_task_keeps_its_assumed_role(site: Site) -> None:
+    statement = "create temporary table seen as select 1 / (current_user = 'humble')::int"
+    site.manage("shell", "-c", f"import tests.sdk.django.tasks as t; t.execute.enqueue({statement!r})")
+    site.project.worker("--queue=default", "--time-limit=1h", **site.settings(assume_role="humble"))
+    query = "select status from kraft_storedtask where finished_at is not null"
+    assert eventually(lambda: site.rows(query)) == [("SUCCESSFUL",)]
+
+
 def test_a_session_that_the_worker_cannot_end_is_reported(site: Site) -> None:
-    site.database.execute("create role humble; grant all on all tables in schema public to humble")
-    site.start_update("--time-limit=3", assume_role="humble")
+    site.start_update("--time-limit=3", login="guest")
     assert "in database 'default' may still commit" in site.error()
     eventually(lambda: not site.is_updating())
 
