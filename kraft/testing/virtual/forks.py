@@ -16,8 +16,7 @@ Finish = Callable[[bytes], NoReturn]
 
 _UNSAFE_FORK = (
     "A simulated test runs in a forked process, where the system libraries of macOS can crash. Replace the "
-    "code that uses them with a fake (such as an HTTP client, which looks up the system's proxies), or run "
-    "the test on Linux."
+    "code that uses them with a fake, or run the test on Linux."
 )
 
 
@@ -61,6 +60,15 @@ def _describe_death(code: int) -> str:
     return f"{problem}. {_UNSAFE_FORK}" if has_crashed and not IS_LINUX else problem
 
 
+def _avoid_system_proxies() -> None:
+    """Keep HTTP clients from asking macOS for its proxies, which crashes a forked process.
+
+    `urllib.request` asks only if the environment says nothing of proxies. Its manual advises this value.
+    """
+    if not any(text and name.lower().endswith("_proxy") for name, text in os.environ.items()):
+        os.environ["no_proxy"] = "*"
+
+
 def _run_child(work: Callable[[Finish], object], parent: int, pipe: int) -> NoReturn:
     def finish(result: bytes, code: int = 0) -> NoReturn:
         with os.fdopen(pipe, "wb") as file:
@@ -69,6 +77,8 @@ def _run_child(work: Callable[[Finish], object], parent: int, pipe: int) -> NoRe
 
     try:
         die_with_parent(parent)
+        if not IS_LINUX:
+            _avoid_system_proxies()
         work(finish)
     except BaseException:  # noqa: BLE001 - the root of the child, which must never return into the parent's code
         finish(traceback.format_exc().encode(errors="replace"), 1)

@@ -9,6 +9,7 @@ import random
 import secrets
 import signal
 import time
+import urllib.request
 import uuid
 from pathlib import Path
 from time import monotonic
@@ -206,3 +207,15 @@ def test_a_crash_on_macos_names_the_fork(monkeypatch: pytest.MonkeyPatch) -> Non
 
     monkeypatch.setattr("kraft.testing.virtual.forks.IS_LINUX", False)
     assert "forked process, where the system libraries of macOS can crash" in report_of(crash)
+
+
+def test_a_history_on_macos_does_not_ask_the_system_for_proxies(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def look_up() -> None:
+        assert urllib.request.getproxies_environment()  # otherwise `getproxies` calls SystemConfiguration
+
+    monkeypatch.setattr("kraft.testing.virtual.forks.IS_LINUX", False)
+    for name in urllib.request.getproxies_environment():
+        monkeypatch.delenv(f"{name}_proxy", raising=False)
+        monkeypatch.delenv(f"{name}_proxy".upper(), raising=False)
+    simulated(histories=1, brokers=1)(look_up)()
+    assert not urllib.request.getproxies_environment()
