@@ -130,11 +130,11 @@ class _TaskProcess:
                         return answer
         if (threads := self._stacks.read()) or time.monotonic() >= deadline:
             problem = f"The task has exceeded the time limit of {self._time_limit:g} s, and was killed."
-            error = TaskTimeoutError(problem + self._end())
+            error = TaskTimeoutError(problem + self.end())
             error.add_note(coroutines + threads)
             raise error
         self._process.join(_EXIT_WAIT)
-        warning = self._end()
+        warning = self.end()
         raise TaskProcessError(f"The task's process has ended with status {self._process.exitcode}.{warning}")
 
     def _remember(self, thread: int, session: DatabaseSession) -> None:
@@ -143,7 +143,7 @@ class _TaskProcess:
         if len(self._sessions) > _MOST_SESSIONS:
             del self._sessions[next(iter(self._sessions))]
 
-    def _end(self) -> str:
+    def end(self) -> str:
         """End the process and its database sessions. Returns a warning if a session may remain."""
         self.kill()
         if not (remaining := ", ".join(map(repr, end_sessions(self._sessions.values())))):
@@ -207,10 +207,12 @@ class TaskProcesses:
             return process
 
     def close(self) -> None:
-        """End all processes, also those whose tasks still run."""
+        """End all processes, also those whose tasks still run, and the database sessions of those tasks."""
         with self._lock:
             for process in self._busy:
                 process.kill()
+            for process in self._busy:  # Django refuses queries on the thread of an event loop
+                self._starter.submit(process.end).result()
             for process in self._free:
                 process.dismiss()
             for process in self._free:

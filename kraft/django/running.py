@@ -70,6 +70,8 @@ class TaskRunner:
         self._counting = threading.Lock()
         self.is_stopping = threading.Event()
         """Ends the waits for the database before a task's start."""
+        self.running: set[object] = set()
+        """A member for each task between its start and the storing of its result."""
 
     def run(self, record: QueueTask[Any, Ticket]) -> None:
         """Run the record's task, unless the task has finished. The result is stored before the acceptance."""
@@ -77,6 +79,8 @@ class TaskRunner:
         try:
             with ExitStack() as held:
                 if (call := self._start_within_limit(record, held)) is not None:
+                    self.running.add(call)
+                    held.callback(self.running.discard, call)
                     call()
                 elif record.is_lost:
                     record.release()

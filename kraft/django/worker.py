@@ -69,8 +69,7 @@ class Worker:
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._obey_signal, main)
         async with AsyncExitStack() as opened:
-            if self._processes is not None:
-                opened.callback(self._processes.close)
+            opened.callback(self._warn_of_statements if self._processes is None else self._processes.close)
             opened.push_async_callback(self._runtime.close, failing=True)
             self._starting = asyncio.create_task(self._start())
             opened.push_async_callback(cancel, self._starting)
@@ -83,6 +82,17 @@ class Worker:
             opened.push_async_callback(cancel, asyncio.create_task(self._upkeep.run()))
             await self._queue.handle(
                 self._runner.run, concurrency=self._options.concurrency, until_end=self._options.until_end
+            )
+
+    def _warn_of_statements(self) -> None:
+        """A thread cannot be killed. If its session were ended, its task would fail, and not run again."""
+        servers = [repr(alias) for alias in connections if connections[alias].vendor != "sqlite"]
+        if servers and (count := len(self._runner.running)):
+            _log.warning(
+                "the worker leaves %d of its tasks unfinished; a statement that they have begun in database "
+                "%s may still commit",
+                count,
+                ", ".join(servers),
             )
 
     def stop_for_restart(self) -> None:

@@ -110,5 +110,23 @@ def test_a_statement_ends_with_its_killed_worker(site: Site) -> None:
     assert site.rows("select cents from account") == [(0,)]
 
 
+def stop_during_update(site: Site, *flags: str) -> str:
+    """Stop a worker whose statement does not notice its client's end, and return the worker's log."""
+    worker = site.start_update("--drain-timeout=1", *flags, options="-c client_connection_check_interval=1h")
+    eventually(site.is_updating)
+    worker.terminate()
+    worker.wait(PATIENCE)
+    return site.project.log(worker)
+
+
+def test_a_stopping_worker_ends_the_statements_of_its_processes(site: Site) -> None:
+    stop_during_update(site, "--time-limit=1h")
+    assert site.rows("select cents from account for update nowait") == [(0,)]
+
+
+def test_a_stopping_worker_warns_of_the_statements_of_its_threads(site: Site) -> None:
+    assert "in database 'default' may still commit" in stop_during_update(site)
+
+
 def test_handlers_outlast_dropped_connections(site: Site) -> None:
     site.manage("shell", "-c", f"import tests.sdk.django.handlers as h; h.main({site.project.bootstrap!r})")
