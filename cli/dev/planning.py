@@ -34,6 +34,8 @@ CONSOLE_PORT_DISTANCE = 1000
 """The console's port is this far below `--port`. The ports above belong to further brokers."""
 CONTAINER_PORT_DISTANCE = 10_000
 """The first port for containers is this far above `--port`, if such a port exists."""
+_SETTINGS = {**DEVELOPMENT_SETTINGS, "console.writes.enable": "true"}
+"""The console listens only on loopback, where every client of the brokers may change the same things."""
 _FIRST_USER_PORT = 1024
 _PORTS = range(65536)
 _LISTENER_KEYS = frozenset({"advertised.listeners", "listener.security.protocol.map"})
@@ -59,7 +61,7 @@ def prepare_cluster(options: DevOptions, directory: Path, say: Say) -> LocalClus
     plan = msgspec.structs.replace(plan, listening_host="localhost")
     _check_security(plan, say, secure=options.secure, is_kept=bool(kept))
     plan.directory.mkdir(parents=True, exist_ok=True)
-    return LocalCluster(plan, {**DEVELOPMENT_SETTINGS, **kept, **given}, secure=options.secure)
+    return LocalCluster(plan, {**_SETTINGS, **kept, **given}, secure=options.secure)
 
 
 def has_data(directory: Path) -> bool:
