@@ -19,6 +19,8 @@ from kafkawire.aliases import Buffer
 from kafkawire.batches.unpacking import give_back, unpack
 from kafkawire.compression import DEFAULT_LIMIT, Compression, has_linked_blocks
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.kernels.cursor import ANY_OFFSETS, RecordCursor
+from kafkawire.kernels.filtering import renumber
 from kafkawire.records import (
     BATCH_OVERHEAD,
     BatchHeader,
@@ -80,7 +82,7 @@ def prepare_at_once(
 def prepare(
     records: Buffer, header: BatchHeader, config: LogConfig, now_ms: int, limit: int
 ) -> LogSteps[Buffer | None]:
-    """Check the records of one batch, correct its max timestamp, and compress it as configured.
+    """Check the records of one batch, correct its max timestamp and offsets, and compress it as configured.
 
     Returns `records` itself if nothing changes. Returns None if the records decompress to more than `limit`
     bytes, and `limit` is below MAX_DECOMPRESSED_BYTES.
@@ -95,21 +97,51 @@ def prepare(
         if unpacked is None:
             return None
         payload = unpacked
-    largest = yield from check_records(header, payload, config, now_ms)
+    valid, largest = yield from _valid_records(header, payload, config, now_ms)
     if largest != header.max_timestamp:
         header = header._replace(max_timestamp=largest)
         records = writable(records)
         stamp_max_timestamp(records, 0, header, largest)
-    if header.compression is not kind:
+    if header.compression is not kind or valid is not payload:
         if kind is Compression.NONE:
-            check_size(BATCH_OVERHEAD + len(payload), config, recompressed=True)
-        compressing = BlockingCall(lambda: recompress_batch(header, payload, kind, config.compression_level))
+            check_size(BATCH_OVERHEAD + len(valid), config, recompressed=True)
+        compressing = BlockingCall(lambda: recompress_batch(header, valid, kind, config.compression_level))
         yield compressing
         records = compressing.result
         check_size(len(records), config, recompressed=True)
     if header.compression is not Compression.NONE and len(payload) > AT_ONCE:
         yield BlockingCall(lambda: give_back(payload))
     return records
+
+
+def _valid_records(
+    header: BatchHeader, payload: memoryview, config: LogConfig, now_ms: int
+) -> LogSteps[tuple[memoryview, int]]:
+    """The records to store, and their max timestamp. Raises InvalidRecordsError.
+
+    Some older clients number the records inside a compressed batch wrongly. Kafka renumbers such records
+    instead of refusing them, and so does this function. Otherwise it returns `payload` itself.
+    """
+    try:
+        return payload, (yield from check_records(header, payload, config, now_ms))
+    except InvalidRecordsError:
+        if header.compression is Compression.NONE:
+            raise
+        if (renumbered := (yield from _renumbered(header, payload))) is None:
+            raise
+    return renumbered, (yield from check_records(header, renumbered, config, now_ms))
+
+
+def _renumbered(header: BatchHeader, payload: memoryview) -> LogSteps[memoryview | None]:
+    """The records with consecutive offsets. None if they are malformed, or would grow beyond the limit."""
+    cursor, section = RecordCursor(payload, header.record_count, ANY_OFFSETS), bytearray()
+    try:
+        while cursor.next_step() and len(section) <= MAX_DECOMPRESSED_BYTES:
+            renumber(section, cursor)
+            yield None
+    except KafkaError:
+        return None
+    return memoryview(section) if len(section) <= MAX_DECOMPRESSED_BYTES else None
 
 
 def _decompress(kind: Compression, section: memoryview, limit: int) -> LogSteps[memoryview | None]:

@@ -9,7 +9,7 @@ from mypy_extensions import i64
 from kafkawire.codec.varints import zigzag
 from kafkawire.kernels.cursor import WINDOW_BYTES, RecordCursor
 from kafkawire.kernels.key_map import KeyMap
-from kafkawire.kernels.varints import as_int64
+from kafkawire.kernels.varints import as_int64, varint
 
 
 @final
@@ -64,6 +64,16 @@ def shift_timestamps(shift: int, section: bytearray, cursor: RecordCursor) -> No
             prefix = b"\0" + zigzag(as_int64(delta + shift))
         rest = cursor.offset_delta_at()
         section += zigzag(len(prefix) + cursor.end - rest) + prefix
+        _copy(cursor, rest, cursor.end, section)
+
+
+def renumber(section: bytearray, cursor: RecordCursor) -> None:
+    """Append the records of one step to `section`, each with its position as its offset delta."""
+    while cursor.advance():
+        old_at = cursor.offset_delta_at()
+        _, rest = varint(cursor.window, old_at)
+        front = cursor.window[cursor.end - cursor.length : old_at] + zigzag(cursor.passed - 1)
+        section += zigzag(len(front) + cursor.end - rest) + front
         _copy(cursor, rest, cursor.end, section)
 
 

@@ -118,6 +118,25 @@ async def test_a_malformed_header_of_the_last_record_is_refused(kind: Compressio
     assert (result.error_code, indexes(result)) == (ErrorCode.INVALID_RECORD, [1])
 
 
+def all_at_offset_0(kind: Compression, rows: list[tuple[int, bytes | None, bytes]]) -> bytes:
+    section = b"".join(build_batch([row])[BATCH_OVERHEAD:] for row in rows)
+    return sealed(build_batch(rows, compression=kind)[:BATCH_OVERHEAD] + compress(kind, section))
+
+
+@pytest.mark.parametrize("kind", CODECS)
+@pytest.mark.parametrize("count", [3, 3000])
+async def test_the_records_of_a_compressed_batch_are_renumbered(kind: Compression, count: int) -> None:
+    client, rows = OneConnection(), [(NOW_MS, b"%d" % number, bytes(50)) for number in range(count)]
+    assert not (await client.produce(all_at_offset_0(kind, rows))).error_code
+    assert list(records(client.stored())) == list(records(build_batch(rows)))
+
+
+async def test_renumbered_records_are_checked_too() -> None:
+    batch = all_at_offset_0(Compression.GZIP, [(NOW_MS, key, b"") for key in (b"a", b"b", None)])
+    result = await OneConnection(cleanup_policy="compact").produce(batch)
+    assert (result.error_code, indexes(result)) == (ErrorCode.INVALID_RECORD, [2])
+
+
 @pytest.mark.parametrize("size", [10, 300_000])
 async def test_valid_records_do_not_excuse_a_wrong_checksum(size: int) -> None:
     client = OneConnection(validate_all_records=True)

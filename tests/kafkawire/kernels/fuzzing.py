@@ -133,6 +133,11 @@ class Kernels:
         self._walk(partial(self._module("filtering").shift_timestamps, self._sample.base_timestamp, section))
         return section
 
+    def renumbered(self) -> object:
+        section = bytearray()
+        self._walk(partial(self._module("filtering").renumber, section), ANY_OFFSETS)
+        return section
+
 
 def outcomes(kernels: Kernels) -> dict[str, Any]:
     results: dict[str, Any] = {}
@@ -187,6 +192,8 @@ def check_results(results: dict[str, Any], rows: list[Row], sample: Sample) -> N
     assert results["other_tags"] == [
         n for field in ("key", "value") for n, row in enumerate(rows) if has_other_tag(row, field)
     ]
+    consecutive = [row._replace(offset=n) for n, row in enumerate(rows)]
+    assert read_by_aiokafka(results["renumbered"], len(rows)) == consecutive
     offsets = [-1, *(row.offset for row in rows), LAST_OFFSET + 1]
     assert bool(results["order_errors"]) == (offsets != sorted(set(offsets)))
     if results["order_errors"]:
