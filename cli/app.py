@@ -57,16 +57,20 @@ class LogStyle(StrEnum):
 
 # Options of `run`.
 _Init = Annotated[
-    bool, typer.Option("--init", help="Found a cluster, and write join-token into the data directory")
+    bool, typer.Option("--init", help="Create a new cluster, and write join-token to the data directory")
 ]
 _Join = Annotated[
     str | None,
     typer.Option(metavar="FILE", help="Join the cluster of this token (or set KRAFT_JOIN to its text)"),
 ]
-_Secure = Annotated[bool, typer.Option("--secure", help="With --init: TLS, ACLs and the user admin")]
+_Secure = Annotated[
+    bool, typer.Option("--secure", help="With --init: enable TLS and ACLs, and create the user admin")
+]
 _Host = Annotated[
     str | None,
-    typer.Option(help="With --init or --join: the name or address to advertise (default: an own IP)"),
+    typer.Option(
+        help="With --init or --join: the name or address to advertise (default: a local IP address)"
+    ),
 ]
 _Port = Annotated[
     int | None,
@@ -75,17 +79,18 @@ _Port = Annotated[
 _Processes = Annotated[
     str,
     typer.Option(
-        metavar="N", help="Broker processes, or auto for one a core; each next one has its ports 10 higher"
+        metavar="N",
+        help="Broker processes, or auto for one per core; each further process adds 10 to the ports",
     ),
 ]
-_Restore = Annotated[str | None, typer.Option(metavar="URL", help="Begin a new cluster as this backup")]
+_Restore = Annotated[str | None, typer.Option(metavar="URL", help="Restore a new cluster from this backup")]
 _At = Annotated[
     str | None,
     typer.Option(metavar="POINT", help="With --restore: a time like '2h ago', or a number (default: newest)"),
 ]
 _Assignments = Annotated[
     list[str] | None,
-    typer.Option("--set", metavar="KEY=VALUE", help="Any configuration key; can be repeated"),
+    typer.Option("--set", metavar="KEY=VALUE", help="Any setting; can be repeated"),
 ]
 _LogDirs = Annotated[
     str | None, typer.Option(help="Data directories, comma-separated (default: /tmp/kafka-logs)")
@@ -116,12 +121,12 @@ def run(
     at: _At = None,
     role: _Role = None,
     config: Annotated[
-        Path | None, typer.Option(help="A file with Kafka's keys: server.properties, or TOML as *.toml")
+        Path | None, typer.Option(help="A configuration file: server.properties, or TOML as *.toml")
     ] = None,
     node_id: _NodeId = None,
     listeners: _Listeners = None,
     advertised_listeners: Annotated[
-        str | None, typer.Option(help="Addresses that clients are given: NAME://host:port,…")
+        str | None, typer.Option(help="Addresses advertised to clients: NAME://host:port,…")
     ] = None,
     controller_quorum_voters: Annotated[
         str | None, typer.Option(help="All controllers: id@host:port,… of their node listeners")
@@ -165,7 +170,9 @@ def run(
     epilog="kraft format --node-id 1 --log-dirs data -S 'SCRAM-SHA-512=[name=admin,password=s3cret]'",
 )
 def format_directories(
-    config: Annotated[Path | None, typer.Option("--config", "-c", help="The node's file, as for run")] = None,
+    config: Annotated[
+        Path | None, typer.Option("--config", "-c", help="The node's configuration file, as for run")
+    ] = None,
     cluster_id: Annotated[
         str | None,
         typer.Option("--cluster-id", "-t", help="The cluster's id (default: derived from its secret)"),
@@ -178,7 +185,9 @@ def format_directories(
     ] = None,
     add_scram_file: Annotated[
         Path | None,
-        typer.Option(metavar="FILE", help="Such users, one a line; - is stdin. Keeps passwords out of `ps`"),
+        typer.Option(
+            metavar="FILE", help="A file with one such user per line; - is stdin. Keeps passwords out of `ps`"
+        ),
     ] = None,
     ignore_formatted: Annotated[
         bool, typer.Option("--ignore-formatted", "-g", help="Skip formatted directories instead of failing")
@@ -187,13 +196,13 @@ def format_directories(
     log_dirs: Annotated[str | None, typer.Option(help="Data directories, comma-separated")] = None,
     set_: Annotated[
         list[str] | None,
-        typer.Option("--set", metavar="KEY=VALUE", help="Any configuration key; can be repeated"),
+        typer.Option("--set", metavar="KEY=VALUE", help="Any setting; can be repeated"),
     ] = None,
     dry_run: DryRun = False,
     execute: Execute = False,
     yes: Yes = False,
 ) -> None:
-    """Format a node's directories, with the SCRAM users that the cluster begins with.
+    """Format a node's directories, and add the cluster's initial SCRAM users.
 
     Give all controllers the same users. Without users, run formats the directories by itself.
     """
@@ -214,19 +223,21 @@ def format_directories(
     cls=HelpedCommand, epilog="kraft recover --log-dirs data\nkraft recover --log-dirs data --execute"
 )
 def recover(
-    config: Annotated[Path | None, typer.Option("--config", "-c", help="The node's file, as for run")] = None,
+    config: Annotated[
+        Path | None, typer.Option("--config", "-c", help="The node's configuration file, as for run")
+    ] = None,
     log_dirs: Annotated[str | None, typer.Option(help="Data directories, comma-separated")] = None,
     set_: Annotated[
         list[str] | None,
-        typer.Option("--set", metavar="KEY=VALUE", help="Any configuration key; can be repeated"),
+        typer.Option("--set", metavar="KEY=VALUE", help="Any setting; can be repeated"),
     ] = None,
     dry_run: DryRun = False,
     execute: ExecuteAfterPreview = False,
     yes: Yes = False,
 ) -> None:
-    """Make a stopped controller the only voter, after its quorum has lost the majority for good.
+    """Make a stopped controller the only voter, after the quorum has permanently lost its majority.
 
-    Metadata that only the lost voters had is gone afterwards. Stop all nodes first.
+    Metadata that existed only on the lost voters is lost. Stop all nodes first.
     """
     from cli.recover import run_recover
     from cli.run import RunOptions
@@ -258,7 +269,7 @@ def dev(
     ] = 9092,
     set_: Annotated[
         list[str] | None,
-        typer.Option("--set", metavar="KEY=VALUE", help="A key for all nodes; can be repeated"),
+        typer.Option("--set", metavar="KEY=VALUE", help="A setting for all nodes; can be repeated"),
     ] = None,
     secure: Annotated[
         bool,

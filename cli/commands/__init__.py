@@ -26,7 +26,7 @@ SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
         "replay": NounEntry("cli.commands.records.replay", "Send records again, such as dead letters."),
         "copy": NounEntry("cli.commands.records.copy", "Copy topics or a cluster, with group offsets."),
         "mirrors": NounEntry(
-            "cli.commands.mirrors.mirrors", "Follow another cluster with the same offsets; move or fail over."
+            "cli.commands.mirrors.mirrors", "Replicate another cluster, to migrate or for disaster recovery."
         ),
         "schemas": NounEntry("cli.commands.schemas", "List, register and delete a registry's schemas."),
         "sql": NounEntry("cli.commands.iceberg.sql", "Query topics with SQL."),
@@ -49,7 +49,8 @@ SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
         "users": NounEntry("cli.commands.access.users", "Create and delete SCRAM users; set passwords."),
         "acls": NounEntry("cli.commands.access.acls", "List, grant and revoke permissions."),
         "certificates": NounEntry(
-            "cli.commands.access.certificates", "Make, list and renew the certificates of nodes and clients."
+            "cli.commands.access.certificates",
+            "Create, list and renew the certificates of nodes and clients.",
         ),
     },
     "Cluster": {
@@ -59,7 +60,7 @@ SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
         ),
         "brokers": NounEntry("cli.commands.cluster.brokers", "List, describe, drain and unregister brokers."),
         "autopilot": NounEntry(
-            "cli.commands.cluster.autopilot", "Show and pause what the cluster does by itself."
+            "cli.commands.cluster.autopilot", "Show, pause and resume automatic replication and balancing."
         ),
         "backups": NounEntry(
             "cli.commands.backups.backups", "Create, list and verify restore points; restore a topic."
@@ -77,7 +78,7 @@ SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
         ),
         "features": NounEntry("cli.commands.cluster.features", "List and change feature levels."),
         "join-token": NounEntry(
-            "cli.commands.cluster.join_token", "Make or rotate the token that admits nodes."
+            "cli.commands.cluster.join_token", "Create or rotate the token with which nodes join."
         ),
     },
     "A cluster as code": {

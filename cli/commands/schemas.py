@@ -237,18 +237,22 @@ async def alter(
         typer.Option(
             "--validate-new-schemas",
             metavar="true|false",
-            help="Refuse flaws, such as a default of the wrong type",
+            help="Reject invalid schemas, such as one with a default of the wrong type",
         ),
     ] = None,
     validate_fields: Annotated[
         str | None,
         typer.Option(
-            "--validate-fields", metavar="true|false", help="Refuse the fields that the metadata reserve"
+            "--validate-fields",
+            metavar="true|false",
+            help="Reject fields that the schema's metadata reserves",
         ),
     ] = None,
-    inherit: Annotated[bool, typer.Option("--inherit", help="Remove the own config and mode")] = False,
+    inherit: Annotated[
+        bool, typer.Option("--inherit", help="Remove the subject's own config and mode")
+    ] = False,
 ) -> None:
-    """Set the compatibility level, which new versions must keep, or the mode.
+    """Set the compatibility level for new versions, or the mode.
 
     The subject :.: stands for the registry's defaults, and :.eu: for those of a context.
     """
@@ -279,7 +283,8 @@ async def delete(
     subject: _Pattern,
     version: Annotated[int | None, typer.Option("--version", metavar="N", help="Only this version")] = None,
     permanent: Annotated[
-        bool, typer.Option("--permanent", help="Forget the ids too: records with them become unreadable")
+        bool,
+        typer.Option("--permanent", help="Delete the ids too, which makes records with these ids unreadable"),
     ] = False,
 ) -> None:
     """Delete a subject, or one of its versions. By default, the registry keeps the schemas' ids."""
@@ -316,7 +321,7 @@ async def import_registry(
     source_config: Annotated[
         Path | None,
         typer.Option(
-            "--source-config", metavar="FILE", help="A client's properties, with the source's login"
+            "--source-config", metavar="FILE", help="Client properties with the credentials for the source"
         ),
     ] = None,
     topic: Annotated[
@@ -324,9 +329,9 @@ async def import_registry(
         typer.Option("--topic", metavar="TOPIC", help="Read this topic of the cluster, such as _schemas"),
     ] = None,
 ) -> None:
-    """Take over another registry with its ids, versions and configs. Shows a preview without --execute.
+    """Import another registry with its ids, versions and configs. Shows a preview without --execute.
 
-    A further run adds what is new. After a conflict with this registry, nothing is imported.
+    A later run imports only new schemas. If any schema conflicts with this registry, nothing is imported.
     """
     other = await _import_source(session, source, source_config, topic)
     await connect_registry(session)

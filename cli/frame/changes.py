@@ -16,7 +16,7 @@ Execute = Annotated[bool, typer.Option("--execute", help="Make the change, which
 ExecuteAfterPreview = Annotated[
     bool, typer.Option("--execute", help="Make the change instead of showing a preview")
 ]
-Yes = Annotated[bool, typer.Option("--yes", "-y", help="On a terminal, destroy without asking")]
+Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation of a destructive change")]
 DECLINED: Final = 7
 """The exit status after a missing confirmation."""
 NOT_AGREED: Final = "the answer was not yes"

@@ -98,7 +98,7 @@ CONNECTION_OPTIONS: Final[dict[str, object]] = {
             metavar="DURATION",
             parser=seconds_of,
             envvar="KRAFT_TIMEOUT",
-            help="Time limit of a request with its retries (default: KRAFT_TIMEOUT, 15s)",
+            help="Timeout of a request, including its retries (default: KRAFT_TIMEOUT, 15s)",
             rich_help_panel=CONNECTION_SECTION,
         ),
     ],

@@ -177,7 +177,7 @@ async def explain(
     cluster: _OnCluster = False,
     hosts: _Hosts = None,
 ) -> None:
-    """Say whether a principal may do something, and which rule decides.
+    """Show whether a principal may perform an operation, and which rule decides.
 
     Without --host, each host at which the outcome differs gets a row.
     """

@@ -46,11 +46,15 @@ _SPREADS: Final = (
     "Upgrade any node older than 0.6.0, or give it this ca.pem and ca.key."
 )
 
-Folder = Annotated[Path, typer.Option("--dir", metavar="FOLDER", help="The folder of the authority")]
+Folder = Annotated[
+    Path, typer.Option("--dir", metavar="FOLDER", help="The directory of the certificate authority (CA)")
+]
 Days = Annotated[int, typer.Option(metavar="DAYS", min=1, max=_MAX_DAYS, help="How long it is valid")]
 OwnAuthority = Annotated[
     Path | None,
-    typer.Option("--from", metavar="FILE", help="Use your own authority: its key and its chain, as PEM"),
+    typer.Option(
+        "--from", metavar="FILE", help="Use your own CA: its private key and certificate chain, as PEM"
+    ),
 ]
 
 
@@ -111,9 +115,9 @@ async def node(
     days: Days = CERTIFICATE_DAYS,
     folder: Folder = _FOLDER,
 ) -> None:
-    """Make a node's key and certificate, and print the lines for its configuration.
+    """Create a node's key and certificate, and print the lines for its configuration.
 
-    The first certificate also makes the authority. An earlier certificate of the name is replaced.
+    The first certificate also creates the CA. An earlier certificate of the name is replaced.
     """
     every_host = [each.strip() for text in hosts or [name] for each in text.split(",")]
     made = _issue(session, folder, "node", name, every_host, days)
@@ -143,9 +147,9 @@ async def client(
     days: Days = CERTIFICATE_DAYS,
     folder: Folder = _FOLDER,
 ) -> None:
-    """Make a client's key and certificate for mutual TLS, and print the lines for its configuration.
+    """Create a client's key and certificate for mutual TLS, and print the lines for its configuration.
 
-    The first certificate also makes the authority. An earlier certificate of the name stays valid.
+    The first certificate also creates the CA. An earlier certificate of the name stays valid.
     """
     made = _issue(session, folder, "client", name, (), days)
     if made is None:
@@ -170,7 +174,7 @@ async def client(
 async def authority(
     session: Invocation, days: Days = AUTHORITY_DAYS, own: OwnAuthority = None, folder: Folder = _FOLDER
 ) -> None:
-    """Make the authority of a folder. An existing authority is never overwritten."""
+    """Create a certificate authority (CA). An existing CA is never overwritten."""
     with _opened(folder, must_exist=False, is_preview=session.is_preview) as opened:
         opened.require_no_authority()
         given = read_own_authority(own, opened.now) if own else None
@@ -183,7 +187,7 @@ async def authority(
 
 @noun.local("list", task="list the certificates", examples=[_NODE, "kraft certificates list"])
 async def list_(session: Invocation, folder: Folder = _FOLDER) -> None:
-    """List the authority and its certificates, with their dates of expiry."""
+    """List the CA and its certificates, with their expiry dates."""
     with _opened(folder) as opened:
         problem = opened.date_problem() if opened.authority_key.exists() else None
         if problem:
@@ -249,14 +253,14 @@ async def rollover(
         str | None,
         typer.Option(
             metavar="DURATION",
-            help="With `start`: the clients' time before each further step "
+            help="With `start`: the time that clients get before each further step "
             "(default: 7d, or half of what the old authority has left)",
         ),
     ] = None,
     own: OwnAuthority = None,
     folder: Folder = _FOLDER,
 ) -> None:
-    """Replace the authority, while the cluster runs.
+    """Rotate the certificate authority (CA) without downtime.
 
     In a cluster made with --secure, run `start` on one node, with --dir DATA/certificates. The nodes take
     the three steps by themselves. Elsewhere, distribute the files after each step.

@@ -90,7 +90,7 @@ async def delete(
     client_id: _ClientId = None,
     ip: _Address = None,
 ) -> None:
-    """Lift limits of a user, a client or an address.
+    """Remove the quotas of a user, a client or an address.
 
     Each name may be a pattern, such as 'test-*'.
     """

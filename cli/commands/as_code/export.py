@@ -32,7 +32,7 @@ async def export(
 ) -> None:
     """Print topics, configs, users, ACLs, quotas, mirrors and schemas as YAML, for `kraft apply`.
 
-    Left out are passwords, the throttles of moves, and topics that begin with _ unless a pattern names them.
+    Omits passwords, reassignment throttles, and topics that begin with _ unless a pattern names them.
     """
     sections = [word.strip().lower() for text in only or SECTIONS for word in text.split(",")]
     for word in sections:

@@ -30,7 +30,7 @@ Files = Annotated[
 FileOptions = Annotated[
     list[Path] | None, typer.Option("--file", "-f", metavar="FILE", help="The same as FILE")
 ]
-Prune = Annotated[bool, typer.Option("--prune", help="Include the deletion of all that the files lack")]
+Prune = Annotated[bool, typer.Option("--prune", help="Also delete everything that is not in the files")]
 
 
 def wanted_resources(terminal: Terminal, *given: Sequence[Path] | None) -> Inventory:

@@ -78,9 +78,9 @@ async def status(session: Invocation) -> int:
     examples=["kraft backups create --execute  # needs a bucket"],
 )
 async def create(session: Invocation, wait: options.Wait = "2m") -> None:
-    """Wait until all that is acknowledged now is in the bucket. Shows a preview without --execute.
+    """Create a restore point with all records acknowledged so far. Shows a preview without --execute.
 
-    The brokers also make restore points by themselves, every backup.interval.ms.
+    The brokers also create restore points automatically, every backup.interval.ms.
     """
     patience = parse_duration_ms(wait) / 1000
     if not session.proceeds("create a restore point", Impact.ADDS):
@@ -161,7 +161,7 @@ async def keep(
 ) -> None:
     """Keep a restore point under a name, until you release it. Shows a preview without --execute.
 
-    The name then works as --at. The keys backup.keep.daily and backup.keep.monthly keep points by a schedule.
+    The name then works as --at. backup.keep.daily and backup.keep.monthly keep points on a schedule.
     """
     patience, choice, target = parse_duration_ms(wait) / 1000, _without_name(at), session.target
     try:
@@ -274,7 +274,7 @@ async def verify(
     config: options.Config = None,
     assignments: options.Assignments = None,
 ) -> int:
-    """Download a restore point, and check its checksums and offsets. A fault gives exit status 1.
+    """Download a restore point, and check its checksums and offsets. Exits with 1 if it is damaged.
 
     Without a URL, a broker reads its cluster's bucket.
     """
@@ -320,7 +320,7 @@ async def _verify(
 async def repair(session: Invocation, topics: options.Topics = None, wait: options.Wait = "2m") -> int:
     """Upload again what is damaged or missing in the newest restore point. Shows a preview without --execute.
 
-    Verifies the point, makes a new point, and verifies that. A fault that is left gives exit status 1.
+    Verifies the point, makes a new point, and verifies that. Exits with 1 if damage remains.
     """
     patience, target, reader = parse_duration_ms(wait) / 1000, session.target, BrokerReader(session.target)
     await require_bucket(target)

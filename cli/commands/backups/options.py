@@ -12,18 +12,20 @@ from kraft.process.clock import SystemClock
 from replication.backups.choice import means_newest, number_in
 
 Url = Annotated[
-    str | None, typer.Argument(metavar="[URL]", help="Read this bucket from here, without a cluster")
+    str | None, typer.Argument(metavar="[URL]", help="Read this bucket directly, without a cluster")
 ]
 Config = Annotated[
     str | None,
     typer.Option(
-        "--config", metavar="FILE", help="Without a cluster: a node's file, for its object.storage keys"
+        "--config",
+        metavar="FILE",
+        help="Without a cluster: a configuration file with the object.storage settings",
     ),
 ]
 Assignments = Annotated[
     list[str] | None,
     typer.Option(
-        "--set", metavar="KEY=VALUE", help="Without a cluster: an object.storage key; can be repeated"
+        "--set", metavar="KEY=VALUE", help="Without a cluster: an object.storage setting; can be repeated"
     ),
 ]
 At = Annotated[
@@ -63,7 +65,11 @@ NewName = Annotated[
 ]
 Wait = Annotated[
     str,
-    typer.Option("--wait", metavar="DURATION", help="Give up when a problem or a standstill lasts this long"),
+    typer.Option(
+        "--wait",
+        metavar="DURATION",
+        help="Give up after a problem or a lack of progress has lasted this long",
+    ),
 ]
 
 

@@ -90,7 +90,9 @@ async def list_groups(
     group_type: Annotated[
         _Type | None, typer.Option("--type", help="Only groups of this type; consumer is KIP-848")
     ] = None,
-    sort: Annotated[_Order, typer.Option(help="The order; the largest lag comes first")] = _Order.NAME,
+    sort: Annotated[
+        _Order, typer.Option(help="Sort order; lags are sorted in descending order")
+    ] = _Order.NAME,
     idle: Annotated[
         str | None,
         typer.Option(metavar="DURATION", help="Only groups without members or commits for this long"),

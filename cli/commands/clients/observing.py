@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 OBSERVATION: Final = "6s"
 
 Observe = Annotated[
-    str, typer.Option(metavar="DURATION", help="Time to wait for a commit of a group that may be stuck")
+    str,
+    typer.Option(
+        metavar="DURATION", help="How long to wait for a commit before a group is reported as stuck"
+    ),
 ]
 
 

@@ -74,23 +74,30 @@ _QueuePattern = Annotated[
     NameKind("queue", _names),
 ]
 _Observe = Annotated[
-    str, typer.Option(metavar="DURATION", help="Time to wait for the end of a task that may be stuck")
+    str,
+    typer.Option(
+        metavar="DURATION", help="How long to wait for a task to finish before it is reported as stuck"
+    ),
 ]
 _Lock = Annotated[
     str | None,
     typer.Option(
-        "--lock", metavar="DURATION", help="Time after which a silent worker's task is delivered again"
+        "--lock",
+        metavar="DURATION",
+        help="Time after which the task of an unresponsive worker is redelivered",
     ),
 ]
 _Deliveries = Annotated[
-    int | None, typer.Option("--deliveries", metavar="N", help="Deliveries after which a task has failed")
+    int | None,
+    typer.Option("--deliveries", metavar="N", help="Maximum number of delivery attempts for a task"),
 ]
 _Backoff = Annotated[
     str | None,
-    typer.Option("--backoff", metavar="DURATION", help="Pause before a redelivery, which doubles each time"),
+    typer.Option("--backoff", metavar="DURATION", help="Delay before a redelivery, which doubles each time"),
 ]
 _MaxBackoff = Annotated[
-    str | None, typer.Option("--max-backoff", metavar="DURATION", help="The longest pause")
+    str | None,
+    typer.Option("--max-backoff", metavar="DURATION", help="The maximum delay before a redelivery"),
 ]
 _DeadLetterTopic = Annotated[
     str | None,
@@ -121,7 +128,9 @@ async def list_queues(
     session: Invocation,
     pattern: Annotated[str, typer.Argument(metavar="PATTERN", help="Only names like 'mail-*'")] = "*",
     *,
-    sort: Annotated[_Order, typer.Option(help="The order; the largest number comes first")] = _Order.NAME,
+    sort: Annotated[
+        _Order, typer.Option(help="Sort order; numbers are sorted in descending order")
+    ] = _Order.NAME,
     observe: _Observe = OBSERVATION,
 ) -> None:
     """List queues with their depth, oldest task, tasks in flight, redeliveries and dead letters.
@@ -200,7 +209,7 @@ async def show_scheduled(
     name: _TaskName = "",
     limit: Annotated[int, typer.Option(metavar="N", help="The number of tasks")] = 50,
 ) -> None:
-    """List the tasks that wait for their time, the earliest first.
+    """List the scheduled tasks, the earliest first.
 
     These are the tasks with an ETA, a countdown or run_after, and the records of `send(after=...)`.
     """
@@ -234,7 +243,7 @@ async def cancel(
     name: _TaskName = "",
     everything: Annotated[bool, typer.Option("--all", help="All tasks of --queue or --topic")] = False,
 ) -> None:
-    """Cancel scheduled tasks for good, by id or by name.
+    """Cancel scheduled tasks permanently, by id or by name.
 
     Shows a preview unless --execute is given. The workers may keep running.
     """
@@ -287,7 +296,7 @@ async def create(
     max_backoff: _MaxBackoff = None,
     dead_letter_topic: _DeadLetterTopic = None,
 ) -> None:
-    """Create a queue, which counts its tasks before a worker has run."""
+    """Create a queue, so that its tasks are counted even before a worker starts."""
     goal, values = (
         parse_goal(start, SystemClock().wall_ms()),
         _settings(lock, deliveries, backoff, max_backoff, dead_letter_topic),
@@ -319,7 +328,7 @@ async def alter(
 ) -> None:
     """Change a queue's settings while its workers run.
 
-    `kraft configs set --group` changes the other keys.
+    `kraft configs set --group` changes the other settings.
     """
     values = _settings(lock, deliveries, backoff, max_backoff, dead_letter_topic)
     if no_dead_letters:

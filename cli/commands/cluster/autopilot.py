@@ -46,7 +46,7 @@ async def autopilot(
 
 @noun.command("pause", task="pause the autopilot", changes=True, examples=["kraft autopilot pause"])
 async def pause(session: Invocation) -> None:
-    """Let running moves end, and begin nothing new. Drains wait too."""
+    """Pause the autopilot and any drains. Running moves still finish."""
     if not await _proceeds(session, "pause the autopilot"):
         return
     await pause_autopilot(session.target, paused=True)
@@ -57,7 +57,7 @@ async def pause(session: Invocation) -> None:
 
 @noun.command("resume", task="resume the autopilot", changes=True, examples=["kraft autopilot resume"])
 async def resume(session: Invocation) -> None:
-    """End a pause."""
+    """Resume the autopilot."""
     if not await _proceeds(session, "resume the autopilot"):
         return
     await pause_autopilot(session.target, paused=False)
@@ -68,7 +68,7 @@ async def resume(session: Invocation) -> None:
     "release", task="release topic {topic!r}", changes=True, examples=["kraft autopilot release orders"]
 )
 async def release(session: Invocation, topic: TopicPattern) -> None:
-    """Let the autopilot move a topic's replicas that a user has placed."""
+    """Let the autopilot move a topic's manually assigned replicas."""
     await require_topics(session.target, [topic])
     line = f"would release topic {topic}"
     if await _proceeds(session, f"release topic {topic!r}"):

@@ -60,13 +60,11 @@ async def drain(
     session: Invocation,
     broker: BrokerId,
     *,
-    placed: Annotated[
-        bool, typer.Option("--placed", help="Also move replicas that a user has placed")
-    ] = False,
+    placed: Annotated[bool, typer.Option("--placed", help="Also move manually assigned replicas")] = False,
     no_wait: Annotated[bool, typer.Option("--no-wait", help="Return once the drain has begun")] = False,
     undo: Annotated[bool, typer.Option("--undo", help="Let the broker take replicas again")] = False,
 ) -> None:
-    """Empty a broker for good: move its replicas away, keep new ones off it, and give up its vote.
+    """Decommission a broker: move its replicas away, assign it no new ones, and remove it from the quorum.
 
     The cluster does the work, even with the autopilot off, and after Ctrl-C.
     """
@@ -113,7 +111,7 @@ async def unregister(
     broker: BrokerId,
     force: Annotated[bool, typer.Option("--force", help="Even if the broker still has replicas")] = False,
 ) -> None:
-    """Remove a stopped broker from the cluster for good.
+    """Permanently remove a stopped broker from the cluster.
 
     Shows a preview unless --execute is given.
     """

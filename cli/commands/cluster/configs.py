@@ -49,11 +49,11 @@ _Every = Annotated[
 ]
 _File = Annotated[str | None, typer.Argument(help="A properties file, or TOML as *.toml")]
 _Overrides = Annotated[
-    list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Overrides a key; can be repeated")
+    list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Override a setting; can be repeated")
 ]
-_OfTopic = Annotated[bool, typer.Option("--topic", help="Read topic keys instead of node keys")]
+_OfTopic = Annotated[bool, typer.Option("--topic", help="Read topic settings instead of node settings")]
 _Force = Annotated[
-    bool, typer.Option("--force", help="Allow unlisted keys, and cleanup keys of internal topics")
+    bool, typer.Option("--force", help="Allow unlisted settings, and cleanup settings of internal topics")
 ]
 _Choice = tuple[ConfigScope, list[str]]
 _BUCKET_URL: Final = "object.storage.url"
@@ -73,7 +73,7 @@ noun = Noun()
 )
 async def get(
     session: Invocation,
-    keys: Annotated[list[str] | None, typer.Argument(metavar="[KEY]...", help="Only these keys")] = None,
+    keys: Annotated[list[str] | None, typer.Argument(metavar="[KEY]...", help="Only these settings")] = None,
     *,
     topics: ChosenTopics = None,
     brokers: ChosenBrokers = None,
@@ -81,13 +81,15 @@ async def get(
     groups: _Groups = None,
     subscriptions: _Subscriptions = None,
     every: _Every = None,
-    all_keys: Annotated[bool, typer.Option("--all", help="Include the keys that nobody has set")] = False,
+    all_keys: Annotated[
+        bool, typer.Option("--all", help="Include settings that have their default value")
+    ] = False,
     search: Annotated[
-        str | None, typer.Option(metavar="TEXT", help="All keys that contain this text")
+        str | None, typer.Option(metavar="TEXT", help="All settings whose name contains this text")
     ] = None,
-    explain: Annotated[bool, typer.Option("--explain", help="Add each key's documentation")] = False,
+    explain: Annotated[bool, typer.Option("--explain", help="Add each setting's documentation")] = False,
 ) -> None:
-    """Show the keys that are set, with the source of each value; by default of every broker."""
+    """Show the settings that are set, with the source of each value; by default of every broker."""
 
     def is_wanted(config: DescribedConfig) -> bool:
         if keys or search:
@@ -128,7 +130,7 @@ async def set_keys(
     subscriptions: _Subscriptions = None,
     force: _Force = False,
 ) -> None:
-    """Set keys without a restart. Other keys keep their values."""
+    """Change settings without a restart. Other settings keep their values."""
     scope, names = _only(_chosen(topics, brokers, cluster, groups, subscriptions))
     plan = await plan_config_change(
         session.target, scope, names, assignments(values, "argument"), force=force
@@ -144,7 +146,7 @@ async def set_keys(
 )
 async def unset(
     session: Invocation,
-    keys: Annotated[list[str], typer.Argument(metavar="KEY...", help="The keys to remove")],
+    keys: Annotated[list[str], typer.Argument(metavar="KEY...", help="The settings to remove")],
     *,
     topics: ChosenTopics = None,
     brokers: ChosenBrokers = None,
@@ -153,7 +155,7 @@ async def unset(
     subscriptions: _Subscriptions = None,
     force: _Force = False,
 ) -> None:
-    """Remove keys, so that the inherited value or the default applies."""
+    """Remove settings, so that the inherited value or the default applies."""
     scope, names = _only(_chosen(topics, brokers, cluster, groups, subscriptions))
     plan = await plan_config_change(session.target, scope, names, dict.fromkeys(keys), force=force)
     await _change(session, plan)
@@ -177,7 +179,7 @@ async def diff(
         bool, typer.Option("--all", help="Include ids, addresses, and shared changes of the default")
     ] = False,
 ) -> None:
-    """Show the keys in which brokers or topics differ; by default of every broker.
+    """Show the settings in which brokers or topics differ; by default of every broker.
 
     A single resource is compared with the defaults.
     """
@@ -209,7 +211,7 @@ def check_file(file: _File = None, set_: _Overrides = None, topic: _OfTopic = Fa
     "show", examples=["kraft configs show --topic", "kraft configs show server.properties  # needs the file"]
 )
 def show_file(file: _File = None, set_: _Overrides = None, topic: _OfTopic = False) -> None:
-    """Show each key of a local file with its value and origin. For a cluster, use `get`."""
+    """Show each setting of a local file with its value and origin. For a cluster, use `get`."""
     from cli.configs import ConfigsOptions, show
 
     raise typer.Exit(show(ConfigsOptions(file, os.environ, set_ or (), topic)))

@@ -40,16 +40,17 @@ async def doctor(
         str, typer.Option(metavar="DURATION", help="Time to watch groups for rebalances and commits")
     ] = _OBSERVATION,
     stuck_after: Annotated[
-        str, typer.Option(metavar="DURATION", help="Wait of a record from which its group may be stuck")
+        str,
+        typer.Option(metavar="DURATION", help="Age of an unread record from which its group may be stuck"),
     ] = _STUCK_AFTER,
     max_lag: Annotated[
         int, typer.Option(metavar="RECORDS", min=0, help="Acceptable lag of a group")
     ] = _DEFAULTS.max_lag,
     max_disk: Annotated[
-        int, typer.Option(metavar="PERCENT", min=0, max=100, help="Acceptable use of a disk")
+        int, typer.Option(metavar="PERCENT", min=0, max=100, help="Acceptable disk usage")
     ] = _DEFAULTS.max_disk_percent,
     transaction_age: Annotated[
-        str, typer.Option(metavar="DURATION", help="Age from which a transaction may hang")
+        str, typer.Option(metavar="DURATION", help="Age from which a transaction may be hanging")
     ] = _TRANSACTION_AGE,
     min_validity: Annotated[
         str, typer.Option(metavar="DURATION", help="Time for which brokers' certificates must stay valid")

@@ -22,7 +22,7 @@ from kraft.admin.operations.cluster.features import (
 from kraft.admin.operations.errors import invalid
 
 _Name = Annotated[str, typer.Argument(metavar="FEATURE", help="A name from `kraft features list`")]
-_Unsafe = Annotated[bool, typer.Option("--unsafe", help="Even if metadata are lost")]
+_Unsafe = Annotated[bool, typer.Option("--unsafe", help="Even if metadata is lost")]
 _MAX_LEVEL: Final = 2**15 - 1
 _FINAL_UPGRADES: Final = {
     "cluster.version": "Afterwards no node can go back to a release that lacks this level.",

@@ -134,13 +134,17 @@ async def move(
     ] = None,
     destination: Annotated[
         str | None,
-        typer.Option("--to", metavar="PATH", help="The target; by default the others with most room"),
+        typer.Option(
+            "--to", metavar="PATH", help="The target directory; by default those with the most free space"
+        ),
     ] = None,
-    cancel: Annotated[bool, typer.Option("--cancel", help="End running moves; the replicas stay")] = False,
+    cancel: Annotated[
+        bool, typer.Option("--cancel", help="Cancel running moves, and leave the replicas where they are")
+    ] = False,
     throttle: Throttle = None,
     no_wait: Annotated[bool, typer.Option("--no-wait", help="Return once the moves have started")] = False,
 ) -> None:
-    """Move replicas between the log directories of one broker, while they serve.
+    """Move replicas between the log directories of one broker, without downtime.
 
     Shows a preview unless --execute is given. After Ctrl-C, the moves continue in the broker.
     """

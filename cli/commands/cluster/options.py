@@ -33,7 +33,7 @@ ChosenTopics = Annotated[
 ]
 Throttle = Annotated[
     str | None,
-    typer.Option("--throttle", metavar="RATE", help="Bytes a second for each broker, such as 50MB"),
+    typer.Option("--throttle", metavar="RATE", help="Bytes per second for each broker, such as 50MB"),
 ]
 
 

@@ -61,7 +61,7 @@ async def add(
     examples=["kraft quorum remove 102  # needs a second voter"],
 )
 async def remove(session: Invocation, controller: ControllerId) -> None:
-    """Take a controller's vote away, whether it runs or not.
+    """Remove a controller from the voters, whether it is running or not.
 
     Refused if the other voters would have no live majority.
     """

@@ -71,7 +71,7 @@ async def plan_moves(
     *,
     topics: ChosenTopics = None,
     by: Annotated[
-        Balance | None, typer.Option(metavar="MEASURE", help="Even out by count, size or rack")
+        Balance | None, typer.Option(metavar="MEASURE", help="Balance by count, size or rack")
     ] = None,
     drain: Annotated[
         list[int] | None,
@@ -90,9 +90,9 @@ async def plan_moves(
     throttle: Throttle = None,
     elect: _Elect = False,
 ) -> None:
-    """Plan few moves that even out brokers, drain a broker, or change the replication factor.
+    """Plan the moves that balance the brokers, drain a broker, or change the replication factor.
 
-    By default, evens out the count of replicas of all topics. Every plan respects racks.
+    By default, balances the number of replicas of all topics. Every plan respects racks.
     Shows a preview unless --execute is given. A drain ends with the elections of --elect.
     """
     rate = throttle_rate(throttle)

@@ -48,9 +48,9 @@ async def list_all(session: Invocation) -> None:
     examples=["kraft mirrors describe old  # needs a mirror", "kraft mirrors describe old payments"],
 )
 async def describe(session: Invocation, name: options.Name, topics: options.Topics = None) -> None:
-    """Show the lag, the groups, and what stands in the way of a promotion.
+    """Show a mirror's lag and groups, and anything that blocks its promotion.
 
-    Named topics are shown with their partitions. The source's ends are those of the last fetch.
+    Named topics are shown with their partitions. The source's end offsets are from the last fetch.
     For promoted topics, the command asks the source for late records and commits.
     """
     status = await describe_with_late_changes(session.target, name)
@@ -92,9 +92,9 @@ async def create(
     replicas: options.Replicas = None,
     refresh: options.Refresh = None,
 ) -> None:
-    """Follow another cluster's topics and groups, with the same offsets. Shows a preview without --execute.
+    """Replicate another cluster's topics and groups, preserving offsets. Shows a preview without --execute.
 
-    The brokers store the source's login. The topics refuse producers until `kraft mirrors promote`.
+    The brokers store the source's credentials. The topics are read-only until `kraft mirrors promote`.
     """
     if everything == bool(topics):
         raise invalid("the topics are unclear", "Name the topics, or pass --all.")
@@ -143,7 +143,7 @@ async def alter(
     replicas: options.Replicas = None,
     refresh: options.Refresh = None,
 ) -> None:
-    """Change a mirror's patterns, throttle or login. A new address needs the whole login again."""
+    """Change a mirror's patterns, throttle or credentials. A new address needs all credentials again."""
     listing = await read_listing(session.target)
     mirror = find_mirror(listing, name)
     login = None
@@ -190,7 +190,7 @@ def _warn_of_idle_settings(
     examples=["kraft mirrors pause old  # needs a mirror"],
 )
 async def pause(session: Invocation, name: options.Name) -> None:
-    """Copy nothing for a while. The topics stay read-only, and the source's retention goes on."""
+    """Pause a mirror. Its topics stay read-only, and retention continues on the source."""
     await _switch(session, name, "pause")
 
 
@@ -201,7 +201,7 @@ async def pause(session: Invocation, name: options.Name) -> None:
     examples=["kraft mirrors resume old  # needs a mirror"],
 )
 async def resume(session: Invocation, name: options.Name) -> None:
-    """End a pause."""
+    """Resume a paused mirror."""
     await _switch(session, name, "resume")
 
 
@@ -232,9 +232,9 @@ async def promote(
     force: options.Force = False,
     wait: options.Wait = "1m",
 ) -> int:
-    """Wait until nothing is missing, and open the topics for producers. Shows a preview without --execute.
+    """Wait for the mirror to catch up, and make its topics writable. Shows a preview without --execute.
 
-    Stop the source's producers first. The exit status is 1 if the source took records during the promotion.
+    Stop the source's producers first. The exit status is 1 if the source accepted records in the meantime.
     """
     wait_ms = parse_duration_ms(wait)
     promotion = Promotion(session.target, name, topics or (), is_forced=force)
@@ -296,7 +296,7 @@ async def _promote(session: Invocation, promotion: Promotion, wait_ms: int) -> P
 async def verify(session: Invocation, name: options.Name, topics: options.Topics = None) -> int:
     """Compare the records and the groups' offsets with the source's. A difference gives exit status 1.
 
-    The brokers read both sides in full. Records that the source took after a promotion are a difference too.
+    The brokers read both sides in full. Records written to the source after a promotion also count.
     """
     with session.progress("comparing") as bar:
         found = await verify_mirror(session.target, name, topics or (), bar.update)
@@ -320,7 +320,7 @@ async def truncate(
 ) -> None:
     """Truncate the partitions that cannot follow the source any more. Shows a preview without --execute.
 
-    Ends the problems diverged and missed-tombstones. The removed records go to TOPIC.set-aside first.
+    Resolves the problems diverged and missed-tombstones. The removed records are saved in TOPIC.set-aside.
     """
     plan = await plan_truncations(session.target, name, topics)
     names = [truncation.topic for truncation in plan.cuts]
@@ -417,7 +417,10 @@ async def _promote_for_reversal(session: Invocation, name: str, there: str, wait
     examples=["kraft mirrors promote old --execute  # needs a mirror", "kraft mirrors delete old"],
 )
 async def delete(session: Invocation, name: options.Name) -> None:
-    """Forget a promoted mirror and its login. The topics stay, but `verify` and `reverse` need the mirror."""
+    """Delete a promoted mirror and its credentials.
+
+    The topics stay, but `verify` and `reverse` need the mirror.
+    """
     await delete_mirror(session.target, name, validate_only=True)
     if session.proceeds(f"delete mirror {name}", Impact.DESTROYS):
         await delete_mirror(session.target, name)

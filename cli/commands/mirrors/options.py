@@ -64,23 +64,25 @@ All = Annotated[bool, typer.Option("--all", help="Copy all topics, also future t
 Source = Annotated[str | None, _cluster("--source", "The cluster to copy: a context or HOST:PORT")]
 SourceConfig = Annotated[
     Path | None,
-    typer.Option("--source-config", metavar="FILE", help="A client's properties, with the mirror's login"),
+    typer.Option(
+        "--source-config", metavar="FILE", help="Client properties with the credentials for the source"
+    ),
 ]
 OwnSource = Annotated[
     str | None, _cluster("--source", "This cluster, as the old source reaches it: a context or HOST:PORT")
 ]
 To = Annotated[str | None, _cluster("--to", "The old source: a context or HOST:PORT")]
 ToConfig = Annotated[
-    Path | None, typer.Option("--to-config", metavar="FILE", help="As --command-config, for the old source")
+    Path | None, typer.Option("--to-config", metavar="FILE", help="Client properties for the old source")
 ]
-Excluded = Annotated[list[str] | None, _patterns("--exclude", "Leave these topics out")]
+Excluded = Annotated[list[str] | None, _patterns("--exclude", "Exclude these topics")]
 Groups = Annotated[list[str] | None, _patterns("--group", "Copy the offsets of only these groups")]
-NoGroups = Annotated[bool, typer.Option("--no-groups", help="Copy the offsets of no group")]
+NoGroups = Annotated[bool, typer.Option("--no-groups", help="Do not copy any group's offsets")]
 MoreTopics = Annotated[list[str] | None, _patterns("--topic", "Also copy these topics")]
 MoreGroups = Annotated[list[str] | None, _patterns("--group", "Also copy the offsets of these groups")]
-FewerTopics = Annotated[list[str] | None, _patterns("--remove-topic", "Forget this pattern of topics")]
-FewerExcluded = Annotated[list[str] | None, _patterns("--remove-exclude", "Forget this exclusion")]
-FewerGroups = Annotated[list[str] | None, _patterns("--remove-group", "Forget this pattern of groups")]
+FewerTopics = Annotated[list[str] | None, _patterns("--remove-topic", "Remove this topic pattern")]
+FewerExcluded = Annotated[list[str] | None, _patterns("--remove-exclude", "Remove this exclusion")]
+FewerGroups = Annotated[list[str] | None, _patterns("--remove-group", "Remove this group pattern")]
 Acls = Annotated[bool | None, typer.Option("--acls/--no-acls", help="Copy the source's ACLs")]
 Quotas = Annotated[bool | None, typer.Option("--quotas/--no-quotas", help="Copy the source's quotas")]
 Schemas = Annotated[
@@ -88,11 +90,15 @@ Schemas = Annotated[
 ]
 SchemasTopic = Annotated[
     str | None,
-    typer.Option("--schemas-topic", metavar="TOPIC", help="As --schemas, if its topic is not _schemas"),
+    typer.Option(
+        "--schemas-topic", metavar="TOPIC", help="Like --schemas, for a registry whose topic is not _schemas"
+    ),
 ]
 Throttle = Annotated[
     str | None,
-    typer.Option("--throttle", metavar="RATE", help="Bytes a second for each broker, such as 50MB, or none"),
+    typer.Option(
+        "--throttle", metavar="RATE", help="Bytes per second for each broker, such as 50MB, or none"
+    ),
 ]
 Replicas = Annotated[
     int | None, typer.Option("--replication-factor", metavar="N", min=1, help="Replicas of new topics")
@@ -100,12 +106,17 @@ Replicas = Annotated[
 Refresh = Annotated[
     str | None,
     typer.Option(
-        "--refresh", metavar="DURATION", help="Pause between copies of configs and groups (at first 5s)"
+        "--refresh", metavar="DURATION", help="Interval at which configs and groups are copied (initially 5s)"
     ),
 ]
-Wait = Annotated[str, typer.Option("--wait", metavar="DURATION", help="Time limit for the copy to catch up")]
+Wait = Annotated[
+    str, typer.Option("--wait", metavar="DURATION", help="How long to wait for the mirror to catch up")
+]
 Force = Annotated[
-    bool, typer.Option("--force", help="Do not ask the source, and give up the missing records")
+    bool,
+    typer.Option(
+        "--force", help="Do not contact the source, and accept the loss of records that were not copied"
+    ),
 ]
 Discard = Annotated[
     bool, typer.Option("--discard", help="Do not save the removed records in TOPIC.set-aside")

@@ -28,11 +28,19 @@ _BUSY_CLIENT: Final = 0.8
 )
 async def bench(
     session: Invocation,
-    records: Annotated[int, typer.Option(metavar="N", min=1, help="Records for the throughput")] = 100_000,
+    records: Annotated[
+        int, typer.Option(metavar="N", min=1, help="Number of records in the throughput test")
+    ] = 100_000,
     record_size: Annotated[str, typer.Option("--size", metavar="SIZE", help="Size of each value")] = "1KiB",
-    samples: Annotated[int, typer.Option(metavar="N", min=1, help="Single records for the latency")] = 1000,
-    partitions: Annotated[int, typer.Option(metavar="N", min=1, help="Of the temporary topic")] = 3,
-    replication_factor: Annotated[int, typer.Option(metavar="N", help="-1 is the cluster's default")] = -1,
+    samples: Annotated[
+        int, typer.Option(metavar="N", min=1, help="Number of records in the latency test")
+    ] = 1000,
+    partitions: Annotated[
+        int, typer.Option(metavar="N", min=1, help="Partitions of the temporary topic")
+    ] = 3,
+    replication_factor: Annotated[
+        int, typer.Option(metavar="N", help="Replicas of the temporary topic; -1 is the cluster's default")
+    ] = -1,
 ) -> None:
     """Measure throughput and latency with acks=all, on a temporary topic."""
     options = BenchOptions(records, parse_size(record_size), samples, partitions, replication_factor)

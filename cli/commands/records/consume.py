@@ -51,7 +51,7 @@ _File = Annotated[
     ),
 ]
 _Pretty = Annotated[
-    bool, typer.Option("--pretty", help="Indent JSON, and show long values and headers whole")
+    bool, typer.Option("--pretty", help="Indent JSON, and do not shorten long values and headers")
 ]
 _Uncommitted = Annotated[bool, typer.Option("--uncommitted", help="Include open and aborted transactions")]
 _Output = Annotated[

@@ -62,7 +62,7 @@ _To = Annotated[
 ]
 _ToConfig = Annotated[
     Path | None,
-    typer.Option("--to-config", metavar="FILE", help="As --command-config, for the cluster of --to"),
+    typer.Option("--to-config", metavar="FILE", help="Client properties for the destination cluster"),
 ]
 _As = Annotated[
     str, typer.Option("--as", metavar="NAME", help="The copy's name, in which {topic} is the source's name")

@@ -35,12 +35,12 @@ UntilOption = Annotated[
 LastOption = Annotated[
     int | None,
     typer.Option(
-        "--last", metavar="N", help="Only the N newest matches of each topic", rich_help_panel=_RANGE
+        "--last", metavar="N", help="Only the N newest matching records of each topic", rich_help_panel=_RANGE
     ),
 ]
 LimitOption = Annotated[
     int | None,
-    typer.Option("--limit", "-n", metavar="N", help="Stop after N matches", rich_help_panel=_RANGE),
+    typer.Option("--limit", "-n", metavar="N", help="Stop after N matching records", rich_help_panel=_RANGE),
 ]
 PartitionsOption = Annotated[
     list[str] | None,
@@ -55,12 +55,18 @@ PartitionsOption = Annotated[
 KeyOption = Annotated[
     list[str] | None,
     typer.Option(
-        "--key", "-k", metavar="TEXT", help="The whole key; * stands for any text", rich_help_panel=_FILTER
+        "--key",
+        "-k",
+        metavar="TEXT",
+        help="Only records with this key; * matches any text",
+        rich_help_panel=_FILTER,
     ),
 ]
 ValueOption = Annotated[
     list[str] | None,
-    typer.Option("--value", metavar="TEXT", help="A part of the value", rich_help_panel=_FILTER),
+    typer.Option(
+        "--value", metavar="TEXT", help="Only records whose value contains this text", rich_help_panel=_FILTER
+    ),
 ]
 HeadersOption = Annotated[
     list[str] | None,
@@ -68,7 +74,7 @@ HeadersOption = Annotated[
         "--header",
         "-H",
         metavar="NAME[=VALUE]",
-        help="A header, with its whole value or as NAME~PART; can be repeated",
+        help="Only records with this header; NAME~PART matches a part of its value; can be repeated",
         rich_help_panel=_FILTER,
     ),
 ]
@@ -77,7 +83,8 @@ FieldsOption = Annotated[
     typer.Option(
         "--field",
         metavar="CONDITION",
-        help="A JSON field: status=paid, 'items[].name~tea', 'total>=10 && total<20'; can be repeated",
+        help="Filter by a JSON field: status=paid, 'items[].name~tea', 'total>=10 && total<20'; "
+        "can be repeated",
         rich_help_panel=_FILTER,
     ),
 ]
@@ -86,13 +93,18 @@ FormatOption = Annotated[
     typer.Option(
         "--format",
         metavar="FORMAT",
-        help=f"Of values: {_FORMATS}, or a schema file (.avsc, .json, .desc, .proto[:MESSAGE])",
+        help=f"The format of values: {_FORMATS}, or a schema file (.avsc, .json, .desc, .proto[:MESSAGE])",
         rich_help_panel=_DECODING,
     ),
 ]
 KeyFormatOption = Annotated[
     str,
-    typer.Option("--key-format", metavar="FORMAT", help="Of keys, as --format", rich_help_panel=_DECODING),
+    typer.Option(
+        "--key-format",
+        metavar="FORMAT",
+        help="The format of keys, with the same choices as --format",
+        rich_help_panel=_DECODING,
+    ),
 ]
 PartitionerOption = Annotated[
     str | None,
@@ -102,7 +114,7 @@ PartitionerOption = Annotated[
         help="Maps keys to partitions: murmur2 (Java; default), crc32 (librdkafka), or fnv1a (Sarama)",
     ),
 ]
-RateOption = Annotated[float | None, typer.Option("--rate", metavar="N", help="At most N records a second")]
+RateOption = Annotated[float | None, typer.Option("--rate", metavar="N", help="At most N records per second")]
 
 
 def filter_of(

@@ -52,13 +52,17 @@ _Input = Annotated[
         "--input",
         "-i",
         metavar="FORMAT",
-        help="lines, json (a value a line), records (of consume, kcat or rpk), csv, array, or whole "
-        "(one record)",
+        help="lines, json (one value per line), records (exported by consume, kcat or rpk), csv, array, "
+        "or whole (one record)",
     ),
 ]
 _Delimiter = Annotated[
     str | None,
-    typer.Option("--delimiter", metavar="CHARACTER", help=r"Of CSV; \t is a tab (default: as in the header)"),
+    typer.Option(
+        "--delimiter",
+        metavar="CHARACTER",
+        help=r"The CSV delimiter; \t is a tab (default: detected from the header)",
+    ),
 ]
 _Key = Annotated[str | None, typer.Option("--key", "-k", metavar="TEXT", help="The key of all records")]
 _Separator = Annotated[
@@ -96,7 +100,12 @@ _Format = Annotated[
 ]
 _KeyFormat = Annotated[
     str,
-    typer.Option("--key-format", metavar="FORMAT", help="Of keys, as --format", rich_help_panel=_ENCODING),
+    typer.Option(
+        "--key-format",
+        metavar="FORMAT",
+        help="The format of keys, with the same choices as --format",
+        rich_help_panel=_ENCODING,
+    ),
 ]
 _Subject = Annotated[
     str | None,
@@ -121,7 +130,7 @@ _Version = Annotated[
     typer.Option(
         "--schema-version",
         metavar="N",
-        help="Of the values' subject (default: latest)",
+        help="The version of the values' subject (default: latest)",
         rich_help_panel=_ENCODING,
     ),
 ]

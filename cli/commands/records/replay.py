@@ -48,7 +48,7 @@ _Dropped = Annotated[
     typer.Option(
         "--drop-header",
         metavar="NAME",
-        help="Leave out these headers, like 'kraft.failure.*'; can be repeated",
+        help="Remove these headers, like 'kraft.failure.*'; can be repeated",
     ),
 ]
 _Added = Annotated[

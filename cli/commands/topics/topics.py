@@ -103,13 +103,13 @@ async def list_(
         bool, typer.Option("--offline", help="Only topics with a partition that has no leader")
     ] = False,
     sort: Annotated[
-        TopicOrder, typer.Option(help="The order; the largest number comes first")
+        TopicOrder, typer.Option(help="Sort order; numbers are sorted in descending order")
     ] = TopicOrder.NAME,
 ) -> None:
     """List topics with their sizes, rates, leaders and health.
 
-    A pipe gets only the names, unless --output is given. The size counts one replica of each partition.
-    `in/s` is the records a second in the last minute. The two health filters include internal topics.
+    Piped output has only the names, unless --output is given. The size counts one replica of each partition.
+    `in/s` is records per second in the last minute. The two health filters include internal topics.
     Records are counted by offsets, so `<=` marks an upper bound. `>=` marks the size of a tiered topic.
     """
     if session.is_plain_pipe:
@@ -145,8 +145,8 @@ async def list_(
 async def describe(session: Invocation, name: _Topics, *, observe: Observe = OBSERVATION) -> None:
     """Show a topic's configs, leaders, replicas, offsets and sizes.
 
-    The topic's groups follow, with their lag. A pipe gets no offsets, sizes and groups, unless --output is
-    given.
+    The topic's groups follow, with their lag. Piped output omits offsets, sizes and groups, unless --output
+    is given.
     """
     observe_ms, names = parse_duration_ms(observe), await TOPICS.expand(session, name)
     if names == name[:1]:
@@ -238,7 +238,7 @@ async def alter(
     ] = None,
     config: Configs = None,
     unset: Annotated[
-        list[str] | None, typer.Option(metavar="KEY", help="Return a config to its default; can be repeated")
+        list[str] | None, typer.Option(metavar="KEY", help="Reset a config to its default; can be repeated")
     ] = None,
 ) -> None:
     """Add partitions to a topic, or change its retention and other configs.
