@@ -26,7 +26,7 @@ OUTPUT_SYNC := $(if $(filter output-sync,$(.FEATURES)),--output-sync=recurse)
 BUSY_WORKERS = $$(($(CORES) + 1))
 # tests/targets.py assigns each test to one target. The order of the tests is fixed.
 PYTEST = $(BIN)/python -m pytest --durations=30 -p no:randomly
-APACHE_TESTS := tests/schemas tests/mirrors tests/sdk tests/docs tests/metrics
+APACHE_TESTS := tests/schemas tests/mirrors tests/sdk tests/docs tests/metrics tests/deploy
 SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 
 # The processes of a target share the modules that one of them has compiled.

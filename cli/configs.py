@@ -15,7 +15,7 @@ from kraft.process.printable import printable
 from kraft.server.config import ConfigError, ListenerAddress, NodeConfig, Setting, build_config
 from kraft.server.config.machine import MachineDefaults
 from kraft.server.config.reader import SettingsReader
-from kraft.server.config.sources import collect_settings
+from kraft.server.config.sources import IMAGE_ROOT, collect_settings
 from metadata.configs.keys import (
     TOPIC_KEYS,
     ConfigLayers,
@@ -87,7 +87,21 @@ def _warn(warnings: Iterable[str]) -> None:
 
 
 def _settings(options: ConfigsOptions) -> dict[str, Setting]:
-    return collect_settings(options.file, {} if options.topic else options.environment, options.assignments)
+    environment = {} if options.topic else options.environment
+    return with_defaults_of_image(
+        collect_settings(options.file, environment, options.assignments), environment
+    )
+
+
+def with_defaults_of_image(
+    given: Mapping[str, Setting], environment: Mapping[str, str]
+) -> dict[str, Setting]:
+    """In the container image, the settings with the image's data directory. Raises ConfigError."""
+    if IMAGE_ROOT not in environment:
+        return dict(given)
+    from cli.image.directories import with_image_directory
+
+    return with_image_directory(given, environment)
 
 
 def _check_node(given: Mapping[str, Setting], machine: MachineDefaults) -> NodeConfig:

@@ -56,8 +56,7 @@ def run_format(options: FormatOptions, mode: ChangeMode) -> int:
                 f"would {'skip' if skipped else 'format'} {each}" for each, skipped in is_formatted.items()
             ]
         else:
-            with locked_directories(directories_of(config)):
-                lines = _format(config, users, ignore_formatted=options.ignore_formatted)
+            lines = format_directories(config, users, ignore_formatted=options.ignore_formatted)
     except (FormatError, ValueError) as error:
         return complain(str(error))
     except OSError as error:
@@ -66,6 +65,12 @@ def run_format(options: FormatOptions, mode: ChangeMode) -> int:
     if mode.is_preview:
         current_terminal().note(mode.preview_note("format the directories"))
     return 0
+
+
+def format_directories(config: NodeConfig, users: list[InitialUser], *, ignore_formatted: bool) -> list[str]:
+    """Format the directories; returns the lines to print. Raises FormatError, ValueError, OSError."""
+    with locked_directories(directories_of(config)):
+        return _format(config, users, ignore_formatted=ignore_formatted)
 
 
 def _formatted(config: NodeConfig, *, ignore_formatted: bool) -> dict[str, bool]:

@@ -9,14 +9,15 @@ from typing import Final
 
 import msgspec
 
-from cli.configs import report_mistakes
+from cli.configs import report_mistakes, with_defaults_of_image
+from cli.kafka_data import refuse_kafka_data
 from cli.node_import import import_node
 from kraft.process.complaints import complain
 from kraft.process.events import LogFormat
 from kraft.server.config import ConfigError, NodeConfig, ProcessConfig, Setting, build_config
 from kraft.server.config.build import directories_in
 from kraft.server.config.machine import MachineDefaults, user_secret
-from kraft.server.config.sources import collect_settings
+from kraft.server.config.sources import IMAGE_ROOT, collect_settings
 from kraft.server.config.start import Start, StartFlags
 from kraft.server.data_directories import FormatError, deriving_cluster_id
 from kraft.server.joining.errors import JoinError
@@ -69,9 +70,26 @@ def read_start(options: RunOptions, environment: Mapping[str, str]) -> Start:
     path = None if options.config is None else str(options.config)
     given = collect_settings(path, environment, options.assignments)
     given |= {key: Setting(text, flag) for key, (flag, text) in options.flags.items() if text is not None}
-    machine = MachineDefaults(local_secret=lambda: user_secret(environment), environment=environment)
     process = ProcessConfig(LogFormat(options.log_format), options.ready_fd, environment.get("NOTIFY_SOCKET"))
-    return Start(options.start, given, *directories_in(given, environment), process, machine)
+    return start_of(given, options.start, process, environment)
+
+
+def start_of(
+    given: Mapping[str, Setting], flags: StartFlags, process: ProcessConfig, environment: Mapping[str, str]
+) -> Start:
+    """Add the defaults of the machine and of the image to the user's settings. Raises ConfigError."""
+    given = with_defaults_of_image(given, environment)
+    machine = MachineDefaults(local_secret=lambda: user_secret(environment), environment=environment)
+    return Start(flags, given, *directories_in(given, environment), process, machine)
+
+
+def check_directories(start: Start) -> None:
+    """Refuse directories that the node must not or cannot use. Raises ConfigError, FormatError."""
+    refuse_kafka_data((start.directory, *start.log_dirs))
+    if IMAGE_ROOT in start.machine.environment:
+        from cli.image.directories import check_writable
+
+        check_writable(start.directory)
 
 
 def _plain_config(start: Start) -> NodeConfig:
@@ -91,8 +109,9 @@ def _member_config(start: Start, check: Callable[[NodeConfig], object] | None = 
     return enter(start, check)
 
 
-def _node_config(start: Start) -> NodeConfig:
-    """Raises ConfigError, JoinError, FormatError."""
+def node_config(start: Start) -> NodeConfig:
+    """The configuration, after founding or joining. Raises ConfigError, JoinError, FormatError."""
+    check_directories(start)
     if (
         RESTORE_URL in start.given
         and start.given[RESTORE_URL].origin == "--restore"
@@ -124,9 +143,15 @@ def run_node(options: RunOptions) -> int:
     """Run the node; returns the exit status of the process."""
     if options.parent_pid is not None:
         die_with_parent(options.parent_pid)
+    return run_configured(
+        lambda: node_config(_with_processes(read_start(options, os.environ), options.processes))
+    )
+
+
+def run_configured(configure: Callable[[], NodeConfig]) -> int:
+    """Run the node that `configure` returns, or report its error; returns the exit status."""
     try:
-        start = _with_processes(read_start(options, os.environ), options.processes)
-        config = _node_config(start)
+        config = configure()
         with deriving_cluster_id(config):
             main = import_node()
         return main(config)

@@ -14,17 +14,7 @@ x-node: &node
     KRAFT_LISTENER_SECURITY_PROTOCOL_MAP: PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT
     KRAFT_SCHEMA_REGISTRY_LISTENER: ":8081"
   healthcheck:
-    test:
-      - CMD
-      - python3
-      - -c
-      - |
-        import http.client, sys
-        node = http.client.HTTPConnection("127.0.0.1", 9093)
-        node.request("GET", "/ready?scope=node")
-        response = node.getresponse()
-        print(response.read().decode())
-        sys.exit(response.status != 200)
+    test: [CMD, kraft-ready]
     interval: 5s
     timeout: 5s
     start_period: 1m
@@ -34,8 +24,6 @@ x-node: &node
   tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  ulimits:
-    nofile: 65536
 
 services:
   # Makes the join token once. The node at the token's first address founds the cluster.

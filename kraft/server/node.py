@@ -537,7 +537,11 @@ class Node:
             log_dirs=self._identity.uuids(config.log_dirs),
             process_of=config.process_of,
         )
-        clients = ClientSecurity(config.network.protocols, authenticator if config.sasl.listeners else None)
+        clients = ClientSecurity(
+            config.network.protocols,
+            authenticator if config.sasl.listeners else None,
+            config.network.published_port,
+        )
         broker = BrokerServer(
             identity,
             BrokerConfiguration(

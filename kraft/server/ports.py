@@ -13,6 +13,7 @@ from kraft.process.events import Events
 from kraft.server.broker.cluster.registration import BrokerAddresses
 from kraft.server.broker.network.listener import Listeners
 from kraft.server.config import Address, NetworkConfig, SecurityProtocol
+from kraft.server.config.model import PUBLISHED_LISTENER
 from kraft.server.transport.binding import bind_host
 from kraft.server.transport.client.names import SharedLookupResolver
 from metadata.configs.registry_keys import REGISTRY_LISTENER
@@ -50,6 +51,8 @@ class NodePorts:
             for name, advertised in network.advertised_listeners:
                 port = await self._bind(name, dict(network.listeners)[name], partial(listeners.bind, name))
                 endpoints.append(Endpoint(name, advertised.host, advertised.port or port))
+            if network.published_port is not None:
+                endpoints.append(Endpoint(PUBLISHED_LISTENER, *network.published_port.advertised))
         if network.registry_listener is not None and start_registry is not None:
             await self._bind(REGISTRY_LISTENER, network.registry_listener, start_registry)
         if network.http_api_listener is not None and start_http_api is not None:

@@ -48,8 +48,8 @@ Later rows win.
 
 In a variable's name, `_` stands for a dot, `__` for an underscore and `___` for a dash.
 Clients use `KAFKA_…` variables too. A node reads them only if `KAFKA_NODE_ID`, `KAFKA_BROKER_ID`,
-`KAFKA_PROCESS_ROLES` or a `KAFKA_CFG_…` is among them, and otherwise warns of each. Bitnami's variables for
-users, such as `KAFKA_CLIENT_USERS`, have no effect; [create the users](security/sasl.md) instead.
+`KAFKA_PROCESS_ROLES` or a `KAFKA_CFG_…` is among them, and otherwise warns of each. The [container
+image](containers.md#replace-kafkas-image) reads more, such as Bitnami's `KAFKA_CLIENT_USERS`.
 
 As in the image, `KAFKA_SSL_KEYSTORE_FILENAME` and `KAFKA_SSL_TRUSTSTORE_FILENAME` name stores in
 `/etc/kafka/secrets`. `KAFKA_SSL_KEYSTORE_CREDENTIALS`, `KAFKA_SSL_KEY_CREDENTIALS` and

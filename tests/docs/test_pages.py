@@ -21,7 +21,7 @@ def text_of(page: Path) -> str:
 
 def logged_events() -> Iterator[str]:
     """The first arguments of `Events`' methods, and of a method that was chosen as `report`."""
-    for path in (ROOT / "kraft").rglob("*.py"):
+    for path in (*(ROOT / "kraft").rglob("*.py"), *(ROOT / "cli/image").rglob("*.py")):
         may_log = re.search(r"\b(debug|info|warning|error|report)\(", text_of(path))
         for node in ast.walk(ast.parse(text_of(path))) if may_log else ():
             match node:

@@ -27,6 +27,7 @@ from kraft.server.broker.network.listener import Listeners, ListenerSecurity
 from kraft.server.broker.network.logins import Logins
 from kraft.server.broker.part import Part, Stage
 from kraft.server.broker.transactions.producer_ids import ProducerIds
+from kraft.server.config.model import PUBLISHED_LISTENER, PublishedPort
 from kraft.server.config.values import SecurityProtocol
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.stepping.log_waits import until_ready
@@ -43,6 +44,7 @@ class ClientSecurity(msgspec.Struct, frozen=True):
 
     protocols: Mapping[str, SecurityProtocol] = {}
     authenticator: Authenticator | None = None
+    published_port: PublishedPort | None = None
 
 
 class ClientService(Part):
@@ -76,7 +78,14 @@ class ClientService(Part):
             clock.monotonic,
             context.quotas.connection_rates.admits,
             ListenerSecurity(security.protocols, configuration.tls, audit, logins),
+            None if security.published_port is None else partial(self._listener_of, security.published_port),
         )
+
+    def _listener_of(self, published: PublishedPort, listener: str, client: str, own: str) -> str:
+        """Only a single broker is reached through a published port. Other brokers lack that address."""
+        is_alone = len(self._context.metadata.image.brokers) == 1
+        is_published = is_alone and listener == published.listener and published.is_used_by(client, own)
+        return PUBLISHED_LISTENER if is_published else listener
 
     async def run(self) -> None:
         """Accept clients, and close idle connections, until cancelled."""

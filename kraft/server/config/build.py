@@ -43,7 +43,7 @@ def build_config(
     membership = read_membership(reader)
     network = read_network(reader, membership, machine.host_name, machine.node_host)
     own, secured = network.advertised_node_listener, is_secured(reader, network)
-    cluster = read_cluster(reader, membership, own, machine.local_secret, is_secured=secured)
+    cluster = read_cluster(reader, membership, own, machine, is_secured=secured)
     check_links(reader, membership, network)
     log_dirs, metadata_dir = _read_directories(reader)
     rack = reader.take("broker.rack", str) or None

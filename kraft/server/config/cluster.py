@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from kraft.server.config.machine import random_secret, read_secret
+from kraft.server.config.machine import MachineDefaults, random_secret, read_secret
 from kraft.server.config.model import ClusterConfig
 from kraft.server.config.reader import SettingsReader
 from kraft.server.config.setting import SettingSource
@@ -106,7 +106,7 @@ def read_cluster(
     reader: SettingsReader,
     membership: NodeRoles,
     own: Address,
-    local_secret: Callable[[], Secret],
+    machine: MachineDefaults,
     *,
     is_secured: bool,
 ) -> ClusterConfig:
@@ -119,7 +119,7 @@ def read_cluster(
         "cluster.secret.file", read_secret
     )
     if secret is None and reader.valid(*MEMBERSHIP_KEYS, "cluster.secret", "cluster.secret.file"):
-        secret = _default_secret(reader, membership, local_secret, is_secured=is_secured)
+        secret = _default_secret(reader, membership, machine, is_secured=is_secured)
     cluster_id = reader.take("cluster.id", parse_text)
     previous = reader.take(_PREVIOUS, parse_secret, secret=True)
     if is_secured and PUBLIC_SECRET in (secret, previous):
@@ -151,7 +151,7 @@ def _first_voters(reader: SettingsReader, membership: NodeRoles, own: Address) -
 def _default_secret(
     reader: SettingsReader,
     membership: NodeRoles,
-    local_secret: Callable[[], Secret],
+    machine: MachineDefaults,
     *,
     is_secured: bool,
 ) -> Secret | None:
@@ -159,15 +159,26 @@ def _default_secret(
     why = "nodes need it to authenticate each other"
     if membership.has_local_quorum:
         try:
-            return local_secret()
+            return machine.local_secret()
         except (OSError, ValueError) as error:
             why = f"a generated secret cannot be shared ({error})"
-    if membership.is_whole_cluster:
-        return None
     quorum = reader.given.get(_VOTERS if membership.voters else _BOOTSTRAP)
+    is_of_image = (
+        quorum is not None
+        and bool(membership.controllers)
+        and not membership.has_local_quorum
+        and (
+            quorum.source is SettingSource.KAFKA_VARIABLE
+            or (quorum.source is SettingSource.FILE and machine.stands_in_for_kafka)
+        )
+    )
+    # A compose file may have further brokers beside its only controller.
+    may_get_brokers = is_of_image and machine.stands_in_for_kafka and not is_secured
+    if membership.is_whole_cluster and not may_get_brokers:
+        return None
     if is_secured:
         why = f"{why}: certificates and SASL logins do not stand in for the secret"
-    elif quorum and quorum.source is SettingSource.KAFKA_VARIABLE and not membership.has_local_quorum:
+    elif is_of_image:
         # The compose files of Kafka's image ask for plaintext between nodes, and have no secret.
         reader.warn(
             "cluster.secret",

@@ -77,3 +77,5 @@ class MachineDefaults(NamedTuple):
     environment: Mapping[str, str] = os.environ
     node_host: str = ""
     """The host to advertise for a `node.listener` on all interfaces, instead of the usual choice."""
+    stands_in_for_kafka: bool = False
+    """Whether the node runs in place of Kafka's image, whose controllers admit brokers without a secret."""

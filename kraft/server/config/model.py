@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from ipaddress import IPv4Address, IPv4Network
+from typing import Final
 
 import msgspec
 
@@ -36,6 +38,31 @@ class ClusterConfig(msgspec.Struct, frozen=True):
         return PUBLIC_SECRET in (self.secret, self.previous_secret)
 
 
+PUBLISHED_LISTENER: Final = "PUBLISHED_PORT"
+"""The name under which a broker registers the address of its `PublishedPort`."""
+
+
+class PublishedPort(msgspec.Struct, frozen=True):
+    """A second advertised address of a container's listener, for clients that come through its host."""
+
+    listener: str
+    advertised: Address
+    networks: tuple[IPv4Network, ...]
+    gateways: frozenset[IPv4Address]
+
+    def is_used_by(self, client: str, own: str) -> bool:
+        """Whether a connection from the address `client` to the address `own` has come through the host.
+
+        Such a connection comes from a gateway or from beyond, or from a forwarder inside the container.
+        """
+        try:
+            address = IPv4Address(client.removeprefix("::ffff:"))
+        except ValueError:
+            return client == own
+        is_neighbour = address not in self.gateways and any(address in each for each in self.networks)
+        return client == own or not is_neighbour
+
+
 class NetworkConfig(msgspec.Struct, frozen=True):
     """A node's bound and advertised addresses. A pure controller has no `listeners`."""
 
@@ -49,6 +76,7 @@ class NetworkConfig(msgspec.Struct, frozen=True):
     """The name of `node_listener`: NODE, or its name in `controller.listener.names`."""
     registry_listener: Address | None = None
     http_api_listener: Address | None = None
+    published_port: PublishedPort | None = None
 
     @property
     def node_protocol(self) -> SecurityProtocol:

@@ -31,6 +31,8 @@ class SettingsReader:
         for name, setting in given.items():
             if setting.repeats is not None:
                 self.warn(name, f"also set at {setting.repeats}, and the last value wins. Remove one line")
+            if setting.warning is not None:
+                self.warn(name, setting.warning)
 
     def take(self, name: str, parse: Callable[[str], T], *, secret: bool = False) -> T | None:
         """The parsed value, or None if the key is not set or `parse` raises ValueError."""

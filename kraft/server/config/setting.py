@@ -39,6 +39,8 @@ class Setting(msgspec.Struct, frozen=True):
     """The reason if the line breaks the file's syntax."""
     written: str | None = None
     """The text with its references, if a config provider has resolved them."""
+    warning: str | None = None
+    """A doubt about the value, which the node logs at its start."""
 
     def __repr__(self) -> str:
         return f"<setting at {self.origin}>"  # the text may be a secret

@@ -13,6 +13,9 @@ from metadata.configs.sasl_keys import JAAS_FILE
 
 VARIABLE_PREFIXES: Final = {SettingSource.KAFKA_VARIABLE: "KAFKA_", SettingSource.KRAFT_VARIABLE: "KRAFT_"}
 
+IMAGE_ROOT: Final = "KRAFT_IMAGE_ROOT"
+"""The container image sets this variable to the root of its files."""
+
 _DOCKER_IMAGE_VARIABLES: Final = frozenset({"KAFKA_NODE_ID", "KAFKA_BROKER_ID", "KAFKA_PROCESS_ROLES"})
 """`KAFKA_…` variables count only if one of these is set, because clients and scripts use the prefix too."""
 _BITNAMI_PREFIX: Final = "KAFKA_CFG_"
@@ -20,6 +23,7 @@ _BITNAMI_PREFIX: Final = "KAFKA_CFG_"
 _BITNAMI_CLUSTER_ID: Final = "KAFKA_KRAFT_CLUSTER_ID"
 _NOT_CONFIGURATION: Final = re.compile(
     r"KRAFT_(BOOTSTRAP|CONTEXT|TIMEOUT)"  # read by our client commands
+    rf"|{IMAGE_ROOT}"
     r"|KRAFT_JOIN"  # the join token
     r"|KAFKA_ENABLE_KRAFT"  # read by Bitnami's start script
     r"|KAFKA_(HOME|VERSION|(\w+_)?OPTS|JMX_\w+|(TOOLS_)?LOG4J_\w+)"  # read by Kafka's start scripts
@@ -45,10 +49,13 @@ def collect_settings(
     return from_file | from_environment(environment) | from_assignments(assignments)
 
 
-def from_environment(environment: Mapping[str, str]) -> dict[str, Setting]:
-    """Read variables as the `apache/kafka` image does: `_` is a dot, `__` an underscore, `___` a dash."""
+def from_environment(environment: Mapping[str, str], *, for_broker: bool = False) -> dict[str, Setting]:
+    """Read variables as the `apache/kafka` image does: `_` is a dot, `__` an underscore, `___` a dash.
+
+    `for_broker` says that all `KAFKA_…` variables are meant for this node.
+    """
     settings = {}
-    of_image = any(
+    of_image = for_broker or any(
         name in _DOCKER_IMAGE_VARIABLES or name.startswith(_BITNAMI_PREFIX) for name in environment
     )
     # Other software uses the name CLUSTER_ID too, so it counts only beside the image's variables.
@@ -75,7 +82,10 @@ def _key_of(variable: str, prefix: str) -> str:
     if variable == _BITNAMI_CLUSTER_ID:
         return "cluster.id"
     words = variable.removeprefix(_BITNAMI_PREFIX if variable.startswith(_BITNAMI_PREFIX) else prefix)
-    return words.lower().replace("_", ".").replace("...", "-").replace("..", "_")
+    key = words.lower().replace("_", ".").replace("...", "-").replace("..", "_")
+    if variable.startswith(_BITNAMI_PREFIX):  # Bitnami's image keeps these names of listeners whole
+        return re.sub(r"^(listener\.name\.sasl)\.(ssl|plaintext)\.", r"\1_\2.", key)
+    return key
 
 
 def _from_secret_file(name: str, file: str) -> Setting:

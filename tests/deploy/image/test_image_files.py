@@ -6,16 +6,18 @@ import asyncio
 import re
 import shlex
 import subprocess
-import sys
 import tomllib
 
 import pytest
 import yaml
 
+from cli.image.programs import ENTRY_POINT
+from cli.image.tools import ready
 from cli.plain_arguments import read_arguments
 from kraft.client.cluster import ClusterClient
 from kraft.launch.children import reserve_port
 from kraft.server.config.network import DEFAULT_NODE_PORT
+from kraft.server.config.sources import from_environment
 from tests.deploy.machine import KRAFT, ROOT, Machine, replaced
 from tests.deploy.probes import OWN, PATIENT, TIMEOUT, until_ready
 from tests.registry.rest_client import Rest
@@ -30,6 +32,21 @@ def test_each_node_runs_after_the_token_is_made() -> None:
     for verb, *flags in (SERVICES[name]["command"] for name in NODES):
         assert verb == "run"
         assert read_arguments(flags) is not None, flags
+
+
+def test_the_image_sets_no_key_and_no_argument() -> None:
+    """A variable or a flag of the image would overrule the user's file and `KAFKA_…` variables."""
+    steps = re.findall(
+        r"(?m)^([A-Z]+) (.*)$", (ROOT / "deploy/Containerfile").read_text().replace("\\\n", " ")
+    )
+    variables = dict(each.split("=") for verb, rest in steps if verb == "ENV" for each in rest.split())
+    assert from_environment(variables) == {}
+    assert (dict(steps)["ENTRYPOINT"], dict(steps)["CMD"]) == (f'["{ENTRY_POINT}"]', "[]")
+
+
+def test_the_health_check_has_no_blank_at_which_podman_would_split() -> None:
+    for name in NODES:
+        assert " " not in "".join(SERVICES[name]["healthcheck"]["test"])
 
 
 def test_the_image_gets_every_package() -> None:
@@ -80,7 +97,5 @@ async def test_the_compose_cluster_has_a_listener_for_the_host(machine: Machine)
             brokers = (await until(lambda: client.metadata([]), lambda seen: len(seen.brokers) >= 3)).brokers
         assert {each.port for each in brokers} == set(listener.values())
     assert Rest(registries[NODES[0]]).get("/subjects") == []
-    _, _, *check = replaced(SERVICES[NODES[0]]["healthcheck"]["test"], {"9093": ports[NODES[0]]})
-    await until(
-        lambda: asyncio.to_thread(subprocess.call, [sys.executable, *check]), lambda status: status == 0
-    )
+    assert SERVICES[NODES[0]]["healthcheck"]["test"] == ["CMD", "kraft-ready"]
+    assert await asyncio.to_thread(ready.main, [str(ports[NODES[0]])]) == 0

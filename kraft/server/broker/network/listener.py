@@ -70,6 +70,8 @@ class Listeners:
 
     The sockets are bound early, so that a port in use is noticed at once. They accept only when the broker
     may serve. `within_rate` gets each socket and its address, and closes the sockets that it refuses.
+    `listener_of` gets a plain listener with a connection's two addresses, and names the listener whose
+    advertised addresses that client gets.
     """
 
     def __init__(
@@ -80,7 +82,9 @@ class Listeners:
         now: Callable[[], float] = SystemClock.monotonic,
         within_rate: Callable[[socket.socket, str], bool] = lambda *_: True,
         security: ListenerSecurity = _PLAINTEXT,
+        listener_of: Callable[[str, str, str], str] | None = None,
     ) -> None:
+        self._listener_of = listener_of
         self._dispatch = dispatch
         self._limits = limits
         self._quota = quota
@@ -218,6 +222,8 @@ class Listeners:
             await asyncio.sleep(0)  # otherwise a reconnecting client monopolises the loop
             return
         lost = partial(self._on_disconnect, listener, address)
+        if self._listener_of is not None and self._protocol(listener) is SecurityProtocol.PLAINTEXT:
+            listener = self._listener_of(listener, address, accepted.getsockname()[0])
 
         def connect() -> ClientConnection:
             connection = self.connection(listener)

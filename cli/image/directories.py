@@ -1,0 +1,104 @@
+"""Examines the container's data directories, and applies the choice of `volumes` to a node's settings."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from cli.image.volumes import Place, Volume, choose_beside_setting, choose_default
+from kraft.server.config import ConfigError, Setting
+from kraft.server.config.build import directories_in
+from kraft.server.config.setting import SettingSource
+from kraft.server.config.sources import IMAGE_ROOT
+from kraft.server.config.start import MEMBERSHIP_FILE
+
+HOME: Final = "var/lib/kraft"
+_OF_CHART: Final = "var/lib/kraft/data"
+_OF_OTHER_IMAGES: Final = (
+    "var/lib/kafka/data",  # Confluent
+    "bitnami/kafka/data",
+    "tmp/kraft-combined-logs",  # Apache, without variables
+    "tmp/kafka-logs",  # Apache, with variables
+    "kafka/kafka-logs",  # wurstmeister
+)
+_BY_HOST_NAME: Final = "kafka/kafka-logs-*"
+_MOUNT_TABLE: Final = Path("/proc/self/mountinfo")
+_ANONYMOUS: Final = re.compile(r"/volumes/[0-9a-f]{64}(/_data)?$")
+"""The source of an anonymous volume under Docker, podman and containerd."""
+_KEY: Final = "log.dirs"
+
+
+def with_image_directory(given: Mapping[str, Setting], environment: Mapping[str, str]) -> dict[str, Setting]:
+    """The settings with the image's choice of `log.dirs`. Raises ConfigError."""
+    setting = given.get(_KEY)
+    is_set = setting is not None and bool(setting.text.strip())
+    if setting and is_set and setting.source in {SettingSource.FLAG, SettingSource.KRAFT_VARIABLE}:
+        return dict(given)
+    root = Path(environment[IMAGE_ROOT])
+    volumes = parse_volumes(_mount_table(), root)
+    home = _place(root / HOME, volumes)
+    others = [_place(root / each, volumes) for each in _OF_OTHER_IMAGES]
+    only_if_used = (_place(each, volumes) for each in (root / _OF_CHART, *root.glob(_BY_HOST_NAME)))
+    others += (each for each in only_if_used if each.has_data)
+    if not is_set and "log.dir" not in given:
+        choice = choose_default(home, others)
+        return {**given, _KEY: Setting(str(choice.path), "the image")}
+    log_dirs, _ = directories_in(given, environment)
+    choice = choose_beside_setting([_place(Path(each), volumes) for each in log_dirs], home, others)
+    if choice.warning is None:
+        return dict(given)
+    origin = given[_KEY if is_set else "log.dir"].origin
+    return {**given, _KEY: Setting(choice.path or ",".join(log_dirs), origin, warning=choice.warning)}
+
+
+def parse_volumes(mount_table: str, root: Path) -> dict[Path, Volume]:
+    """The volumes below `root` in Linux's `mountinfo`, by mount point. `/tmp` is nobody's data volume."""
+    volumes = {}
+    for line in mount_table.splitlines():
+        source, point = (_unescaped(each) for each in line.split()[3:5])
+        if root in Path(point).parents and Path(point) != root / "tmp":
+            volumes[Path(point)] = Volume.ANONYMOUS if _ANONYMOUS.search(source) else Volume.MOUNTED
+    return volumes
+
+
+def check_writable(directory: str) -> None:
+    """Raise ConfigError if this user can neither write to the directory nor create it."""
+    existing = _nearest_existing(Path(directory))
+    if _is_writable(existing):
+        return
+    from kraft.system import posix
+
+    user, owner = posix.os.getuid(), existing.stat().st_uid
+    if posix.os.statvfs(existing).f_flag & posix.os.ST_RDONLY:
+        raise ConfigError(f"cannot write to {directory}: it is read-only. Mount a writable volume there.")
+    as_owner = "" if owner == user else f', or run the container as its owner (user: "{owner}")'
+    raise ConfigError(
+        f"cannot write to {directory}: user {user} has no permission for {existing}. "
+        f"Mount a volume that user {user} may write to (chown {user}){as_owner}."
+    )
+
+
+def _mount_table() -> str:
+    return _MOUNT_TABLE.read_text(errors="surrogateescape") if _MOUNT_TABLE.exists() else ""
+
+
+def _unescaped(field: str) -> str:
+    return re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), field)
+
+
+def _place(directory: Path, volumes: Mapping[Path, Volume]) -> Place:
+    path = Path(os.path.realpath(directory))
+    volume = next((volumes[each] for each in (path, *path.parents) if each in volumes), Volume.NONE)
+    has_data = any(os.path.exists(path / each) for each in ("meta.properties", MEMBERSHIP_FILE))
+    return Place(str(path), volume, has_data, _is_writable(_nearest_existing(path)))
+
+
+def _nearest_existing(path: Path) -> Path:
+    return next(each for each in (path, *path.absolute().parents) if os.path.exists(each))
+
+
+def _is_writable(directory: Path) -> bool:
+    return os.access(directory, os.W_OK | os.X_OK)

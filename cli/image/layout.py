@@ -1,0 +1,91 @@
+"""Creates the files of the image that callers of Kafka's images expect. The Containerfile runs `install`."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+from pathlib import Path
+from typing import Final
+
+from cli.image.programs import ENTRY_POINT, REPLACED_TOOLS, TOOLS, ZOOKEEPER
+
+_LAUNCHER: Final = """\
+#!{python} -P
+import sys
+
+from kraft.__main__ import find_server
+
+find_server()
+from cli.image.programs import main
+
+sys.exit(main(sys.argv))
+"""
+_ALL_STEPS: Final = """\
+#!/bin/bash
+set -e
+"${0%/*}/configure"
+"${0%/*}/ensure"
+exec "${0%/*}/launch"
+"""
+_NO_STEP: Final = "#!/bin/bash\n"
+_SCRIPTS: Final = {
+    # Testcontainers and many Compose files edit Confluent's steps, and append commands to them.
+    "etc/confluent/docker/run": _ALL_STEPS,
+    "etc/confluent/docker/bash-config": _NO_STEP,
+    "etc/confluent/docker/configure": _NO_STEP,
+    "etc/confluent/docker/ensure": _NO_STEP,
+    "etc/kafka/docker/bash-config": _NO_STEP,
+    "etc/kafka/docker/configure": _NO_STEP,
+    "etc/kafka/docker/configureDefaults": _NO_STEP,
+    "opt/bitnami/scripts/kafka/setup.sh": _NO_STEP,
+}
+_STARTERS: Final = (
+    "etc/confluent/docker/launch",
+    "etc/kafka/docker/launch",
+    "etc/kafka/docker/run",
+    "__cacert_entrypoint.sh",
+    "opt/bitnami/scripts/kafka/entrypoint.sh",
+    "opt/bitnami/scripts/kafka/run.sh",
+    "entrypoint.sh",
+    "run.sh",
+)
+_TOOL_FOLDERS: Final = ("usr/bin", "opt/kafka/bin", "opt/bitnami/kafka/bin")
+_MOUNT_POINTS: Final = (
+    "bitnami",
+    "bitnami/kafka",
+    "bitnami/kafka/data",
+    "kafka",
+    "opt/kafka",
+    "tmp/kafka-logs",
+    "tmp/kraft-combined-logs",
+    "var/lib/kafka",
+    "var/lib/kafka/data",
+    "var/log/kafka",
+)
+"""A new volume takes the mode of the image's directory. Files for Kafka run as user 1000, 1001 or 0."""
+
+
+def install(root: Path = Path("/")) -> None:
+    """Write the launcher, its links, the scripts and the mount points below `root`."""
+    launcher = root / "usr/local/bin" / ENTRY_POINT
+    _write_script(launcher, _LAUNCHER.format(python=sys.executable))
+    for path, text in _SCRIPTS.items():
+        _write_script(root / path, text)
+    links = list(_STARTERS)
+    for name in (*TOOLS, *REPLACED_TOOLS, ZOOKEEPER):
+        if name.startswith(("kafka-", "connect-", "zookeeper-")):
+            links += [f"usr/bin/{name}", *(f"{folder}/{name}.sh" for folder in _TOOL_FOLDERS)]
+        elif not shutil.which(name, path=f"{root}/usr/bin:{root}/bin"):  # the base image may have a real nc
+            links.append(f"usr/bin/{name}")
+    for link in links:
+        (root / link).parent.mkdir(parents=True, exist_ok=True)
+        (root / link).symlink_to(launcher)
+    for folder in _MOUNT_POINTS:
+        (root / folder).mkdir(parents=True, exist_ok=True)
+        (root / folder).chmod(0o1777)
+
+
+def _write_script(path: Path, text: str) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text)
+    path.chmod(0o755)

@@ -1,0 +1,119 @@
+"""Builds a node's settings from the variables and files of a container that was written for Kafka.
+
+Later layers win: the image's defaults, a mounted file, `KAFKA_…` variables, a file that replaces those
+variables, `KRAFT_…` variables, and `--override`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+
+from kraft.server.config import Address, ListenerAddress, SecurityProtocol, Setting
+from kraft.server.config.network import DEFAULT_KAFKA_PORT
+from kraft.server.config.setting import SettingSource
+from kraft.server.config.sources import from_environment
+from kraft.server.config.values import parse_items, parse_listeners, parse_protocols, protocol_of
+from metadata.configs.foreign_keys import find_broker_key
+
+Settings = Mapping[str, Setting]
+
+_ADVERTISED: Final = "KAFKA_ADVERTISED_LISTENERS"
+_HOST_NAME: Final = "KAFKA_ADVERTISED_HOST_NAME"
+_PORT: Final = "KAFKA_ADVERTISED_PORT"
+_OF_START_SCRIPTS: Final = frozenset({"KAFKA_CREATE_TOPICS", "KAFKA_CREATE_TOPICS_SEPARATOR", _HOST_NAME})
+_CONTROLLER: Final = "CONTROLLER"
+
+
+class Sources(msgspec.Struct, frozen=True):
+    """The user's settings, by where they come from."""
+
+    environment: Mapping[str, str]
+    below_variables: Settings = {}
+    above_variables: Settings = {}
+    overrides: Settings = {}
+
+
+def default(text: str, origin: str = "the image") -> Setting:
+    """A value that the image supplies in place of a `KAFKA_…` variable."""
+    return Setting(text, origin, SettingSource.KAFKA_VARIABLE)
+
+
+def text_of(settings: Settings, key: str) -> str:
+    """The text of a key, or an empty text."""
+    return settings[key].text.strip() if key in settings else ""
+
+
+def layered(sources: Sources) -> dict[str, Setting]:
+    """The user's settings. All `KAFKA_…` variables count, if any of them or a file describes a broker."""
+    variables = {name: text for name, text in sources.environment.items() if name not in _OF_START_SCRIPTS}
+    files = {**sources.below_variables, **sources.above_variables}
+    from_variables = from_environment(variables, for_broker=True)
+    from_host_name = _from_host_name(sources.environment)
+    if not is_written_for_kafka(files | from_variables | from_host_name):
+        from_variables = from_environment(variables)
+    own = {key: each for key, each in from_variables.items() if each.source is SettingSource.KRAFT_VARIABLE}
+    return {
+        **from_host_name,
+        **sources.below_variables,
+        **from_variables,
+        **sources.above_variables,
+        **own,
+        **sources.overrides,
+    }
+
+
+def is_written_for_kafka(settings: Settings) -> bool:
+    """Whether a file or a `KAFKA_…` variable sets a key of a broker. Other software uses CLUSTER_ID too."""
+    return any(
+        each.source in {SettingSource.FILE, SettingSource.KAFKA_VARIABLE}
+        and each.origin != "CLUSTER_ID"
+        and find_broker_key(key)
+        for key, each in settings.items()
+    )
+
+
+def _from_host_name(environment: Mapping[str, str]) -> dict[str, Setting]:
+    """The variables of Kafka before 3.0, which files with `KAFKA_CREATE_TOPICS` still have."""
+    if not (host := environment.get(_HOST_NAME)):
+        return {}
+    port = environment.get(_PORT) or DEFAULT_KAFKA_PORT
+    return {"advertised.listeners": default(f"PLAINTEXT://{host}:{port}", _HOST_NAME)}
+
+
+def listener_defaults(given: Settings) -> dict[str, Setting]:
+    """As in the images of Apache and Confluent, a node listens on the ports that it advertises."""
+    defaults = {}
+    advertised = listeners_in(given, "advertised.listeners")
+    is_derived = advertised and given["advertised.listeners"].origin == _ADVERTISED
+    if is_derived:
+        derived = ",".join(f"{name}://{Address('', address.port)}" for name, address in advertised)
+        defaults["listeners"] = default(derived, _ADVERTISED)
+    if text_of(given, "process.roles") and _CONTROLLER in dict(listeners_in(given, "listeners")):
+        defaults["controller.listener.names"] = default(_CONTROLLER)
+    return defaults
+
+
+def listeners_in(settings: Settings, key: str) -> tuple[ListenerAddress, ...]:
+    """The listeners of a key. The node's configuration reports a wrong value."""
+    with suppress(ValueError):
+        return parse_listeners(text_of(settings, key))
+    return ()
+
+
+def listener_protocols(settings: Settings) -> dict[str, SecurityProtocol]:
+    """The protocol of each listener, as far as the settings are valid."""
+    protocols = {}
+    with suppress(ValueError):
+        named = parse_protocols(text_of(settings, "listener.security.protocol.map"))
+        for name in (*dict(listeners_in(settings, "listeners")), *controller_listeners(settings)):
+            protocols[name] = protocol_of(name, named) or SecurityProtocol.PLAINTEXT
+    return protocols
+
+
+def controller_listeners(settings: Settings) -> list[str]:
+    """The names in `controller.listener.names`."""
+    return parse_items(text_of(settings, "controller.listener.names").upper())

@@ -1,0 +1,68 @@
+"""Runs the node of a container that has no command line of `kraft-node`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from cli.image import bitnami
+from cli.image.announcement import announcing
+from cli.image.container import ContainerNode, StartRequest, read_container
+from cli.image.first_topics import parse_topics
+from cli.image.published_port import with_published_port
+from cli.run import node_config, run_configured
+from kraft.server.config import ConfigError, NodeConfig
+from kraft.server.data_directories import FormatError
+
+
+def run_container(request: StartRequest) -> int:
+    """Run the node; returns the exit status of the process."""
+    return run_configured(lambda: _configure(request, os.environ))
+
+
+def _configure(request: StartRequest, environment: Mapping[str, str]) -> NodeConfig:
+    """Raises ConfigError, JoinError, FormatError."""
+    topics = parse_topics(environment)
+    node = read_container(request, environment)
+    config = node_config(node.start)
+    config = replace(config, warnings=(*config.warnings, *node.warnings, *_replace_zookeeper(node)))
+    store_first_users(node, config)
+    # In Kubernetes, clients from other networks are pods, and nothing publishes a port.
+    if node.has_default_listener and "KUBERNETES_SERVICE_HOST" not in environment:
+        config = with_published_port(config)
+    return announcing(config, topics)
+
+
+def _replace_zookeeper(node: ContainerNode) -> list[str]:
+    """Make sure that the node is the only broker; returns the warnings. Raises ConfigError."""
+    if not node.zookeeper:
+        return []
+    from cli.image.zookeeper import claim_only_broker
+
+    if claim_only_broker(node.zookeeper):
+        return []
+    return [
+        f"zookeeper.connect: {node.zookeeper} does not respond, so the node assumes that it is the only "
+        "broker. Any further broker would be a cluster of its own."
+    ]
+
+
+def store_first_users(node: ContainerNode, config: NodeConfig) -> None:
+    """Give a new cluster the SCRAM credentials of Bitnami's users. Raises ConfigError, FormatError."""
+    if not node.users or not config.is_controller or os.path.exists(f"{config.metadata_dir}/meta.properties"):
+        return
+    from kraft.credentials.initial_users import initial_user, write_initial_users
+
+    # A controller has no client listener, and stores the users for its brokers.
+    mechanisms = bitnami.scram_mechanisms(node.start.given)
+    if not config.is_broker and not mechanisms:
+        mechanisms = ["SCRAM-SHA-256", "SCRAM-SHA-512"]
+    try:
+        users = [initial_user(*user, mechanism) for user in node.users.items() for mechanism in mechanisms]
+        write_initial_users(config.metadata_dir, users)
+    except ValueError as error:
+        raise ConfigError(f"{bitnami.USERS}: {error}.") from None
+    except OSError as error:
+        raise FormatError(f"{config.metadata_dir}: {error.strerror}") from error

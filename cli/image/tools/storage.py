@@ -1,0 +1,64 @@
+"""`kafka-storage random-uuid` and `kafka-storage format`, for the node that the container describes."""
+
+from __future__ import annotations
+
+import argparse
+import os
+
+from cli.configs import report_mistakes
+from cli.format import format_directories, parse_credential
+from cli.image.container import StartRequest, read_container
+from cli.image.start import store_first_users
+from cli.image.tools.frame import ToolParser
+from cli.run import check_directories
+from kraft.process.complaints import FAILURE, complain
+from kraft.server.config import ConfigError, Setting, build_config
+from kraft.server.data_directories import FormatError, directories_of
+from kraft.server.joining.tokens import new_cluster_id
+
+
+def main(arguments: list[str]) -> int:
+    """Run the tool; returns the exit status."""
+    parser = ToolParser("kafka-storage", "kraft-node format")
+    parser.add_argument("command", choices=["random-uuid", "format"])
+    parser.add_argument("--config", "-c", metavar="FILE")
+    parser.add_argument("--cluster-id", "-t")
+    parser.add_argument("--add-scram", "-S", action="append", default=[], metavar="USER")
+    parser.add_argument("--ignore-formatted", "-g", action="store_true")
+    parser.add_argument("--standalone", "-s", action="store_true")
+    options = parser.read(arguments)
+    if options.command == "random-uuid":
+        print(new_cluster_id())
+        return 0
+    if not (options.config and options.cluster_id):
+        parser.error("format needs --config and --cluster-id")
+    try:
+        print(*_format(options), sep="\n")
+    except ConfigError as error:
+        report_mistakes(error)
+        return FAILURE
+    except (FormatError, ValueError, OSError) as error:
+        return complain(str(error))
+    return 0
+
+
+def _format(options: argparse.Namespace) -> list[str]:
+    overrides = {"cluster.id": Setting(options.cluster_id, "--cluster-id")}
+    node = read_container(StartRequest(options.config, overrides), os.environ)
+    start = node.start
+    check_directories(start)
+    if options.ignore_formatted and start.has_membership:
+        return ["All of the log directories are already formatted."]
+    config = build_config(start.given, start.process, start.machine)
+    if options.standalone and [each.node_id for each in config.cluster.voters] != [config.node_id]:
+        raise ConfigError(
+            "--standalone: the settings name other controllers. Set KAFKA_CONTROLLER_QUORUM_STANDALONE=true."
+        )
+    if options.ignore_formatted and all(
+        os.path.exists(f"{each}/meta.properties") for each in directories_of(config)
+    ):
+        return ["All of the log directories are already formatted."]
+    users = [parse_credential(each) for each in options.add_scram]
+    if not users:
+        store_first_users(node, config)
+    return format_directories(config, users, ignore_formatted=options.ignore_formatted)

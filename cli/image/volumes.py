@@ -1,0 +1,105 @@
+"""Chooses the data directory of a node in the image, from what the container's directories hold.
+
+Each of Kafka's images has its own default directory, and a Compose file mounts its volume there. A node that
+writes elsewhere serves well, and loses its records when the container is removed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from enum import Enum, auto
+
+import msgspec
+
+from kraft.server.config import ConfigError
+
+
+class Volume(Enum):
+    """The storage behind a directory."""
+
+    NONE = auto()
+    """The container's own file system."""
+    ANONYMOUS = auto()
+    """A volume that the engine has made by itself. `docker compose down` abandons such a volume."""
+    MOUNTED = auto()
+    """A volume or a folder that the user has mounted."""
+
+
+class Place(msgspec.Struct, frozen=True):
+    """A directory that may hold a node's data. The directory need not exist."""
+
+    path: str
+    volume: Volume = Volume.NONE
+    has_data: bool = False
+    is_writable: bool = True
+
+    @property
+    def is_mounted(self) -> bool:
+        return self.volume is Volume.MOUNTED
+
+
+class Choice(msgspec.Struct, frozen=True):
+    """The directory to use. None keeps the user's setting."""
+
+    path: str | None
+    warning: str | None = None
+
+
+def choose_default(home: Place, others: Sequence[Place]) -> Choice:
+    """The directory of a node without `log.dirs`: where data are, else where a volume is. Raises ConfigError.
+
+    `home` is `/var/lib/kraft`, and `others` are the directories of Kafka's images.
+    """
+    if home.has_data:
+        _refuse_abandoned(home, others)
+        return Choice(home.path)
+    used = [each for each in others if each.has_data]
+    if len(used) > 1:
+        raise ConfigError(
+            f"{used[0].path} and {used[1].path} both hold the data of a node. "
+            "Name one of them in KAFKA_LOG_DIRS."
+        )
+    places = (home, *others)
+    mounted = (each for each in places if each.is_mounted)
+    writable = (each for each in places if each.is_writable)
+    return Choice([*used, *mounted, *writable, home][0].path)
+
+
+def choose_beside_setting(wanted: Sequence[Place], home: Place, others: Sequence[Place]) -> Choice:
+    """The directory of a node whose file or `KAFKA_…` variable names `wanted`. Raises ConfigError.
+
+    Images before 0.15.0 overruled such a setting, and wrote to `home`. Their volumes stay in use.
+    """
+    paths = [each.path for each in wanted]
+    if home.path in paths:
+        return Choice(None)
+    if home.has_data:
+        _refuse_abandoned(home, wanted)
+        remedy = "Remove the setting, or stop the node and move the files"
+        return Choice(home.path, f"{paths[0]} is not used, since the data are in {home.path}. {remedy}")
+    is_new = not any(each.has_data for each in wanted)
+    if is_new and (used := next((each for each in others if each.has_data), None)):
+        raise ConfigError(
+            f"{used.path} holds the data of a node, and this node would start empty in {paths[0]}. "
+            f"Set KAFKA_LOG_DIRS={used.path}, or remove that volume."
+        )
+    if any(each.is_mounted for each in wanted):
+        return Choice(None)
+    if is_new and home.is_mounted:
+        reason = f"{paths[0]} is on no volume, so the node uses the volume at {home.path}"
+        return Choice(home.path, f"{reason}. Remove the setting")
+    if unused := next((each for each in others if each.is_mounted), None):
+        reason = f"{paths[0]} is on no volume, so ALL RECORDS ARE LOST with the container"
+        return Choice(None, f"{reason}. Use {unused.path}, which is on a volume")
+    return Choice(None)
+
+
+def _refuse_abandoned(home: Place, alternatives: Sequence[Place]) -> None:
+    """Refuse to leave the data in an anonymous volume while the user's own volume lies unused."""
+    mounted = next((each for each in alternatives if each.is_mounted), None)
+    if mounted is not None and not home.is_mounted:
+        raise ConfigError(
+            f"the node's data are in an anonymous volume at {home.path}, and not on the volume at "
+            f"{mounted.path}. Move the files there, or discard them with `docker compose up "
+            "--renew-anon-volumes`."
+        )

@@ -1,0 +1,138 @@
+"""Finds out through a file's own ZooKeeper whether the file has further brokers.
+
+A container sees only its own variables, so broker 0 and broker 1 each look like a single broker. The first
+node therefore holds an ephemeral znode, and a second node finds the znode taken. A node stores nothing else
+in ZooKeeper, and also runs without it.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+import threading
+import time
+from contextlib import closing, suppress
+from typing import Final
+
+from cli.image.membership import SEPARATE_CLUSTERS
+from kraft.server.config import Address, ConfigError
+
+_DEFAULT_PORT: Final = 2181
+_START_SECONDS: Final = 18.0
+"""The wait for a ZooKeeper that is still starting; Kafka's `zookeeper.connection.timeout.ms`."""
+_SESSION_MS: Final = 4000
+_PAUSE: Final = 0.5
+
+_CREATE, _GET_CHILDREN = 1, 8
+_EPHEMERAL: Final = 1
+_ALL_PERMISSIONS: Final = 31
+_NODE_EXISTS: Final = -110
+
+
+def claim_only_broker(connect: str) -> bool:
+    """Hold the claim until the process ends. False if no ZooKeeper responds. Raises ConfigError."""
+    servers, chroot = parse_connect(connect)
+    session = _awaited_session(servers)
+    if session is None:
+        return False
+    # The session of this node's previous process outlives that process by up to a timeout and a tick.
+    deadline = time.monotonic() + 2 * session.timeout
+    try:
+        while not session.claim(chroot):
+            if time.monotonic() > deadline:
+                session.close()
+                raise ConfigError(
+                    f"another broker uses the ZooKeeper at {connect}, and kraft-node does not use ZooKeeper. "
+                    + SEPARATE_CLUSTERS
+                )
+            time.sleep(_PAUSE)
+    except OSError:
+        session.close()
+        return False
+    threading.Thread(target=_hold, args=(session, servers, chroot), name="zookeeper", daemon=True).start()
+    return True
+
+
+def parse_connect(connect: str) -> tuple[list[Address], str]:
+    """The servers and the chroot of `host:port,host:port/chroot`."""
+    hosts, slash, chroot = connect.partition("/")
+    servers = []
+    for each in hosts.split(","):
+        host, _, port = each.strip().rpartition(":")
+        is_port = bool(host) and port.isdecimal() and int(port) < 1 << 16
+        servers.append(Address(host.strip("[]"), int(port)) if is_port else Address(each, _DEFAULT_PORT))
+    return servers, (slash + chroot).rstrip("/")
+
+
+class _Session:
+    """The few requests of ZooKeeper's protocol that a claim needs. All methods may raise OSError."""
+
+    def __init__(self, server: Address) -> None:
+        self._socket = socket.create_connection(server, _SESSION_MS / 1000)
+        try:
+            response = self._exchange(struct.pack(">iqiq", 0, 0, _SESSION_MS, 0) + _sized(bytes(16)))
+        except OSError:
+            self.close()
+            raise
+        self.timeout: float = min(struct.unpack_from(">i", response, 4)[0] / 1000, _START_SECONDS)
+
+    def claim(self, chroot: str) -> bool:
+        """Create the znode. False if another node has the znode, or a broker of Kafka is registered."""
+        error, children = self._call(_GET_CHILDREN, _sized(f"{chroot}/brokers/ids".encode()) + b"\0")
+        if not error and any(children[:4]):
+            return False
+        anyone = struct.pack(">ii", 1, _ALL_PERMISSIONS) + _sized(b"world") + _sized(b"anyone")
+        path = f"/kraft-node{chroot.replace('/', '-')}".encode()
+        error, _ = self._call(_CREATE, _sized(path) + _sized(b"") + anyone + struct.pack(">i", _EPHEMERAL))
+        if error not in {0, _NODE_EXISTS}:
+            raise OSError(f"ZooKeeper's error {error}")
+        return not error
+
+    def close(self) -> None:
+        self._socket.close()
+
+    def _call(self, operation: int, body: bytes) -> tuple[int, bytes]:
+        response = self._exchange(struct.pack(">ii", 1, operation) + body)
+        return struct.unpack_from(">i", response, 12)[0], response[16:]
+
+    def _exchange(self, request: bytes) -> bytes:
+        self._socket.sendall(_sized(request))
+        with self._socket.makefile("rb") as stream:
+            size = int.from_bytes(stream.read(4))
+            response = stream.read(size) if 16 <= size <= 1 << 20 else b""
+        if not response or len(response) < size:
+            raise ConnectionError("not a response of ZooKeeper")
+        return response
+
+
+def _sized(data: bytes) -> bytes:
+    return struct.pack(">i", len(data)) + data
+
+
+def _awaited_session(servers: list[Address]) -> _Session | None:
+    """Wait only for a host that exists. Testcontainers names a ZooKeeper on localhost, which never starts."""
+    deadline = time.monotonic() + _START_SECONDS
+    while True:
+        may_start = False
+        for server in servers:
+            try:
+                return _Session(server)
+            except (socket.gaierror, UnicodeError):
+                continue
+            except OSError:
+                may_start |= not server.is_loopback
+        if not may_start or time.monotonic() > deadline:
+            return None
+        time.sleep(_PAUSE)
+
+
+def _hold(session: _Session | None, servers: list[Address], chroot: str) -> None:
+    """Repeat the claim, which keeps the session alive, and renews the znode after ZooKeeper's restart."""
+    while True:
+        if session is not None:
+            with closing(session), suppress(OSError):
+                while True:
+                    session.claim(chroot)
+                    time.sleep(max(_PAUSE, session.timeout / 3))
+        time.sleep(_SESSION_MS / 1000)
+        session = _awaited_session(servers)

@@ -1,0 +1,29 @@
+# An application's usual file for apache/kafka: a container creates the topics once the broker is healthy.
+x-test: {from_host: localhost:9092, job: init, topics: {orders: 3}}
+services:
+  kafka:
+    image: ${IMAGE}
+    ports: ["9092:9092"]
+    volumes: ["data:/var/lib/kafka/data"]
+    healthcheck:
+      test: /opt/kafka/bin/kafka-topics.sh --bootstrap-server localhost:9092 --list || exit 1
+      interval: 5s
+      retries: 30
+    environment:
+      KAFKA_NODE_ID: 1
+      KAFKA_PROCESS_ROLES: broker,controller
+      KAFKA_CONTROLLER_QUORUM_VOTERS: 1@kafka:9093
+      KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
+      KAFKA_LISTENERS: PLAINTEXT://:29092,CONTROLLER://:9093,HOST://:9092
+      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka:29092,HOST://localhost:9092
+      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT
+      KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: 1
+  init:
+    image: ${IMAGE}
+    depends_on: {kafka: {condition: service_healthy}}
+    entrypoint: [/bin/sh, -c]
+    command:
+      - >-
+        /opt/kafka/bin/kafka-topics.sh --bootstrap-server kafka:29092 --create --if-not-exists
+        --topic orders --partitions 3 --replication-factor 1
+volumes: {data: {}}

@@ -1,0 +1,28 @@
+# Bitnami's single node with SASL, whose users come from KAFKA_CLIENT_USERS.
+x-test:
+  from_host: localhost:9092
+  client: {security.protocol: SASL_PLAINTEXT, sasl.mechanism: SCRAM-SHA-512, sasl.username: bob, sasl.password: of-bob}
+services:
+  kafka:
+    image: ${IMAGE}
+    ports: ["9092:9092"]
+    volumes: ["data:/bitnami/kafka"]
+    environment:
+      KAFKA_CFG_NODE_ID: 0
+      KAFKA_CFG_PROCESS_ROLES: controller,broker
+      KAFKA_CFG_CONTROLLER_QUORUM_VOTERS: 0@kafka:9093
+      KAFKA_CFG_CONTROLLER_LISTENER_NAMES: CONTROLLER
+      KAFKA_CFG_INTER_BROKER_LISTENER_NAME: SASL_PLAINTEXT
+      KAFKA_CFG_LISTENERS: SASL_PLAINTEXT://:9092,CONTROLLER://:9093
+      KAFKA_CFG_ADVERTISED_LISTENERS: SASL_PLAINTEXT://localhost:9092
+      KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP: CONTROLLER:SASL_PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT
+      KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL: PLAIN
+      KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL: PLAIN
+      KAFKA_CLIENT_LISTENER_NAME: SASL_PLAINTEXT
+      KAFKA_CLIENT_USERS: ann,bob
+      KAFKA_CLIENT_PASSWORDS: of-ann,of-bob
+      KAFKA_CONTROLLER_USER: controller
+      KAFKA_CONTROLLER_PASSWORD: of-controller
+      KAFKA_INTER_BROKER_USER: broker
+      KAFKA_INTER_BROKER_PASSWORD: of-broker
+volumes: {data: {}}

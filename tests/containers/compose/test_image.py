@@ -1,0 +1,107 @@
+"""The image on its own, with deploy/compose.yaml, with other users, and with volumes that it must refuse."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+import yaml
+
+from tests.containers.compose.projects import NUMBERS, Project
+from tests.containers.engines import CHECKOUT
+
+pytestmark = pytest.mark.containers
+
+PORT = {"ports": ["127.0.0.1:9092:9092"]}
+
+
+def up(project: Project, **service: Any) -> None:
+    project.write({"services": {"kafka": {"image": "${IMAGE}", **service}}, "volumes": {"data": {}}})
+    project.compose("up", "--detach")
+
+
+def refusal(project: Project) -> str:
+    """The only line that a refused node prints."""
+    assert project.exit_status("kafka") != 0
+    (line,) = project.log("kafka").splitlines()
+    return line
+
+
+def test_without_arguments_the_host_and_other_containers_reach_the_node(project: Project) -> None:
+    up(project, **PORT, volumes=["data:/var/lib/kraft"])
+    project.until_started("kafka")
+    script = (
+        "from confluent_kafka.admin import AdminClient\n"
+        "admin = AdminClient({'bootstrap.servers': '127.0.0.1:9092'})\n"
+        "print(*admin.list_topics(timeout=60).brokers.values())"
+    )
+    assert project.engine.run(project.engine.python, "-c", script).stdout == "localhost:9092/1\n"
+    project.on_host("put", "localhost:9092")
+    project.compose("down")
+    project.compose("up", "--detach")
+    project.until_started("kafka")
+    assert project.in_network("get", "kafka:9092") == project.on_host("get", "localhost:9092") == NUMBERS
+
+
+def test_the_projects_own_file_becomes_healthy_and_keeps_its_records(project: Project) -> None:
+    text = (CHECKOUT / "deploy/compose.yaml").read_text().replace("localhost/kraft-node", "${IMAGE}")
+    document = yaml.safe_load(text)
+    del document["services"]["token"]["build"], document["services"]["token"]["pull_policy"]
+    project.write(document)
+    project.compose("up", "--wait")
+    project.on_host("put", "127.0.0.1:19092")
+    project.compose("down")
+    project.compose("up", "--wait")
+    assert project.on_host("get", "127.0.0.1:29092") == project.in_network("get", "kraft-3:9092") == NUMBERS
+
+
+@pytest.mark.parametrize(
+    ("user", "directory"),
+    [
+        ("1000660000:0", "/var/lib/kraft"),
+        ("appuser", "/var/lib/kafka/data"),
+        ("1000:1000", "/var/lib/kafka/data"),
+        ("1001", "/bitnami/kafka"),
+    ],
+)
+def test_another_user_writes_to_a_new_volume(user: str, directory: str, project: Project) -> None:
+    up(project, user=user, volumes=[f"data:{directory}"])
+    project.until_started("kafka")
+    assert project.compose("exec", "-T", "kafka", "find", directory, "-name", "meta.properties").stdout
+
+
+def test_the_volume_of_an_earlier_image_stays_in_use(project: Project) -> None:
+    """Earlier images ran `run --init`, and overruled KAFKA_LOG_DIRS."""
+    variables = {"KAFKA_NODE_ID": 1, "KAFKA_LOG_DIRS": "/tmp/kraft-combined-logs"}
+    service = {
+        "volumes": ["data:/var/lib/kraft"],
+        "healthcheck": {"test": ["CMD", "kraft-ready"], "interval": "2s"},
+    }
+    up(
+        project,
+        **service,
+        command=["run", "--init"],
+        environment={**variables, "KRAFT_LOG_DIRS": "/var/lib/kraft"},
+    )
+    project.compose("up", "--wait")
+    project.in_network("put", "kafka:9092")
+    project.compose("down")
+    up(project, **service, environment=variables)
+    project.until_started("kafka")
+    assert project.in_network("get", "kafka:9092") == NUMBERS
+
+
+def test_a_volume_is_not_added_beside_data_in_an_anonymous_volume(project: Project) -> None:
+    up(project)
+    project.until_started("kafka")
+    up(project, volumes=["data:/var/lib/kafka/data"])
+    assert "anonymous volume at /var/lib/kraft" in refusal(project)
+
+
+@pytest.mark.parametrize(("options", "cause"), [("z", "user 10001 has no permission"), ("ro,z", "read-only")])
+def test_an_unwritable_volume_stops_the_node(options: str, cause: str, project: Project) -> None:
+    (project.folder / "data").mkdir(0o555)
+    up(project, volumes=[f"./data:/var/lib/kafka/data:{options}"])
+    line = refusal(project)
+    assert line.startswith("error: cannot write to /var/lib/kafka/data: ")
+    assert cause in line

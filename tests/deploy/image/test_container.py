@@ -1,0 +1,321 @@
+"""The node that a container's variables and files describe. `tmp_path` is the container's root."""
+
+from __future__ import annotations
+
+from ipaddress import IPv4Address, IPv4Network
+from pathlib import Path
+
+import pytest
+import yaml
+
+from cli.image.container import ContainerNode, StartRequest, read_container
+from cli.image.first_topics import FirstTopic, open_listener, parse_topics
+from cli.image.programs import command_of
+from cli.image.published_port import parse_routes
+from cli.image.zookeeper import parse_connect
+from cli.kafka_data import refuse_kafka_data
+from cli.plain_arguments import read_arguments
+from cli.run import read_start
+from kraft.server.config import Address, ConfigError, NodeConfig, Secret, build_config
+from kraft.server.config.model import PublishedPort
+from kraft.server.config.values import PUBLIC_SECRET
+from kraft.server.data_directories import FormatError
+from tests.deploy.machine import ROOT
+
+pytestmark = pytest.mark.linux
+
+COMPOSE_FILES = sorted((ROOT / "tests/containers/compose/files").glob("*.yaml"))
+SINGLE = {
+    "KAFKA_NODE_ID": "1",
+    "KAFKA_PROCESS_ROLES": "broker,controller",
+    "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@kafka:9093",
+    "KAFKA_LISTENERS": "PLAINTEXT://:9092,CONTROLLER://:9093",
+}
+BITNAMI = {name.replace("KAFKA_", "KAFKA_CFG_"): text for name, text in SINGLE.items()}
+WITH_SASL = BITNAMI | {"KAFKA_CFG_LISTENERS": "SASL_PLAINTEXT://:9092,CONTROLLER://:9093"}
+WITH_TLS = BITNAMI | {"KAFKA_CFG_LISTENERS": "SSL://:9092,CONTROLLER://:9093"}
+ZOOKEEPER = {"KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}
+
+
+def node_of(root: Path, variables: dict[str, str]) -> ContainerNode:
+    return read_container(StartRequest(), {"KRAFT_IMAGE_ROOT": str(root), **variables})
+
+
+def config_of(root: Path, variables: dict[str, str]) -> NodeConfig:
+    start = node_of(root, variables).start
+    return build_config(start.given, machine=start.machine._replace(host_name=lambda: "container"))
+
+
+def mount(root: Path, path: str, text: str = "") -> None:
+    (root / path).parent.mkdir(parents=True, exist_ok=True)
+    (root / path).write_text(text)
+
+
+@pytest.mark.parametrize("path", COMPOSE_FILES, ids=lambda path: path.stem)
+def test_each_node_of_a_public_file_is_valid_and_founds_no_cluster_of_its_own(
+    path: Path, tmp_path: Path
+) -> None:
+    if (folder := path.with_suffix("")).is_dir():
+        mount(tmp_path, "mnt/shared/config/server.properties", (folder / "server.properties").read_text())
+    services = yaml.safe_load(path.read_text())["services"].values()
+    nodes = [
+        {k: str(v) for k, v in each["environment"].items()} for each in services if "environment" in each
+    ]
+    assert not any(node_of(tmp_path, each).start.flags.init for each in nodes)
+    configs = [config_of(tmp_path, each) for each in nodes]
+    controllers = {each.node_id for each in configs if each.is_controller}
+    assert all({voter.node_id for voter in each.cluster.voters} == controllers for each in configs)
+
+
+@pytest.mark.parametrize(
+    ("variables", "founds"),
+    [
+        ({}, True),
+        ({"KRAFT_NUM_PARTITIONS": "3", "KAFKA_BOOTSTRAP_SERVERS": "kafka:9092", "CLUSTER_ID": "other"}, True),
+        ({"KAFKA_CREATE_TOPICS": "orders:1:1"}, True),
+        (SINGLE | {"KRAFT_JOIN": "token"}, True),
+        (SINGLE, False),
+        ({"KRAFT_CONTROLLER_QUORUM_VOTERS": "1@a:9093,2@b:9093"}, False),
+        ({"KRAFT_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS": "a:9093,b:9093"}, False),
+        ({"KRAFT_PROCESS_ROLES": "broker"}, False),
+    ],
+)
+def test_init_is_only_a_default(variables: dict[str, str], founds: bool, tmp_path: Path) -> None:
+    assert node_of(tmp_path, variables).start.flags.init is founds
+
+
+def test_a_member_of_an_earlier_image_keeps_its_directory_and_its_cluster(tmp_path: Path) -> None:
+    mount(tmp_path, "var/lib/kraft/membership.json")
+    start = node_of(tmp_path, SINGLE | {"KAFKA_LOG_DIRS": f"{tmp_path}/logs"}).start
+    assert (start.directory, start.flags.init) == (f"{tmp_path}/var/lib/kraft", True)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "variables", "directory"),
+    [
+        ([], {}, "var/lib/kraft"),
+        ([], {"KAFKA_NODE_ID": "1", "KAFKA_LOG_DIRS": "ROOT/a"}, "a"),
+        ([], {"KAFKA_CFG_LOG_DIR": "ROOT/a"}, "a"),
+        ([], {"KRAFT_LOG_DIRS": "ROOT/a"}, "a"),
+        (["--config=ROOT/server.properties"], {}, "a"),
+        (["--log-dirs=ROOT/a"], {}, "a"),
+    ],
+)
+def test_the_images_directory_ranks_below_every_source(
+    arguments: list[str], variables: dict[str, str], directory: str, tmp_path: Path
+) -> None:
+    mount(tmp_path, "server.properties", f"log.dirs={tmp_path}/a")
+    options = read_arguments([each.replace("ROOT", str(tmp_path)) for each in arguments])
+    variables = {name: text.replace("ROOT", str(tmp_path)) for name, text in variables.items()}
+    start = read_start(options, {"KRAFT_IMAGE_ROOT": str(tmp_path), **variables})
+    assert start.log_dirs == (f"{tmp_path}/{directory}",)
+
+
+def test_a_broker_shares_the_secret_of_the_only_controller(tmp_path: Path) -> None:
+    broker = SINGLE | {
+        "KAFKA_NODE_ID": "2",
+        "KAFKA_PROCESS_ROLES": "broker",
+        "KAFKA_LISTENERS": "PLAINTEXT://:9092",
+    }
+    assert [config_of(tmp_path, each).cluster.secret for each in (SINGLE, broker)] == [PUBLIC_SECRET] * 2
+
+
+def test_a_secured_node_never_has_the_public_secret(tmp_path: Path) -> None:
+    secured = WITH_SASL | {"KAFKA_CLIENT_PASSWORDS": "secret"}
+    assert not config_of(tmp_path, secured).cluster.is_open
+    with pytest.raises(ConfigError, match=r"cluster\.secret: not set"):
+        config_of(tmp_path, secured | {"KAFKA_CFG_CONTROLLER_QUORUM_VOTERS": "1@a:9093,2@b:9093"})
+
+
+def test_the_only_controller_of_a_dynamic_quorum_founds_it(tmp_path: Path) -> None:
+    variables = {name: text for name, text in BITNAMI.items() if "VOTERS" not in name}
+    own, other = (
+        {"KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS": each}
+        for each in ("127.0.0.1:9093", "192.0.2.1:9093")
+    )
+    assert [each.node_id for each in config_of(tmp_path, variables | own).cluster.voters] == [1]
+    assert config_of(tmp_path, variables | other).cluster.voters == ()
+    initial = other | {"KAFKA_INITIAL_CONTROLLERS": "1@a:9093:dir1,2@b:9093:dir2"}
+    assert [each.node_id for each in config_of(tmp_path, variables | initial).cluster.voters] == [1, 2]
+
+
+def test_a_single_broker_with_zookeeper_is_its_own_controller(tmp_path: Path) -> None:
+    variables = ZOOKEEPER | {"KAFKA_BROKER_ID": "-1", "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://kafka:9093"}
+    config = config_of(tmp_path, variables)
+    assert dict(config.network.listeners) == {"PLAINTEXT": Address("", 9093)}
+    assert (config.node_id, config.network.node_listener) == (1, Address("127.0.0.1", 9094))
+    assert node_of(tmp_path, variables).zookeeper == "zookeeper:2181"
+
+
+@pytest.mark.parametrize(
+    "variables",
+    [
+        ZOOKEEPER | {"KAFKA_BROKER_ID": "2"},
+        ZOOKEEPER | {"KAFKA_BROKER_ID": "1", "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR": "3"},
+        {"KAFKA_CFG_ZOOKEEPER_CONNECT": "zookeeper", "KAFKA_CFG_DEFAULT_REPLICATION_FACTOR": "2"},
+        {"KAFKA_NODE_ID": "2", "KAFKA_PROCESS_ROLES": "broker,controller"},
+    ],
+)
+def test_one_of_several_brokers_does_not_become_a_cluster(variables: dict[str, str], tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match=r"suggests several brokers.*KAFKA_CONTROLLER_QUORUM_VOTERS"):
+        node_of(tmp_path, variables)
+    alone = variables | {"KAFKA_CONTROLLER_QUORUM_STANDALONE": "true"}
+    assert len(config_of(tmp_path, alone).cluster.voters) == 1
+    assert not node_of(tmp_path, alone).zookeeper
+
+
+def test_voters_are_enough_to_replace_zookeeper(tmp_path: Path) -> None:
+    variables = {
+        "KAFKA_BROKER_ID": "2",
+        "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://kafka-2:9092",
+        "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@kafka-1:9099,2@kafka-2:9099",
+    }
+    config = config_of(tmp_path, variables)
+    assert (config.is_controller, config.network.node_listener) == (True, Address("", 9099))
+
+
+def test_zookeepers_addresses_have_a_default_port_and_a_chroot() -> None:
+    assert parse_connect("a:1,b/kafka/") == ([Address("a", 1), Address("b", 2181)], "/kafka")
+
+
+def test_security_counts_without_a_broker_id(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match="Kerberos"):
+        config_of(tmp_path, {"KAFKA_LISTENERS": "SASL_PLAINTEXT://:9092"})
+
+
+@pytest.mark.parametrize(
+    ("path", "partitions"),
+    [("mnt/shared/config/server.properties", 2), ("bitnami/kafka/config/server.properties", 5)],
+)
+def test_a_mounted_file_has_the_rank_that_its_image_gives_it(
+    path: str, partitions: int, tmp_path: Path
+) -> None:
+    mount(tmp_path, path, "num.partitions=5\nauthorizer.class.name=kafka.security.authorizer.AclAuthorizer")
+    config = config_of(tmp_path, {"KAFKA_NUM_PARTITIONS": "2"})
+    assert (config.settings["num.partitions"], config.needs_login) == (partitions, True)
+    assert config_of(tmp_path, {"KRAFT_NUM_PARTITIONS": "7"}).settings["num.partitions"] == 7
+
+
+def test_bitnamis_users_log_in_with_each_mechanism(tmp_path: Path) -> None:
+    mount(tmp_path, "passwords", 'a"b\\c,second\n')
+    users = {"KAFKA_CLIENT_USERS": "ann;bob", "KAFKA_CLIENT_PASSWORDS_FILE": f"{tmp_path}/passwords"}
+    sasl = config_of(tmp_path, WITH_SASL | users).sasl.listeners["SASL_PLAINTEXT"]
+    assert sasl.plain_users == {"ann": Secret('a"b\\c'), "bob": Secret("second")}
+    assert node_of(tmp_path, WITH_SASL | users).users == {"ann": 'a"b\\c', "bob": "second"}
+
+
+def test_bitnamis_clients_need_a_certificate_by_default(tmp_path: Path) -> None:
+    for name in ("kafka.keystore.jks", "kafka.truststore.jks"):
+        mount(tmp_path, f"bitnami/kafka/config/certs/{name}")
+    assert config_of(tmp_path, WITH_TLS).needs_login
+    assert not config_of(tmp_path, WITH_TLS | {"KAFKA_TLS_SSL_CLIENT_AUTH": "none"}).needs_login
+
+
+def test_a_key_of_bitnamis_listener_sasl_ssl_reaches_that_listener(tmp_path: Path) -> None:
+    given = node_of(
+        tmp_path, BITNAMI | {"KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH": "required"}
+    ).start.given
+    assert "listener.name.sasl_ssl.ssl.client.auth" in given
+
+
+@pytest.mark.parametrize(
+    ("variables", "mistake"),
+    [
+        (WITH_SASL, "has no user. Set KAFKA_CLIENT_USERS"),
+        (WITH_SASL | {"KAFKA_CLIENT_USERS": "ann"}, "one password for each user"),
+        (WITH_TLS, "kafka.truststore.jks is missing"),
+        (SINGLE | {"KAFKA_AUTHORIZER_CLASS_NAME": "com.example.Authorizer"}, "authorizer.class.name"),
+        (SINGLE | {"KAFKA_PRINCIPAL_BUILDER_CLASS": "com.example.Builder"}, "cannot be loaded"),
+    ],
+)
+def test_security_that_cannot_be_honoured_is_one_mistake(
+    variables: dict[str, str], mistake: str, tmp_path: Path
+) -> None:
+    with pytest.raises(ConfigError, match=mistake) as raised:
+        config_of(tmp_path, variables)
+    assert len(raised.value.mistakes) == 1
+
+
+def test_a_start_script_is_not_skipped_in_silence(tmp_path: Path) -> None:
+    mount(tmp_path, "docker-entrypoint-initdb.d/secure.sh")
+    with pytest.raises(ConfigError, match="runs no start scripts"):
+        node_of(tmp_path, BITNAMI)
+
+
+@pytest.mark.parametrize(
+    ("files", "is_kafkas"),
+    [
+        ({"meta.properties": "#\nversion=1", "__cluster_metadata-0/0.log": ""}, True),
+        ({"meta.properties": "#\nversion=0", "orders-0/0.log": ""}, True),
+        ({"meta.properties": "#\nversion=1"}, False),
+        ({"meta.properties": "cluster.id=a", "orders-0/0.log": ""}, False),
+        ({"meta.properties": "#\nversion=1", "orders-0/0.log": "", "cluster.properties": ""}, False),
+    ],
+)
+def test_the_logs_of_apache_kafka_are_refused(files: dict[str, str], is_kafkas: bool, tmp_path: Path) -> None:
+    for path, text in files.items():
+        mount(tmp_path, path, text)
+    if is_kafkas:
+        with pytest.raises(FormatError, match="holds the data of Apache Kafka"):
+            refuse_kafka_data([str(tmp_path)])
+    else:
+        refuse_kafka_data([str(tmp_path)])
+
+
+def test_first_topics_have_partitions_replicas_and_a_policy() -> None:
+    assert parse_topics({"KAFKA_CREATE_TOPICS": "a:3:2, b:1:1:compact,c,"}) == [
+        FirstTopic("a", 3, 2, {}),
+        FirstTopic("b", 1, 1, {"cleanup.policy": "compact"}),
+        FirstTopic("c", -1, -1, {}),
+    ]
+    separated = {"KAFKA_CREATE_TOPICS": "a:1:1:compact,delete;b", "KAFKA_CREATE_TOPICS_SEPARATOR": ";"}
+    assert [each.configs for each in parse_topics(separated)] == [{"cleanup.policy": "compact,delete"}, {}]
+
+
+@pytest.mark.parametrize("text", ["a:0:1", "a:x", "a b:1:1", "a:1:1:squeeze", "a:1:99999"])
+def test_a_wrong_first_topic_is_refused(text: str) -> None:
+    with pytest.raises(ConfigError, match="is not name:partitions:replicas"):
+        parse_topics({"KAFKA_CREATE_TOPICS": text})
+
+
+def test_first_topics_need_an_open_listener(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match="needs a PLAINTEXT listener"):
+        open_listener(config_of(tmp_path, WITH_SASL | {"KAFKA_CLIENT_PASSWORDS": "secret"}))
+
+
+@pytest.mark.parametrize(
+    ("first", "is_own"),
+    [
+        ("run", True),
+        ("--version", True),
+        ("format", True),
+        ("groups", True),
+        ("diff", True),
+        ("sh", False),
+        ("/bin/x", False),
+    ],
+)
+def test_the_entry_point_prefers_the_commands_of_kraft_node(first: str, is_own: bool) -> None:
+    assert command_of([first]) == (["kraft-node", first] if is_own else [first])
+
+
+@pytest.mark.parametrize(
+    ("client", "is_published"),
+    [
+        ("172.18.0.3", False),
+        ("::ffff:172.18.0.3", False),
+        ("172.18.0.1", True),
+        ("172.18.0.2", True),
+        ("192.168.65.1", True),
+        ("fd00::3", False),
+    ],
+)
+def test_only_other_containers_get_the_containers_address(client: str, is_published: bool) -> None:
+    routes = parse_routes(
+        "Iface Destination Gateway Flags RefCnt Use Metric Mask\n"
+        "eth0 00000000 010012AC 0003 0 0 0 00000000\n"
+        "eth0 000012AC 00000000 0001 0 0 0 0000FFFF\n"
+    )
+    assert routes == ((IPv4Network("172.18.0.0/16"),), {IPv4Address("172.18.0.1")})
+    published = PublishedPort("PLAINTEXT", Address("localhost", 9092), *routes)
+    assert published.is_used_by(client, "172.18.0.2") is is_published

@@ -1,0 +1,87 @@
+"""The image's tools. They run in this process, since the start of a process would cost more than a call."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from importlib import import_module
+
+import pytest
+
+from cli.image.programs import TOOLS
+from tests.deploy.image.image_files import ENTRY_POINT, Image, single_node
+from tests.deploy.image.tool_calls import CALLS, normalized, words_of
+
+pytestmark = pytest.mark.linux
+
+
+def call(tool: str, *arguments: str) -> int:
+    try:
+        return import_module(f"cli.image.tools.{TOOLS[tool]}").main(list(arguments))
+    except SystemExit as ended:
+        return int(ended.code or 0)
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Image, str]]:
+    image = Image(tmp_path_factory.mktemp("image"))
+    address, variables = single_node()
+    with image.serving(ENTRY_POINT, variables=variables):
+        yield image, address
+
+
+@pytest.mark.cluster
+def test_the_tools_print_what_kafkas_tools_print(
+    node: tuple[Image, str], capfd: pytest.CaptureFixture[str]
+) -> None:
+    image, address = node
+    for each in CALLS:
+        words = words_of(each, address)
+        if each.stdin:
+            done = image.run(*words, stdin=each.stdin)
+            status, output = done.returncode, done.stdout
+        else:
+            status, output = call(*words), capfd.readouterr().out
+        assert (each.line, status, normalized(output)) == (each.line, each.status, each.output)
+
+
+@pytest.mark.cluster
+def test_cub_waits_for_the_number_of_brokers(
+    node: tuple[Image, str], capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert call("cub", "kafka-ready", "-b", f"PLAINTEXT://{node[1]}", "1", "100") == 0
+    assert call("cub", "kafka-ready", "-b", node[1], "2", "0") == 1
+    assert "Expected 2 brokers but found only 1" in capsys.readouterr().err
+
+
+def test_checks_fail_without_a_broker() -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        port = str(closed.getsockname()[1])
+        assert call("nc", "-zw", "1", "127.0.0.1", port) == 1
+        assert call("kraft-ready", port) == 1
+        assert call("kafka-broker-api-versions", "--bootstrap-server", f"127.0.0.1:{port}") == 1
+        closed.listen()
+        assert call("nc", "-z", "127.0.0.1", port) == 0
+
+
+@pytest.mark.parametrize(
+    ("line", "command"),
+    [
+        ("kafka-topics --list --zookeeper zookeeper:2181", "kraft topics"),
+        ("kafka-topics --bootstrap-server a:1 --describe --under-replicated-partitions", "kraft topics"),
+        (
+            "kafka-console-producer --bootstrap-server a:1 --topic t --property parse.headers=true",
+            "kraft produce",
+        ),
+        ("kafka-console-consumer --bootstrap-server a:1 --topic t --partition 0", "kraft consume"),
+        ("kafka-cluster unregister --bootstrap-server a:1", "kraft brokers"),
+        ("kafka-storage info", "kraft-node format"),
+    ],
+)
+def test_another_flag_names_the_command_to_use(
+    line: str, command: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert call(*line.split()) == 1
+    (said,) = capsys.readouterr().err.splitlines()
+    assert said.endswith(f"use `{command}`.")

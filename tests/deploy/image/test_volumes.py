@@ -1,0 +1,94 @@
+"""The choice of the data directory."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from cli.image.directories import parse_volumes
+from cli.image.volumes import Choice, Place, Volume, choose_beside_setting, choose_default
+from kraft.server.config import ConfigError
+
+NONE, ANONYMOUS, MOUNTED = Volume
+HOME, KAFKA, BITNAMI, TMP = "/var/lib/kraft", "/var/lib/kafka/data", "/bitnami/kafka/data", "/tmp/logs"
+NEW_HOME = Place(HOME, ANONYMOUS)
+
+
+@pytest.mark.parametrize(
+    ("home", "others", "chosen"),
+    [
+        (NEW_HOME, [Place(KAFKA), Place(BITNAMI)], HOME),
+        (NEW_HOME, [Place(KAFKA), Place(BITNAMI, MOUNTED)], BITNAMI),
+        (Place(HOME, MOUNTED), [Place(KAFKA, MOUNTED)], HOME),
+        (Place(HOME, MOUNTED), [Place(KAFKA, MOUNTED, has_data=True)], KAFKA),
+        (Place(HOME, MOUNTED, has_data=True), [Place(KAFKA, MOUNTED, has_data=True)], HOME),
+        (Place(HOME, ANONYMOUS, has_data=True), [Place(KAFKA)], HOME),
+        (Place(HOME, ANONYMOUS, is_writable=False), [Place(KAFKA)], KAFKA),
+        (NEW_HOME, [Place(KAFKA), Place(BITNAMI, MOUNTED, is_writable=False)], BITNAMI),
+    ],
+)
+def test_the_default_is_where_data_are_and_else_where_a_volume_is(
+    home: Place, others: list[Place], chosen: str
+) -> None:
+    assert choose_default(home, others) == Choice(chosen)
+
+
+def test_two_directories_with_data_need_a_setting() -> None:
+    with pytest.raises(ConfigError, match="both hold the data of a node"):
+        choose_default(NEW_HOME, [Place(KAFKA, has_data=True), Place(BITNAMI, has_data=True)])
+
+
+def test_a_setting_wins_over_the_default() -> None:
+    wanted = Place(KAFKA, MOUNTED)
+    assert choose_beside_setting([wanted], NEW_HOME, [wanted]) == Choice(None)
+    assert choose_beside_setting([wanted], Place(HOME, MOUNTED), [wanted]) == Choice(None)
+    assert choose_beside_setting([Place(TMP)], NEW_HOME, [Place(KAFKA)]) == Choice(None)
+
+
+@pytest.mark.parametrize(
+    ("home", "wanted"),
+    [
+        (Place(HOME, MOUNTED, has_data=True), Place(KAFKA, MOUNTED)),
+        (Place(HOME, ANONYMOUS, has_data=True), Place(TMP)),
+        (Place(HOME, MOUNTED), Place(TMP)),
+    ],
+)
+def test_a_file_for_an_earlier_image_keeps_its_volume(home: Place, wanted: Place) -> None:
+    choice = choose_beside_setting([wanted], home, [])
+    assert choice.path == HOME
+    assert wanted.path in str(choice.warning)
+
+
+def test_data_are_not_left_in_an_anonymous_volume_beside_the_users_volume() -> None:
+    home, mounted = Place(HOME, ANONYMOUS, has_data=True), Place(KAFKA, MOUNTED)
+    with pytest.raises(ConfigError, match="anonymous volume"):
+        choose_default(home, [mounted])
+    with pytest.raises(ConfigError, match="anonymous volume"):
+        choose_beside_setting([mounted], home, [mounted])
+
+
+def test_a_node_does_not_start_empty_beside_data() -> None:
+    with pytest.raises(ConfigError, match=f"would start empty in {TMP}. Set KAFKA_LOG_DIRS={KAFKA}"):
+        choose_beside_setting([Place(TMP)], NEW_HOME, [Place(KAFKA, MOUNTED, has_data=True)])
+
+
+def test_a_setting_that_misses_the_volume_is_obeyed_with_a_warning() -> None:
+    choice = choose_beside_setting([Place(TMP)], NEW_HOME, [Place(KAFKA, MOUNTED)])
+    assert choice.path is None
+    assert "ALL RECORDS ARE LOST" in str(choice.warning)
+
+
+def test_the_mount_table_tells_anonymous_volumes_from_the_users() -> None:
+    table = f"""\
+1 0 0:1 / / rw - overlay overlay rw
+2 1 0:2 / /tmp rw - tmpfs tmpfs rw
+3 1 8:1 /var/lib/docker/volumes/{"a1" * 32}/_data /var/lib/kraft rw - ext4 /dev/sda1 rw
+4 1 8:1 /var/lib/docker/volumes/shop_data/_data /bitnami rw - ext4 /dev/sda1 rw
+5 1 8:1 /home/ann/data /my\\040data rw - ext4 /dev/sda1 rw
+"""
+    assert parse_volumes(table, Path("/")) == {
+        Path(HOME): ANONYMOUS,
+        Path("/bitnami"): MOUNTED,
+        Path("/my data"): MOUNTED,
+    }
