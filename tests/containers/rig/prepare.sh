@@ -50,8 +50,10 @@ END
         "$python" -m pip download --quiet --dest "$SRV/www/wheels" -c requirements.lock -r "$RIG/needs"
         cat requirements.lock "$RIG/needs" >"$RIG/downloaded"
     fi
-    [[ -e $SRV/py/testcontainers ]] ||
-        "$python" -m pip install --quiet --no-compile --target "$SRV/py" -c requirements.lock confluent-kafka testcontainers
+    # Testcontainers' Kafka module imports packaging, and does not declare it.
+    [[ -e $SRV/py/testcontainers && -e $SRV/py/packaging ]] ||
+        "$python" -m pip install --quiet --no-compile --target "$SRV/py" -c requirements.lock \
+            confluent-kafka testcontainers packaging
 }
 
 [[ -e $ROOT/usr/bin/podman && $(stat -c %u "$ROOT/usr/bin/podman") == 1000000 ]] || install_system
