@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from cli.contexts.client_settings import parse_client_file
-from cli.run import _node_config
+from cli.run import node_config
 from kraft.credentials.certificate_folder import CertificateFolder
 from kraft.credentials.client_forms import ClientLogin
 from kraft.launch.children import concurrently
@@ -85,7 +85,7 @@ def test_a_config_provider_can_give_the_secret() -> None:
 )
 def test_a_wrong_declaration_starts_nothing(line: str, variables: dict[str, str], expected: str) -> None:
     with pytest.raises((ConfigError, JoinError), match=expected) as raised:
-        enter(line, **variables) if line else _node_config(start_of(line, **variables))
+        enter(line, **variables) if line else node_config(start_of(line, **variables))
     assert SECRET not in str(raised.value)
     assert os.listdir() == []
 
