@@ -120,12 +120,14 @@ def _valid_records(
     """The records to store, and their max timestamp. Raises InvalidRecordsError.
 
     Some older clients number the records inside a compressed batch wrongly. Kafka renumbers such records
-    instead of refusing them, and so does this function. Otherwise it returns `payload` itself.
+    whenever it has to compress or decompress them, and so does this function. Otherwise it returns `payload`
+    itself. A mere sample is refused instead: the client's unchecked batches would keep their wrong offsets.
     """
     try:
         return payload, (yield from check_records(header, payload, config, now_ms))
     except InvalidRecordsError:
-        if header.compression is Compression.NONE:
+        is_compressed = header.compression or CODECS.get(config.compression_type)
+        if not (is_compressed and config.decodes_records):
             raise
         if (renumbered := (yield from _renumbered(header, payload))) is None:
             raise

@@ -126,9 +126,22 @@ def all_at_offset_0(kind: Compression, rows: list[tuple[int, bytes | None, bytes
 @pytest.mark.parametrize("kind", CODECS)
 @pytest.mark.parametrize("count", [3, 3000])
 async def test_the_records_of_a_compressed_batch_are_renumbered(kind: Compression, count: int) -> None:
-    client, rows = OneConnection(), [(NOW_MS, b"%d" % number, bytes(50)) for number in range(count)]
+    client = OneConnection(validate_all_records=True)
+    rows = [(NOW_MS, b"%d" % number, bytes(50)) for number in range(count)]
     assert not (await client.produce(all_at_offset_0(kind, rows))).error_code
     assert list(records(client.stored())) == list(records(build_batch(rows)))
+
+
+async def test_records_that_the_broker_compresses_are_renumbered() -> None:
+    client, rows = OneConnection(compression_type="lz4"), [(NOW_MS, None, b"value")] * 3
+    assert not (await client.produce(all_at_offset_0(Compression.NONE, rows))).error_code
+    assert [record.offset for record in records(client.stored())] == [0, 1, 2]
+
+
+async def test_a_broker_that_only_samples_stores_no_wrongly_numbered_batch() -> None:
+    client, batch = OneConnection(), all_at_offset_0(Compression.GZIP, [(NOW_MS, None, b"")] * 3)
+    for _ in range(2 * FIRST_BATCHES):
+        assert (await client.produce(batch)).error_code == ErrorCode.INVALID_RECORD
 
 
 async def test_renumbered_records_are_checked_too() -> None:
