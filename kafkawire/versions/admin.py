@@ -26,6 +26,11 @@ def metadata_omits_dead_replicas(version: int) -> bool:
     return version == 0
 
 
+def metadata_reports_missing_listener(version: int) -> bool:
+    """Whether Metadata has the error LISTENER_NOT_FOUND, for a leader that lacks the client's listener."""
+    return version >= 6
+
+
 _KNOWS_MUTATION_QUOTAS: Final[dict[int, int]] = {
     ApiKey.CREATE_TOPICS: 6,
     ApiKey.CREATE_PARTITIONS: 3,

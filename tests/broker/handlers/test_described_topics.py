@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.encoded_topics import with_operations
+from kafkawire.errors import ErrorCode
 from kafkawire.messages import encode_response
 from kafkawire.protocol.cluster.metadata import MetadataResponse
 from kafkawire.steps import Steps, advance
@@ -56,6 +57,20 @@ def test_a_shared_topic_has_the_bytes_of_a_plain_one(version: int) -> None:
         expected = frame(replace(plain, authorized_operations={3, 8}))
         assert frame(with_operations(shared, version, {3, 8})) == expected
     assert frame(shared) == frame(plain)
+
+
+@pytest.mark.parametrize(
+    ("version", "error"), [(5, ErrorCode.LEADER_NOT_AVAILABLE), (6, ErrorCode.LISTENER_NOT_FOUND)]
+)
+def test_a_leader_without_the_clients_listener_is_not_named(version: int, error: ErrorCode) -> None:
+    partitions = [Topic.MetadataResponsePartition(error, n, -1, 5, [1, 2], [2], [2]) for n in range(300)]
+    expected = Topic(0, WIDE.name, WIDE.topic_id, False, partitions)
+    topics = DescribedTopics(HEALTHY).under(HEALTHY._replace(without_listener=frozenset({2})))
+    frames = [
+        encode_response(ApiKey.METADATA, version, 1, MetadataResponse(topics=[topic]))
+        for topic in (expected, finished(topics.of(WIDE).encode(version)))
+    ]
+    assert frames[0] == frames[1]
 
 
 def test_concurrent_requests_share_the_work_of_one_that_is_abandoned(built: list[int]) -> None:

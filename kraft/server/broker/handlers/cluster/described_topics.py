@@ -1,7 +1,7 @@
 """Keeps each topic's part of the Metadata response, so that an unchanged topic is encoded only once.
 
 The bytes depend on the topic's image, the state of the brokers and the version of the response, and are
-reused only while all three are the same. They do not depend on the client: ACLs select among them afterwards.
+reused only while all three are the same. They do not depend on the user: ACLs select among them afterwards.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from kafkawire.encoded_topics import EncodedTopic, encode_topic
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.cluster.metadata import MetadataResponse
 from kafkawire.steps import Steps, advance
-from kafkawire.versions.admin import metadata_omits_dead_replicas
+from kafkawire.versions.admin import metadata_omits_dead_replicas, metadata_reports_missing_listener
 from metadata.image import PartitionImage, TopicImage, TopicsImage
 
 _Topic = MetadataResponse.MetadataResponseTopic
@@ -24,10 +24,13 @@ DESCRIBED_PARTITIONS_PER_STEP: Final = 16
 
 
 class BrokerStates(NamedTuple):
-    """The ids of the unfenced brokers, and of those among them that are probably dead."""
+    """The ids of the unfenced brokers, and of those among them that a client cannot use."""
 
     unfenced: frozenset[int] = frozenset()
     suspected: frozenset[int] = frozenset()
+    """The brokers that are probably dead."""
+    without_listener: frozenset[int] = frozenset()
+    """The brokers that lack the listener to which the client has connected."""
 
 
 class DescribedTopic:
@@ -61,6 +64,10 @@ class DescribedTopics:
         self.brokers = brokers
         self._by_name: dict[str, DescribedTopic] = {}
 
+    def under(self, brokers: BrokerStates) -> DescribedTopics:
+        """These descriptions if they hold for `brokers`, and otherwise empty ones."""
+        return self if brokers == self.brokers else DescribedTopics(brokers)
+
     def of(self, topic: TopicImage) -> DescribedTopic:
         """The description of this image of a topic, which replaces that of any other image."""
         described = self._by_name.get(topic.name)
@@ -79,7 +86,7 @@ def _encode(topic: TopicImage, brokers: BrokerStates, version: int) -> Steps[Enc
     omits_dead = metadata_omits_dead_replicas(version)
     partitions = []
     for index, partition in enumerate(topic.partitions):
-        partitions.append(_describe(index, partition, brokers))
+        partitions.append(_describe(index, partition, brokers, version))
         if omits_dead:
             _omit_dead_replicas(partitions[-1])
         if index % DESCRIBED_PARTITIONS_PER_STEP == 0:
@@ -88,19 +95,30 @@ def _encode(topic: TopicImage, brokers: BrokerStates, version: int) -> Steps[Enc
     return (yield from encode_topic(described, version))
 
 
-def _describe(index: int, partition: PartitionImage, brokers: BrokerStates) -> _Partition:
-    is_led = partition.leader in brokers.unfenced and partition.leader not in brokers.suspected
+def _describe(index: int, partition: PartitionImage, brokers: BrokerStates, version: int) -> _Partition:
+    error = _leader_error(partition.leader, brokers, version)
     return _Partition(
-        error_code=ErrorCode.NONE if is_led else ErrorCode.LEADER_NOT_AVAILABLE,
+        error_code=error,
         partition_index=index,
-        leader_id=partition.leader if is_led else -1,
+        leader_id=-1 if error else partition.leader,
         leader_epoch=partition.leader_epoch,
         replica_nodes=list(partition.replicas),
         isr_nodes=list(partition.isr),
         offline_replicas=[
-            each for each in partition.replicas if each not in brokers.unfenced or each in partition.offline
+            each
+            for each in partition.replicas
+            if each not in brokers.unfenced or each in brokers.without_listener or each in partition.offline
         ],
     )
+
+
+def _leader_error(leader: int, brokers: BrokerStates, version: int) -> ErrorCode:
+    if leader not in brokers.unfenced or leader in brokers.suspected:
+        return ErrorCode.LEADER_NOT_AVAILABLE
+    if leader in brokers.without_listener:
+        is_known = metadata_reports_missing_listener(version)
+        return ErrorCode.LISTENER_NOT_FOUND if is_known else ErrorCode.LEADER_NOT_AVAILABLE
+    return ErrorCode.NONE
 
 
 def _omit_dead_replicas(partition: _Partition) -> None:

@@ -50,6 +50,8 @@ class MetadataHandler:
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
         self._described = DescribedTopics(BrokerStates())
+        self._described_for_rare_listener = self._described
+        """For a listener that some brokers lack. Its clients do not displace the others' descriptions."""
 
     def __call__(self, request: Request, message: MetadataRequest) -> Eventually[MetadataResponse]:
         if not metadata_by_id(request.version) and _asks_by_id(message):
@@ -171,7 +173,8 @@ class MetadataHandler:
     ) -> Steps[MetadataResponse]:
         context = self._context
         image = context.metadata.image
-        described, version = self._descriptions(image), request.version
+        listener = request.connection.session.listener
+        described, version = self._descriptions(image, listener), request.version
         topics: list[_Topic] = []
         if message.topics is None:
             for known in map(described.of, image.topics):
@@ -192,7 +195,7 @@ class MetadataHandler:
             topics = yield from collect(with_operations(topic, version, ON_TOPIC) for topic in topics)
         brokers = []
         for broker in image.brokers_for_clients():
-            endpoint = broker.endpoint(request.connection.session.listener)
+            endpoint = broker.endpoint(listener)
             if endpoint is not None:
                 brokers.append(
                     MetadataResponse.MetadataResponseBroker(
@@ -208,14 +211,18 @@ class MetadataHandler:
             authorized_operations=ON_CLUSTER if message.include_cluster_authorized_operations else None,
         )
 
-    def _descriptions(self, image: MetadataImage) -> DescribedTopics:
-        """The descriptions for the present state of the brokers."""
+    def _descriptions(self, image: MetadataImage, listener: str) -> DescribedTopics:
+        """The descriptions for the present state of the brokers, as a client of `listener` sees them."""
         unfenced = frozenset([broker_id for broker_id, each in image.brokers.items() if not each.fenced])
         suspected = frozenset(filter(self._context.suspected_leaders.suspects, unfenced))
-        if self._described.brokers != (unfenced, suspected):
-            self._described = DescribedTopics(BrokerStates(unfenced, suspected))
-        self._described.trim(image.topics)
-        return self._described
+        lacking = frozenset([each for each in unfenced if image.brokers[each].endpoint(listener) is None])
+        states = BrokerStates(unfenced, suspected, lacking)
+        if lacking:
+            described = self._described_for_rare_listener = self._described_for_rare_listener.under(states)
+        else:
+            described = self._described = self._described.under(states)
+        described.trim(image.topics)
+        return described
 
     def _requested_topic(
         self, image: MetadataImage, asked: _AskedTopic, errors: dict[str, ErrorCode]
