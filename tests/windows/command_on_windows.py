@@ -28,7 +28,8 @@ def test_dev_runs_a_batch_file_in_a_cluster_and_returns_its_status(tmp_path: Pat
         check=False,
         timeout=2 * PATIENCE,
     )
-    assert (ran.returncode, ran.stdout) == (7, "tea\n"), ran.stderr
+    assert ran.returncode == 7, ran.stderr
+    assert ran.stdout == "1 record written to orders, partition 0, offset 0\ntea\n"
     assert "applied: created 1 topic" in ran.stderr
     assert not Path(re.findall(r"data in (.*), removed", ran.stderr)[0]).exists()
 
