@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from cli.image import bitnami, membership
-from cli.image.settings import Settings, Sources, is_written_for_kafka, layered, listener_defaults, text_of
+from cli.image.settings import Settings, Sources, layered, listener_defaults, text_of
 from cli.run import start_of
 from kraft.server.config import ConfigError, ProcessConfig, Setting
 from kraft.server.config.files import read_file, read_text
@@ -65,10 +65,8 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
     is_alone = not is_member and membership.is_alone_by_default(given)
     if is_alone:
         membership.refuse_one_of_several(given)
-    # A node that has served keeps the ports of its first start.
-    if not start.has_membership and is_written_for_kafka(given):
+    if not is_member:  # a member has the ports of `--init` and `--join`
         given = listener_defaults(given) | given
-    if not is_member:
         given = membership.quorum_defaults(given, _is_own_host) | given
     users = bitnami.client_users(of_bitnami)
     if bitnami.is_bitnami(environment):

@@ -30,10 +30,12 @@ _INTERRUPTED: Final = 130
 
 
 class ToolParser(argparse.ArgumentParser):
-    """A tool's flags. As in Kafka, a flag may be abbreviated, and a mistake has the exit status 1."""
+    """A tool's flags. As in Kafka, no flag may be abbreviated, and a mistake has the exit status 1."""
 
     def __init__(self, name: str, instead: str) -> None:
-        super().__init__(name, description=f"A part of Kafka's tool. `{instead}` does all the rest.")
+        super().__init__(
+            name, description=f"A part of Kafka's tool. `{instead}` does all the rest.", allow_abbrev=False
+        )
         self.instead = instead
         self.add_argument("--version", action="version", version=KAFKA_VERSION)
 

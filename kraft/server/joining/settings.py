@@ -31,7 +31,10 @@ _ADDED: Final = {_PROTOCOLS: ",", _BOOTSTRAP: ","}
 """The separator of each key whose given items are added to ours."""
 _OF_ADMIN: Final = {"super.users": ";", "sasl.enabled.mechanisms": ","}
 """Further keys like those, under `secure.defaults.keep`."""
-_NO_VOTERS: Final = "Remove the key, in a running cluster after `kraft features upgrade kraft.version`"
+_NO_VOTERS: Final = (
+    "Start without these flags to keep the listed voters. To let a running cluster choose, remove the key "
+    "after `kraft features upgrade kraft.version`"
+)
 
 
 def member_config(start: Start, membership: MembershipFile) -> NodeConfig:

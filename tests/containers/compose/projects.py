@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import contextlib
+import os
+import signal
 import subprocess
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
 import yaml
 
 from tests.containers.engines import Engine
-from tests.waiting import eventually
 
 NUMBERS = list(range(100))
 CLIENT = "tests/containers/compose/numbered_records.py"
@@ -43,11 +44,25 @@ class Project:
         return done.stdout + done.stderr
 
     def until_started(self, *services: str) -> None:
-        for service in services:
-            log = eventually(
-                partial(self.log, service), lambda seen: "Server started" in seen or "error: " in seen
-            )
-            assert "Kafka Server started" in log
+        """Follow the log, since each look at it would start three programs."""
+        words = (
+            *self.engine.compose,
+            "--project-name",
+            self.name,
+            "logs",
+            "--follow",
+            "--no-color",
+            *services,
+        )
+        line = self.engine.command(*words, variables={"IMAGE": self.engine.image}, folder=self.folder)
+        with subprocess.Popen(
+            line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, start_new_session=True
+        ) as log:
+            outcomes = (each for each in log.stdout if "Kafka Server started" in each or "| error: " in each)
+            lines = list(islice(outcomes, len(services)))
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(log.pid, signal.SIGKILL)
+        assert ["Kafka Server started" in each for each in lines] == [True] * len(services), lines
 
     def exit_status(self, service: str) -> int:
         (container,) = self.compose("ps", "--all", "--quiet", service).stdout.split()

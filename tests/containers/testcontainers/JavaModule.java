@@ -41,7 +41,8 @@ public class JavaModule {
             servers = kafka::getBootstrapServers;
         }
         var bind = Bind.parse(volume + ":/var/lib/kafka/data");
-        container.withCreateContainerCmdModifier(command -> command.getHostConfig().withBinds(bind)).start();
+        container.withCreateContainerCmdModifier(command -> command.getHostConfig().withBinds(bind));
+        container.withStartupTimeout(Duration.ofMinutes(5)).start();
         return new Started(container, servers.get());
     }
 

@@ -3,7 +3,9 @@
 The first container gets the records. A second container, on the same volume, must have them.
 """
 
+import contextlib
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 from testcontainers.community.kafka import KafkaContainer
@@ -11,14 +13,22 @@ from testcontainers.community.kafka import KafkaContainer
 sys.path.insert(0, str(Path(__file__).parents[1] / "compose"))
 from numbered_records import get, put
 
+START_TIMEOUT = 300
 
-def container(image: str, mode: str, volume: str) -> KafkaContainer:
+
+@contextlib.contextmanager
+def started(image: str, mode: str, volume: str) -> Iterator[dict[str, str]]:
+    """Yields a client's settings."""
     kafka = KafkaContainer(image).with_volume_mapping(volume, "/var/lib/kafka/data", "rw")
-    return kafka.with_kraft() if mode == "kraft" else kafka
+    try:
+        (kafka.with_kraft() if mode == "kraft" else kafka).start(START_TIMEOUT)
+        yield {"bootstrap.servers": kafka.get_bootstrap_server()}
+    finally:
+        kafka.stop()
 
 
 if __name__ == "__main__":
-    with container(*sys.argv[1:]) as first:
-        put({"bootstrap.servers": first.get_bootstrap_server()})
-    with container(*sys.argv[1:]) as second:
-        print(*get({"bootstrap.servers": second.get_bootstrap_server()}))
+    with started(*sys.argv[1:]) as first:
+        put(first)
+    with started(*sys.argv[1:]) as second:
+        print(*get(second))

@@ -20,7 +20,9 @@ from kraft.server.config import Address, ConfigError, NodeConfig, Secret, build_
 from kraft.server.config.model import PublishedPort
 from kraft.server.config.values import PUBLIC_SECRET
 from kraft.server.data_directories import FormatError
+from kraft.server.security.tls.node_tls import NodeTls
 from tests.deploy.machine import ROOT
+from tests.sdk.servers.certificates import write_certificates
 
 pytestmark = pytest.mark.linux
 
@@ -109,6 +111,13 @@ def test_the_images_directory_ranks_below_every_source(
     variables = {name: text.replace("ROOT", str(tmp_path)) for name, text in variables.items()}
     start = read_start(options, {"KRAFT_IMAGE_ROOT": str(tmp_path), **variables})
     assert start.log_dirs == (f"{tmp_path}/{directory}",)
+
+
+def test_a_joining_node_has_the_same_listeners_at_each_start(tmp_path: Path) -> None:
+    variables = {"KRAFT_JOIN": "token", "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:19092"}
+    first = node_of(tmp_path, variables).start.given
+    mount(tmp_path, "var/lib/kraft/membership.json")
+    assert node_of(tmp_path, variables).start.given == first
 
 
 def test_a_broker_shares_the_secret_of_the_only_controller(tmp_path: Path) -> None:
@@ -209,6 +218,17 @@ def test_bitnamis_clients_need_a_certificate_by_default(tmp_path: Path) -> None:
         mount(tmp_path, f"bitnami/kafka/config/certs/{name}")
     assert config_of(tmp_path, WITH_TLS).needs_login
     assert not config_of(tmp_path, WITH_TLS | {"KAFKA_TLS_SSL_CLIENT_AUTH": "none"}).needs_login
+
+
+def test_bitnamis_pem_files_are_valid_stores(tmp_path: Path) -> None:
+    write_certificates(tmp_path)
+    for ours, theirs in (
+        ("broker.key", "keystore.key"),
+        ("broker.pem", "keystore.pem"),
+        ("ca.pem", "truststore.pem"),
+    ):
+        mount(tmp_path, f"opt/bitnami/kafka/config/certs/kafka.{theirs}", (tmp_path / ours).read_text())
+    NodeTls(config_of(tmp_path, WITH_TLS | {"KAFKA_TLS_TYPE": "PEM"}), print)
 
 
 def test_a_key_of_bitnamis_listener_sasl_ssl_reaches_that_listener(tmp_path: Path) -> None:

@@ -35,17 +35,15 @@ async def test_the_real_tools_print_what_is_expected_and_kafkas_directory_is_ref
         "num.partitions": "1",
     }
     async with apache_kafka.broker(jars, tmp_path, settings, SHORT_LIVED):
+        seen = []
         for each in CALLS:
             tool, *arguments = words_of(each, address)
             line = java(jars, f"org.apache.kafka.tools.{CLASSES[tool]}", *arguments, options=SHORT_LIVED)
             done = await asyncio.to_thread(
                 subprocess.run, line, input=each.stdin, capture_output=True, text=True
             )
-            assert (each.line, done.returncode, normalized(done.stdout)) == (
-                each.line,
-                each.status,
-                each.output,
-            )
+            seen.append(each._replace(status=done.returncode, output=normalized(done.stdout)))
+    assert [each for each in seen if each not in CALLS] == []
     variables = single_node()[1] | {"KAFKA_LOG_DIRS": str(tmp_path / "data")}
     (line,) = Image(tmp_path / "image").run(ENTRY_POINT, variables=variables).stderr.splitlines()
     assert "holds the data of Apache Kafka" in line

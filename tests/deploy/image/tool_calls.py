@@ -34,7 +34,8 @@ CALLS = (
         "kafka-topics --create --topic a.b --partitions 2 --config retention.ms=1000000",
         f"{COLLISION}Created topic a.b.\n",
     ),
-    Call("kafka-topics --create -topic c --replication 1", "Created topic c.\n"),
+    Call("kafka-topics --create --topic c --replication 1", status=1),
+    Call("kafka-topics --create -topic c --replication-factor 1", "Created topic c.\n"),
     Call("kafka-topics --create --topic c", f"{FAILED}Topic 'c' already exists.\n", 1),
     Call("kafka-topics --create --topic c --if-not-exists"),
     Call(
