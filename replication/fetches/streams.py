@@ -50,7 +50,8 @@ class ReplyStream:
         """The time for the next call of `next_reply`, in monotonic seconds."""
         self._sessions = sessions
         self._lookup = lookup
-        self._request: StreamFetch | None = None
+        self._max_bytes = self._partition_bytes = self._max_replies = 0
+        """The limits of the latest fetch. The fetch itself is not kept, since it may list all partitions."""
         self._reply_by = inf
         """The end of the wait of the fetches since the last reply."""
         self._in_flight: deque[int] = deque()
@@ -71,7 +72,8 @@ class ReplyStream:
             raise KafkaError(ErrorCode.INVALID_REQUEST, "a fetch counts replies that were not sent")
         for _ in range(request.applied):
             self._bytes_in_flight -= in_flight.popleft()
-        self._request = request
+        self._max_bytes, self._max_replies = request.max_bytes, request.max_replies
+        self._partition_bytes = request.partition_bytes
         reply_by = now + request.wait_ms / 1000
         self._reply_by = min(self._reply_by, reply_by)
         session = self.session = self._sessions.receive(request, self._lookup, now)
@@ -84,8 +86,8 @@ class ReplyStream:
         self, now: float, *, is_congested: bool = False
     ) -> tuple[ReplicaFetchReply, list[LogSlice]] | None:
         """The reply to send now, if any. Raises KafkaError if the session has ended, StorageError."""
-        session, request = self.session, self._request
-        if session is None or request is None:
+        session = self.session
+        if session is None:
             return None
         if session.is_closed:
             raise KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
@@ -93,7 +95,7 @@ class ReplyStream:
         may_wait = now < self._reply_by
         if may_wait and not session.has_news:
             return None
-        if self._in_flight and not self._has_room(request):
+        if self._in_flight and not self._has_room():
             self.wake_at = inf  # a fetch will come for each reply in flight
             return None
         if may_wait and (self._in_flight or is_congested):
@@ -101,9 +103,9 @@ class ReplyStream:
             if now < spaced_until:
                 self.wake_at = min(spaced_until, self._reply_by)
                 return None
-        room = min(request.max_bytes, REPLY_BYTES)
+        room = min(self._max_bytes, REPLY_BYTES)
         backlog_before = session.backlog_bytes
-        collected = session.collect(room, request.partition_bytes, may_wait=may_wait)
+        collected = session.collect(room, self._partition_bytes, may_wait=may_wait)
         if collected is None:
             if may_wait:
                 return None
@@ -126,9 +128,9 @@ class ReplyStream:
             self._drained_at, self.wake_at = now, inf
         return collected
 
-    def _has_room(self, request: StreamFetch) -> bool:
+    def _has_room(self) -> bool:
         """Whether the window takes one more reply of the usual size."""
         return (
-            len(self._in_flight) < min(request.max_replies, MAX_REPLIES)
-            and self._bytes_in_flight + REPLY_BYTES <= request.max_bytes
+            len(self._in_flight) < min(self._max_replies, MAX_REPLIES)
+            and self._bytes_in_flight + REPLY_BYTES <= self._max_bytes
         )

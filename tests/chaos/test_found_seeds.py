@@ -14,6 +14,7 @@ FOUND = [
     ("bucket", 1424),  # the same
     ("operations", 3074669547),  # slow brokers were fenced while they opened a large topic's logs
     ("soak", 61203213),  # the share coordinator remembered the keys of deleted queues
+    ("soak", 1427047301),  # both ends of a stream kept an old fetch, with all its partitions
 ]
 
 

@@ -200,19 +200,17 @@ class StreamReceiver:
         self._stall_grace = StallGrace()
 
     async def run(self, peer: Peer, timeout: float) -> None:
-        """Copy until the stream fails. Raises PeerError, KafkaError, StorageError."""
+        """Copy until the stream fails. Raises PeerError, KafkaError, StorageError.
+
+        A message may list all partitions, so no variable of this long-lived coroutine holds one.
+        """
         self._channel = peer.open_channel(STREAM, self._received, self._failed)
         try:
             while self._failure is None:
                 if self._uncompared is not None:
-                    request, self._uncompared = await self._compare(self._uncompared), None
-                    self._send(request, self._clock.monotonic())
+                    await self._compare_and_send(self._uncompared)
                 elif self._replies:
-                    reply, steps = self._replies.popleft()
-                    await self._wait_for_disks(reply)
-                    await self._pace.pause()
-                    await run_steps(steps, _Applying(self._pace))
-                    self._fetch(self._clock.monotonic())
+                    await self._apply(*self._replies.popleft())
                 elif self._fetcher.has_changes and self._fetcher.may_fetch:
                     self._fetch(self._clock.monotonic())
                     await asyncio.sleep(0)
@@ -222,6 +220,16 @@ class StreamReceiver:
         finally:
             self._is_idle = False
             self._channel.close()
+
+    async def _compare_and_send(self, request: StreamFetch) -> None:
+        request, self._uncompared = await self._compare(request), None
+        self._send(request, self._clock.monotonic())
+
+    async def _apply(self, reply: ReplicaFetchReply, steps: LogSteps[None]) -> None:
+        await self._wait_for_disks(reply)
+        await self._pace.pause()
+        await run_steps(steps, _Applying(self._pace))
+        self._fetch(self._clock.monotonic())
 
     async def _wait_for_disks(self, reply: ReplicaFetchReply) -> None:
         """Slow down while a disk writes back more slowly than records arrive."""
