@@ -17,9 +17,10 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-PATIENCE = 240
-"""Seconds to wait for the pods. Helm waits 300 s for a hook by default."""
-RETRY_INTERVAL = 2
+PODS_PATIENCE = 900
+"""Seconds to wait for the pods, whose machines and volumes may have to be made first."""
+APPLY_PATIENCE = 120
+RETRY_INTERVAL = 5
 MISTAKE = 2
 """The exit status of `kraft` for a wrong command line or file."""
 LOGIN = Path("/tmp/login.conf")
@@ -144,14 +145,14 @@ def after(release: Release) -> None:
             kraft(release, "brokers", "unregister", each["node_id"], "--execute")
             print(f"Unregistered broker {each['node_id']}.")
 
-    repeat(finish)
+    repeat(finish, PODS_PATIENCE)
     if text := os.environ.get("APPLY"):
-        repeat(lambda: print(kraft(release, "apply", "-", "--execute", stdin=text)))
+        repeat(lambda: print(kraft(release, "apply", "-", "--execute", stdin=text)), APPLY_PATIENCE)
 
 
-def repeat(step: Callable[[], None]) -> None:
+def repeat(step: Callable[[], None], seconds: float) -> None:
     """Try a step until it succeeds, since pods start and restart meanwhile. Raises the last HookError."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + seconds
     while True:
         try:
             return step()
