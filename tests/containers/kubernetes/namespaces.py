@@ -50,7 +50,10 @@ class Namespace:
         self.kubectl("rollout", "status", "statefulset/kraft", TIMEOUT)
 
     def until_logged(self, pod: str, text: str) -> str:
-        """The first line of a pod's log with this text."""
+        """The line with this text in the log of a pod that exits."""
+        self.kubectl("wait", "--for=create", f"pod/{pod}", TIMEOUT)
+        exited = "--for=jsonpath={.status.containerStatuses[0].lastState.terminated.exitCode}=1"
+        self.kubectl("wait", exited, f"pod/{pod}", TIMEOUT)
         log = eventually(lambda: self.kubectl("logs", pod, check=False), lambda seen: text in seen)
         return next(line for line in log.splitlines() if text in line)
 
