@@ -47,6 +47,7 @@ def test_the_projects_own_file_becomes_healthy_and_keeps_its_records(project: Pr
     text = (CHECKOUT / "deploy/compose.yaml").read_text().replace("localhost/kraft-node", "${IMAGE}")
     document = yaml.safe_load(text)
     del document["services"]["token"]["build"], document["services"]["token"]["pull_policy"]
+    document["services"]["kraft-1"]["healthcheck"]["start_period"] = "10m"  # the nodes share this mapping
     project.write(document)
     project.compose("up", "--wait")
     project.on_host("put", "127.0.0.1:19092")
@@ -75,7 +76,7 @@ def test_the_volume_of_an_earlier_image_stays_in_use(project: Project) -> None:
     variables = {"KAFKA_NODE_ID": 1, "KAFKA_LOG_DIRS": "/tmp/kraft-combined-logs"}
     service = {
         "volumes": ["data:/var/lib/kraft"],
-        "healthcheck": {"test": ["CMD", "kraft-ready"], "interval": "2s"},
+        "healthcheck": {"test": ["CMD", "kraft-ready"], "interval": "2s", "start_period": "10m"},
     }
     up(
         project,
