@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -17,8 +18,10 @@ from kraft.server.config.start import MEMBERSHIP_FILE
 
 HOME: Final = "var/lib/kraft"
 _OF_CHART: Final = "var/lib/kraft/data"
+_DECLARED_VOLUME: Final = "var/lib/kafka/data"
+"""A VOLUME of Kafka's images. This image declares none here, since that would hide a volume at a parent."""
 _OF_OTHER_IMAGES: Final = (
-    "var/lib/kafka/data",  # Confluent
+    _DECLARED_VOLUME,  # Confluent
     "bitnami/kafka/data",
     "tmp/kraft-combined-logs",  # Apache, without variables
     "tmp/kafka-logs",  # Apache, with variables
@@ -28,6 +31,7 @@ _BY_HOST_NAME: Final = "kafka/kafka-logs-*"
 _MOUNT_TABLE: Final = Path("/proc/self/mountinfo")
 _ANONYMOUS: Final = re.compile(r"/volumes/[0-9a-f]{64}(/_data)?$")
 """The source of an anonymous volume under Docker, podman and containerd."""
+_EMPTY_DIR: Final = "/kubernetes.io~empty-dir/"
 _KEY: Final = "log.dirs"
 
 
@@ -39,15 +43,16 @@ def with_image_directory(given: Mapping[str, Setting], environment: Mapping[str,
         return dict(given)
     root = Path(environment[IMAGE_ROOT])
     volumes = parse_volumes(_mount_table(), root)
-    home = _place(root / HOME, volumes)
-    others = [_place(root / each, volumes) for each in _OF_OTHER_IMAGES]
-    only_if_used = (_place(each, volumes) for each in (root / _OF_CHART, *root.glob(_BY_HOST_NAME)))
+    place = partial(_place, volumes=volumes, root=root)
+    home = place(root / HOME)
+    others = [place(root / each) for each in _OF_OTHER_IMAGES]
+    only_if_used = (place(each) for each in (root / _OF_CHART, *root.glob(_BY_HOST_NAME)))
     others += (each for each in only_if_used if each.has_data)
     if not is_set and "log.dir" not in given:
         choice = choose_default(home, others)
-        return {**given, _KEY: Setting(str(choice.path), "the image")}
+        return {**given, _KEY: Setting(str(choice.path), "the image", warning=choice.warning)}
     log_dirs, _ = directories_in(given, environment)
-    choice = choose_beside_setting([_place(Path(each), volumes) for each in log_dirs], home, others)
+    choice = choose_beside_setting([place(Path(each)) for each in log_dirs], home, others)
     if choice.warning is None:
         return dict(given)
     origin = given[_KEY if is_set else "log.dir"].origin
@@ -55,11 +60,15 @@ def with_image_directory(given: Mapping[str, Setting], environment: Mapping[str,
 
 
 def parse_volumes(mount_table: str, root: Path) -> dict[Path, Volume]:
-    """The volumes below `root` in Linux's `mountinfo`, by mount point. `/tmp` is nobody's data volume."""
+    """The volumes below `root` in Linux's `mountinfo`, by mount point.
+
+    A tmpfs or an emptyDir at `/tmp` is left out: that is the scratch space of a read-only container.
+    """
     volumes = {}
     for line in mount_table.splitlines():
         source, point = (_unescaped(each) for each in line.split()[3:5])
-        if root in Path(point).parents and Path(point) != root / "tmp":
+        is_temporary = " - tmpfs " in line or _EMPTY_DIR in source
+        if root in Path(point).parents and not (is_temporary and Path(point) == root / "tmp"):
             volumes[Path(point)] = Volume.ANONYMOUS if _ANONYMOUS.search(source) else Volume.MOUNTED
     return volumes
 
@@ -72,7 +81,7 @@ def check_writable(directory: str) -> None:
     from kraft.system import posix
 
     user, owner = posix.os.getuid(), existing.stat().st_uid
-    if posix.os.statvfs(existing).f_flag & posix.os.ST_RDONLY:
+    if _is_read_only(existing):
         raise ConfigError(f"cannot write to {directory}: it is read-only. Mount a writable volume there.")
     as_owner = "" if owner == user else f', or run the container as its owner (user: "{owner}")'
     raise ConfigError(
@@ -89,11 +98,26 @@ def _unescaped(field: str) -> str:
     return re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), field)
 
 
-def _place(directory: Path, volumes: Mapping[Path, Volume]) -> Place:
+def _place(directory: Path, volumes: Mapping[Path, Volume], root: Path) -> Place:
     path = Path(os.path.realpath(directory))
-    volume = next((volumes[each] for each in (path, *path.parents) if each in volumes), Volume.NONE)
-    has_data = any(os.path.exists(path / each) for each in ("meta.properties", MEMBERSHIP_FILE))
-    return Place(str(path), volume, has_data, _is_writable(_nearest_existing(path)))
+    existing = _nearest_existing(path)
+    point = next((each for each in (path, *path.parents) if each in volumes), path)
+    is_below_mount = point != path
+    is_for_other_files = is_below_mount and _is_read_only(existing)
+    return Place(
+        str(path),
+        Volume.NONE if is_for_other_files else volumes.get(point, Volume.NONE),
+        has_data=any(os.path.exists(path / each) for each in ("meta.properties", MEMBERSHIP_FILE)),
+        is_writable=_is_writable(existing),
+        is_below_mount=is_below_mount,
+        expects_volume=path.is_relative_to(root / _DECLARED_VOLUME),
+    )
+
+
+def _is_read_only(directory: Path) -> bool:
+    from kraft.system import posix
+
+    return bool(posix.os.statvfs(directory).f_flag & posix.os.ST_RDONLY)
 
 
 def _nearest_existing(path: Path) -> Path:

@@ -26,12 +26,18 @@ class Volume(Enum):
 
 
 class Place(msgspec.Struct, frozen=True):
-    """A directory that may hold a node's data. The directory need not exist."""
+    """A directory that may hold a node's data. The directory need not exist.
+
+    With `is_below_mount`, the volume is mounted at a parent, and may be meant for other files.
+    With `expects_volume`, Kafka's images give the directory an anonymous volume.
+    """
 
     path: str
     volume: Volume = Volume.NONE
     has_data: bool = False
     is_writable: bool = True
+    is_below_mount: bool = False
+    expects_volume: bool = False
 
     @property
     def is_mounted(self) -> bool:
@@ -51,8 +57,7 @@ def choose_default(home: Place, others: Sequence[Place]) -> Choice:
     `home` is `/var/lib/kraft`, and `others` are the directories of Kafka's images.
     """
     if home.has_data:
-        _refuse_abandoned(home, others)
-        return Choice(home.path)
+        return Choice(home.path, _check_abandoned(home, others))
     used = [each for each in others if each.has_data]
     if len(used) > 1:
         raise ConfigError(
@@ -71,10 +76,10 @@ def choose_beside_setting(wanted: Sequence[Place], home: Place, others: Sequence
     Images before 0.15.0 overruled such a setting, and wrote to `home`. Their volumes stay in use.
     """
     paths = [each.path for each in wanted]
-    if home.path in paths:
-        return Choice(None)
     if home.has_data:
-        _refuse_abandoned(home, wanted)
+        if home.path in paths:
+            return Choice(None)
+        _check_abandoned(home, wanted)
         remedy = "Remove the setting, or stop the node and move the files"
         return Choice(home.path, f"{paths[0]} is not used, since the data are in {home.path}. {remedy}")
     is_new = not any(each.has_data for each in wanted)
@@ -85,21 +90,32 @@ def choose_beside_setting(wanted: Sequence[Place], home: Place, others: Sequence
         )
     if any(each.is_mounted for each in wanted):
         return Choice(None)
-    if is_new and home.is_mounted:
+    expects_volume = any(each.expects_volume for each in wanted)
+    can_stand_in = home.volume is Volume.ANONYMOUS and home.is_writable
+    is_in_container = all(each.volume is Volume.NONE for each in wanted)
+    if is_new and (home.is_mounted or (expects_volume and is_in_container and can_stand_in)):
         reason = f"{paths[0]} is on no volume, so the node uses the volume at {home.path}"
         return Choice(home.path, f"{reason}. Remove the setting")
+    loss = f"{paths[0]} is on no volume of yours, so ALL RECORDS ARE LOST with the container"
     if unused := next((each for each in others if each.is_mounted), None):
-        reason = f"{paths[0]} is on no volume, so ALL RECORDS ARE LOST with the container"
-        return Choice(None, f"{reason}. Use {unused.path}, which is on a volume")
-    return Choice(None)
+        return Choice(None, f"{loss}. Use {unused.path}, which is on a volume")
+    return Choice(None, f"{loss}. Mount a volume there" if expects_volume and is_in_container else None)
 
 
-def _refuse_abandoned(home: Place, alternatives: Sequence[Place]) -> None:
-    """Refuse to leave the data in an anonymous volume while the user's own volume lies unused."""
-    mounted = next((each for each in alternatives if each.is_mounted), None)
-    if mounted is not None and not home.is_mounted:
-        raise ConfigError(
-            f"the node's data are in an anonymous volume at {home.path}, and not on the volume at "
-            f"{mounted.path}. Move the files there, or discard them with `docker compose up "
-            "--renew-anon-volumes`."
-        )
+def _check_abandoned(home: Place, alternatives: Sequence[Place]) -> str | None:
+    """The warning if the data are in an anonymous volume while a volume of the user lies unused.
+
+    Raises ConfigError if that volume is mounted at a data directory itself, and so can have no other purpose.
+    """
+    unused = [] if home.is_mounted else [each for each in alternatives if each.is_mounted]
+    if not unused:
+        return None
+    mounted = min(unused, key=lambda each: each.is_below_mount)
+    fact = (
+        f"the node's data are in an anonymous volume at {home.path}, and not on the volume at {mounted.path}"
+    )
+    if mounted.is_below_mount:
+        return f"{fact}. Move the files if that volume is meant for them"
+    raise ConfigError(
+        f"{fact}. Move the files there, or discard them with `docker compose up --renew-anon-volumes`."
+    )

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.image.directories import parse_volumes
+from cli.image.directories import parse_volumes, with_image_directory
 from cli.image.volumes import Choice, Place, Volume, choose_beside_setting, choose_default
 from kraft.server.config import ConfigError
 
@@ -92,3 +92,43 @@ def test_the_mount_table_tells_anonymous_volumes_from_the_users() -> None:
         Path("/bitnami"): MOUNTED,
         Path("/my data"): MOUNTED,
     }
+
+
+def test_naming_the_images_directory_does_not_hide_other_data() -> None:
+    others = [Place(KAFKA, MOUNTED, has_data=True)]
+    with pytest.raises(ConfigError, match=f"would start empty in {HOME}"):
+        choose_beside_setting([NEW_HOME], NEW_HOME, others)
+    used = Place(HOME, ANONYMOUS, has_data=True)
+    assert choose_beside_setting([used], used, others) == Choice(None)
+
+
+def test_the_volume_that_kafkas_images_declare_is_replaced_by_ours() -> None:
+    wanted = Place(KAFKA, expects_volume=True)
+    assert choose_beside_setting([wanted], NEW_HOME, [wanted]).path == HOME
+    choice = choose_beside_setting([wanted], Place(HOME, ANONYMOUS, is_writable=False), [wanted])
+    assert choice.path is None
+    assert "ALL RECORDS ARE LOST" in str(choice.warning)
+
+
+@pytest.mark.linux
+def test_a_mount_above_a_data_directory_does_not_stop_a_node(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "var/lib/kraft").mkdir(parents=True)
+    (tmp_path / "var/lib/kraft/meta.properties").touch()
+    (tmp_path / "mounts").write_text(f"1 0 8:1 /home/ann/scripts {tmp_path}/kafka rw - ext4 /dev/sda1 rw")
+    monkeypatch.setattr("cli.image.directories._MOUNT_TABLE", tmp_path / "mounts")
+    chosen = with_image_directory({}, {"KRAFT_IMAGE_ROOT": str(tmp_path)})["log.dirs"]
+    assert chosen.text == f"{tmp_path}{HOME}"
+    assert "anonymous volume" in str(chosen.warning)
+
+
+@pytest.mark.parametrize(
+    ("source", "volumes"),
+    [
+        ("/var/lib/docker/volumes/shop_data/_data", {Path("/tmp"): MOUNTED}),
+        ("/var/lib/kubelet/pods/1/volumes/kubernetes.io~empty-dir/tmp", {}),
+    ],
+)
+def test_a_lasting_volume_at_tmp_is_the_users(source: str, volumes: dict[Path, Volume]) -> None:
+    assert parse_volumes(f"1 0 8:1 {source} /tmp rw - ext4 /dev/sda1 rw", Path("/")) == volumes
