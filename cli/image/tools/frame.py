@@ -48,7 +48,7 @@ class ToolParser(argparse.ArgumentParser):
         """Parse the arguments, or exit with one line. Kafka takes `-topic` for `--topic`."""
         flags = self._option_string_actions
         options, unknown = self.parse_known_args(
-            [f"-{each}" if f"-{each}" in flags and each != "-" else each for each in arguments]
+            [f"-{each}" if each.startswith("-") and f"-{each}" in flags else each for each in arguments]
         )
         if unknown:
             # Only a flag is quoted, since a value may be a password.

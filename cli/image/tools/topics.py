@@ -21,6 +21,7 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import apply_topic_change, create_topic, plan_topic_change
 from kraft.admin.operations.topics.lookup import fetch_topics, topic_id_of
 from kraft.admin.operations.topics.removal import apply_topic_deletion, plan_topic_deletions
+from kraft.admin.operations.units import parse_config_value
 from kraft.client.cluster import CachedTopic
 from kraft.process.complaints import FAILURE
 
@@ -32,6 +33,7 @@ _ONLY_WITH: Final = {
     "replication_factor": ("create",),
     "config": ("create",),
     "if_not_exists": ("create",),
+    "if_exists": ("alter", "delete", "describe"),
 }
 _COLLISION: Final = (
     "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could "
@@ -120,13 +122,15 @@ async def _create(target: Target, options: argparse.Namespace) -> None:
     name = options.topic
     if set(name) & set("._"):
         print(_COLLISION)
+    configs = {key: value.strip() for key, value in properties(options.config).items()}
+    _refuse_extensions(options, configs)
     try:
         creation = await create_topic(
             target,
             name,
             partitions=-1 if options.partitions is None else options.partitions,
             replication_factor=-1 if options.replication_factor is None else options.replication_factor,
-            configs={key: value.strip() for key, value in properties(options.config).items()},
+            configs=configs,
             exist_ok=bool(options.if_not_exists),
         )
     except OperationError as error:
@@ -135,6 +139,17 @@ async def _create(target: Target, options: argparse.Namespace) -> None:
         raise
     if creation.created:
         print(f"Created topic {name}.")
+
+
+def _refuse_extensions(options: argparse.Namespace, configs: Mapping[str, str]) -> None:
+    """Raise OperationError for what only `kraft topics` takes: -1 for a default, and values with units."""
+    if options.replication_factor is not None and options.replication_factor < 1:
+        raise invalid("The replication factor must be between 1 and 32767 inclusive")
+    if options.partitions is not None and options.partitions < 1:
+        raise invalid("The partitions must be greater than 0")
+    for key, value in configs.items():
+        if parse_config_value(key, value) != value:
+            raise invalid(f"Invalid value {value} for configuration {key}: Not a number")
 
 
 async def _describe(target: Target, topics: Sequence[CachedTopic]) -> None:

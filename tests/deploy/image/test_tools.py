@@ -9,6 +9,7 @@ from importlib import import_module
 import pytest
 
 from cli.image.programs import TOOLS
+from cli.image.tools.frame import ToolParser
 from tests.deploy.image.image_files import ENTRY_POINT, Image, single_node
 from tests.deploy.image.tool_calls import CALLS, normalized, words_of
 
@@ -85,3 +86,19 @@ def test_another_flag_names_the_command_to_use(
     assert call(*line.split()) == 1
     (said,) = capsys.readouterr().err.splitlines()
     assert said.endswith(f"use `{command}`.")
+
+
+@pytest.mark.cluster
+@pytest.mark.parametrize(
+    "flags", ["--partitions -1", "--replication-factor -1", "--if-exists", "--config retention.ms=7d"]
+)
+def test_a_creation_that_kafka_refuses_is_refused(flags: str, node: tuple[Image, str]) -> None:
+    assert (
+        call("kafka-topics", "--bootstrap-server", node[1], "--create", "--topic", "x", *flags.split()) == 1
+    )
+
+
+def test_a_value_is_not_taken_for_a_flag() -> None:
+    parser = ToolParser("kafka-topics", "kraft topics")
+    parser.add_argument("--topic")
+    assert parser.read(["-topic", "h"]).topic == "h"
