@@ -40,8 +40,13 @@ CANNOT_RUN, NOT_FOUND = 126, 127
 def run_dev(options: DevOptions) -> int:
     """Run the cluster until SIGINT, SIGTERM or SIGHUP, or for the command; returns the exit status."""
     if options.command and shutil.which(program := options.command[0]) is None:
-        reason = "not executable" if os.path.isfile(program) else "no such program"
-        return complain(f"cannot run {program}: {reason}", NOT_FOUND, advice="Check the words after --.")
+        if os.path.dirname(program) and os.path.exists(program):
+            return complain(
+                f"cannot run {program}: not executable", CANNOT_RUN, advice="Check its permissions."
+            )
+        return complain(
+            f"cannot run {program}: no such program", NOT_FOUND, advice="Check the words after --."
+        )
     return shell_status(_run_in_directory(options))
 
 

@@ -182,6 +182,7 @@ def test_a_file_that_does_not_fit_is_refused_before_the_start(
         (["3", "--", "true"], 2, "must follow --"),
         (["--"], 2, "No command follows --"),
         (["--", "./no-such-program"], 127, "cannot run ./no-such-program: no such program"),
+        (["--", __file__], 126, "not executable"),
         (["--container-host", "0.0.0.0"], 2, "such as host.docker.internal"),
         (["--container-host", "host:9092"], 2, "such as host.docker.internal"),
         (["--container-host", "host", "--set", "advertised.listeners=A://b:1"], 2, "Remove one of them"),
