@@ -11,22 +11,42 @@ from typing import Final
 import msgspec
 
 from cli.image import bitnami, membership
-from cli.image.settings import Settings, Sources, layered, listener_defaults, text_of
+from cli.image.settings import (
+    Settings,
+    Sources,
+    layered,
+    listener_defaults,
+    replaced_variables,
+    text_of,
+    variables_ask_for_security,
+)
 from cli.run import start_of
 from kraft.server.config import ConfigError, ProcessConfig, Setting
 from kraft.server.config.files import read_file, read_text
 from kraft.server.config.sources import IMAGE_ROOT
 from kraft.server.config.start import Start, StartFlags
+from metadata.configs.join_keys import JOIN_SECRET
 
-_BELOW_VARIABLES: Final = (
-    "mnt/shared/config/server.properties",
+_GENERATED: Final = (
     "opt/kafka/config/server.properties",
     "opt/bitnami/kafka/config/server.properties",
+    "opt/bitnami/kafka/config/kraft/server.properties",
 )
-_ABOVE_VARIABLES: Final = "bitnami/kafka/config/server.properties"
-"""Bitnami's image ignores its variables beside this file."""
-_GENERATED: Final = ("etc/kafka/kafka.properties", *_BELOW_VARIABLES[1:])
 """Kafka's images write these files from the variables, so scripts name them without mounting them."""
+_BELOW_VARIABLES: Final = (
+    "mnt/shared/config/server.properties",
+    "etc/kafka/docker/server.properties",
+    *_GENERATED,
+)
+_INSTEAD_OF_VARIABLES: Final = (
+    "bitnami/kafka/config/server.properties",
+    "bitnami/kafka/config/kraft/server.properties",
+)
+"""Bitnami's image ignores its variables beside these files."""
+_APPENDED: Final = "etc/kafka/kafka.properties"
+"""Confluent's image writes this file from the variables, and scripts append lines to it."""
+_OF_WHOLE_FILE: Final = frozenset({"process.roles", "zookeeper.connect"})
+"""Kafka starts from no file without one of these keys."""
 _START_SCRIPTS: Final = "docker-entrypoint-initdb.d"
 
 
@@ -55,13 +75,12 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
     """Raises ConfigError."""
     root = Path(environment.get(IMAGE_ROOT, "/"))
     _refuse_start_scripts(root)
-    given = layered(_sources(request, environment, root))
-    zookeeper = membership.zookeeper_of(given)
+    sources = _sources(request, environment, root)
     of_bitnami = bitnami.own_variables(environment, _read)
-    given = bitnami.voter_defaults(of_bitnami) | given
-    start = start_of(given, StartFlags(), ProcessConfig(), environment)
+    start = _start_of(sources, bitnami.voter_defaults(of_bitnami), environment)
     given = dict(start.given)
-    is_member = start.has_membership or start.has_token or membership.founds_cluster(given)
+    zookeeper = membership.zookeeper_of(given)
+    is_member = _is_member(start) or membership.founds_cluster(given)
     is_alone = not is_member and membership.is_alone_by_default(given)
     if is_alone:
         membership.refuse_one_of_several(given)
@@ -76,6 +95,8 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
     if request.keeps_cluster_id and os.path.exists(f"{start.directory}/meta.properties"):
         given = {key: each for key, each in given.items() if each.origin != "CLUSTER_ID"}
     warnings = []
+    if replaced := replaced_variables(sources):
+        warnings.append(f"{', '.join(replaced)}: ignored, as in Kafka, because a file has the settings.")
     if users and not bitnami.sasl_listeners(given) and text_of(given, "process.roles") != "controller":
         warnings.append(f"{bitnami.USERS}: no listener has SASL, so clients do not log in.")
     return ContainerNode(
@@ -92,20 +113,58 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
     )
 
 
+def _start_of(sources: Sources, defaults: Settings, environment: Mapping[str, str]) -> Start:
+    """The start with the variables that count.
+
+    Images before 0.15.0 ran `kraft-node run --init`, which ignores `KAFKA_…` variables without a node's id or
+    roles, and warns of each. A member keeps that rule, unless the node would be more open for it.
+    """
+    start = start_of({**defaults, **layered(sources)}, StartFlags(), ProcessConfig(), environment)
+    if variables_ask_for_security(start.given):
+        return start
+    directories = {key: start.given[key] for key in ("log.dirs", "log.dir") if key in start.given}
+    obeyed = {each.origin for each in directories.values()}
+    given = {key: each for key, each in layered(sources, for_member=True).items() if key not in obeyed}
+    as_member = start_of({**defaults, **given, **directories}, StartFlags(), ProcessConfig(), environment)
+    return as_member if _is_member(as_member) else start
+
+
+def _is_member(start: Start) -> bool:
+    return start.has_membership or start.has_token or bool(start.text(JOIN_SECRET))
+
+
 def _unless_given(defaults: Settings, given: Settings) -> dict[str, Setting]:
     return {key: each for key, each in defaults.items() if key not in given}
 
 
 def _sources(request: StartRequest, environment: Mapping[str, str], root: Path) -> Sources:
     variables = {name: text for name, text in environment.items() if not bitnami.is_own_variable(name)}
-    below = next((root / each for each in _BELOW_VARIABLES if os.path.lexists(root / each)), None)
-    above = root / _ABOVE_VARIABLES if os.path.lexists(root / _ABOVE_VARIABLES) else None
+    appended = read_file(str(root / _APPENDED)) if os.path.lexists(root / _APPENDED) else {}
     if request.file is not None:
         named = Path(os.path.abspath(request.file))
-        if named.exists() or named not in {root / each for each in _GENERATED}:
-            above = named
-    lower, upper = (read_file(str(each)) if each else {} for each in (below, above))
-    return Sources(variables, lower, upper, request.overrides)
+        if named == root / _APPENDED:
+            is_whole = bool(appended.keys() & _OF_WHOLE_FILE)
+        else:
+            is_whole = named.exists() or named not in {root / each for each in _GENERATED}
+        if is_whole:
+            return Sources(variables, {}, read_file(str(named)), request.overrides, replaces_variables=True)
+    mounted = _mounted_file(root)
+    replaces = mounted in {root / each for each in _INSTEAD_OF_VARIABLES}
+    return Sources(
+        variables, read_file(str(mounted)) if mounted else {}, appended, request.overrides, replaces
+    )
+
+
+def _mounted_file(root: Path) -> Path | None:
+    """The `server.properties` in any place where one of Kafka's images looks. Raises ConfigError."""
+    places = (root / each for each in (*_INSTEAD_OF_VARIABLES, *_BELOW_VARIABLES))
+    files = [each for each in places if os.path.lexists(each)]
+    for other in files[1:]:
+        if _read(other) != _read(files[0]):
+            raise ConfigError(
+                f"{files[0]} and {other} differ, and a node reads only one file. Remove the other."
+            )
+    return files[0] if files else None
 
 
 def _refuse_start_scripts(root: Path) -> None:

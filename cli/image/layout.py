@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from cli.image.programs import ENTRY_POINT, REPLACED_TOOLS, TOOLS, ZOOKEEPER
+from cli.image.start_scripts import EMPTY_SCRIPT, SOURCED_SCRIPTS
 
 _LAUNCHER: Final = """\
 #!{python} -P
@@ -23,21 +24,19 @@ sys.exit(main(sys.argv))
 _ALL_STEPS: Final = """\
 #!/bin/bash
 set -e
+. "${0%/*}/bash-config"
+for each; do [[ $each =~ ^[A-Za-z_][A-Za-z0-9_]*= ]] && export "$each"; done
 "${0%/*}/configure"
 "${0%/*}/ensure"
-exec "${0%/*}/launch"
+exec "${0%/*}/launch" "$@"
 """
-_NO_STEP: Final = "#!/bin/bash\n"
 _SCRIPTS: Final = {
     # Testcontainers and many Compose files edit Confluent's steps, and append commands to them.
     "etc/confluent/docker/run": _ALL_STEPS,
-    "etc/confluent/docker/bash-config": _NO_STEP,
-    "etc/confluent/docker/configure": _NO_STEP,
-    "etc/confluent/docker/ensure": _NO_STEP,
-    "etc/kafka/docker/bash-config": _NO_STEP,
-    "etc/kafka/docker/configure": _NO_STEP,
-    "etc/kafka/docker/configureDefaults": _NO_STEP,
-    "opt/bitnami/scripts/kafka/setup.sh": _NO_STEP,
+    "etc/confluent/docker/configure": EMPTY_SCRIPT,
+    "etc/confluent/docker/ensure": EMPTY_SCRIPT,
+    "opt/bitnami/scripts/kafka/setup.sh": EMPTY_SCRIPT,
+    **dict.fromkeys(SOURCED_SCRIPTS, EMPTY_SCRIPT),
 }
 _STARTERS: Final = (
     "etc/confluent/docker/launch",
@@ -54,6 +53,7 @@ _MOUNT_POINTS: Final = (
     "bitnami",
     "bitnami/kafka",
     "bitnami/kafka/data",
+    "etc/kafka",
     "kafka",
     "opt/kafka",
     "tmp/kafka-logs",

@@ -69,10 +69,9 @@ def main(argv: Sequence[str]) -> int:
     if name.endswith("entrypoint") and arguments:
         return _replace_process(command_of(arguments))
     exit_on_stop_signals()
-    from cli.image.container import StartRequest
-    from cli.image.start import run_container
+    from cli.image.start import run_start_script
 
-    return run_container(StartRequest(keeps_cluster_id=name == "launch"))
+    return run_start_script(arguments, keeps_cluster_id=name == "launch")
 
 
 def command_of(arguments: list[str]) -> list[str]:

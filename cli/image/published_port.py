@@ -1,7 +1,8 @@
 """Lets a node without listener settings serve both the host, through `-p 9092:9092`, and other containers.
 
 The host often cannot reach the container's address, and for other containers `localhost` is wrong. So the
-node advertises its own address to the containers of its networks, and `localhost` to all other clients.
+node advertises `localhost` to the addresses from which an engine forwards the host's connections, and its own
+address to all other clients.
 """
 
 from __future__ import annotations
@@ -17,6 +18,9 @@ from kraft.server.config import Address, NodeConfig, SecurityProtocol
 from kraft.server.config.model import PublishedPort
 
 _ROUTES: Final = Path("/proc/net/route")
+_EVERYWHERE: Final = IPv4Network("0.0.0.0/0")
+_DOCKER_DESKTOP: Final = IPv4Address("192.168.65.1")
+"""The host, as Docker Desktop's virtual machine sees it."""
 
 
 def with_published_port(config: NodeConfig) -> NodeConfig:
@@ -24,22 +28,16 @@ def with_published_port(config: NodeConfig) -> NodeConfig:
     network = config.network
     if [network.protocols[name] for name, _ in network.listeners] != [SecurityProtocol.PLAINTEXT]:
         return config
-    networks, gateways = parse_routes(_ROUTES.read_text() if _ROUTES.exists() else "")
     ((listener, bound),) = network.listeners
-    published = PublishedPort(listener, Address("localhost", bound.port), networks, gateways)
+    published = published_port(listener, bound.port, _ROUTES.read_text() if _ROUTES.exists() else "")
     return replace(config, network=replace(network, published_port=published))
 
 
-def parse_routes(table: str) -> tuple[tuple[IPv4Network, ...], frozenset[IPv4Address]]:
-    """The attached networks and the gateways in Linux's routing table."""
-    networks, gateways = [], set()
-    for fields in (line.split() for line in table.splitlines()[1:]):
-        destination, gateway, mask = (_address(fields[at]) for at in (1, 2, 7))
-        if not gateway.is_unspecified:
-            gateways.add(gateway)
-        elif not mask.is_unspecified:
-            networks.append(IPv4Network(f"{destination}/{mask}", strict=False))
-    return tuple(networks), frozenset(gateways)
+def published_port(listener: str, port: int, routes: str) -> PublishedPort:
+    """The second address, for the gateways in Linux's routing table. Any other network may be routed."""
+    gateways = {_address(line.split()[2]) for line in routes.splitlines()[1:]}
+    forwarders = frozenset(each for each in (*gateways, _DOCKER_DESKTOP) if not each.is_unspecified)
+    return PublishedPort(listener, Address("localhost", port), (_EVERYWHERE,), forwarders)
 
 
 def _address(field: str) -> IPv4Address:

@@ -1,11 +1,12 @@
 """Builds a node's settings from the variables and files of a container that was written for Kafka.
 
-Later layers win: the image's defaults, a mounted file, `KAFKA_…` variables, a file that replaces those
-variables, `KRAFT_…` variables, and `--override`.
+Later layers win: the image's defaults, a mounted file, `KAFKA_…` variables, lines that a script has appended,
+`KRAFT_…` variables, and `--override`. Some files replace the `KAFKA_…` variables.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
@@ -18,6 +19,7 @@ from kraft.server.config.setting import SettingSource
 from kraft.server.config.sources import from_environment
 from kraft.server.config.values import parse_items, parse_listeners, parse_protocols, protocol_of
 from metadata.configs.foreign_keys import find_broker_key
+from metadata.configs.sasl_keys import JAAS_FILE
 
 Settings = Mapping[str, Setting]
 
@@ -26,6 +28,10 @@ _HOST_NAME: Final = "KAFKA_ADVERTISED_HOST_NAME"
 _PORT: Final = "KAFKA_ADVERTISED_PORT"
 _OF_START_SCRIPTS: Final = frozenset({"KAFKA_CREATE_TOPICS", "KAFKA_CREATE_TOPICS_SEPARATOR", _HOST_NAME})
 _CONTROLLER: Final = "CONTROLLER"
+_BESIDE_ANY_FILE: Final = frozenset({JAAS_FILE, "cluster.id"})
+"""Kafka's images pass these values to Java and to `kafka-storage`, and not through the file."""
+_SECURITY_KEY: Final = re.compile(r"(^|\.)(ssl|sasl|authorizer|principal|acl|secret|super)(\.|$)")
+_SECURE_PROTOCOL: Final = re.compile(r"SSL|SASL", re.IGNORECASE)
 
 
 class Sources(msgspec.Struct, frozen=True):
@@ -35,6 +41,7 @@ class Sources(msgspec.Struct, frozen=True):
     below_variables: Settings = {}
     above_variables: Settings = {}
     overrides: Settings = {}
+    replaces_variables: bool = False
 
 
 def default(text: str, origin: str = "the image") -> Setting:
@@ -47,13 +54,19 @@ def text_of(settings: Settings, key: str) -> str:
     return settings[key].text.strip() if key in settings else ""
 
 
-def layered(sources: Sources) -> dict[str, Setting]:
-    """The user's settings. All `KAFKA_…` variables count, if any of them or a file describes a broker."""
-    variables = {name: text for name, text in sources.environment.items() if name not in _OF_START_SCRIPTS}
+def layered(sources: Sources, *, for_member: bool = False) -> dict[str, Setting]:
+    """The user's settings. All `KAFKA_…` variables count, if any of them or a file describes a broker.
+
+    With `for_member`, they count only as for `kraft-node run`: beside a node's id or roles.
+    """
+    variables = _variables(sources)
     files = {**sources.below_variables, **sources.above_variables}
     from_variables = from_environment(variables, for_broker=True)
-    from_host_name = _from_host_name(sources.environment)
-    if not is_written_for_kafka(files | from_variables | from_host_name):
+    from_host_name = {} if for_member else _from_host_name(sources.environment)
+    if sources.replaces_variables:
+        from_host_name = {}
+        from_variables = {key: each for key, each in from_variables.items() if not _is_replaced(key, each)}
+    elif for_member or not is_written_for_kafka(files | from_variables | from_host_name):
         from_variables = from_environment(variables)
     own = {key: each for key, each in from_variables.items() if each.source is SettingSource.KRAFT_VARIABLE}
     return {
@@ -64,6 +77,31 @@ def layered(sources: Sources) -> dict[str, Setting]:
         **own,
         **sources.overrides,
     }
+
+
+def replaced_variables(sources: Sources) -> list[str]:
+    """The variables that set a key of a broker, and have no effect because a file replaces them."""
+    if not sources.replaces_variables:
+        return []
+    settings = from_environment(_variables(sources), for_broker=True).items()
+    return sorted(each.origin for key, each in settings if _is_replaced(key, each) and find_broker_key(key))
+
+
+def _variables(sources: Sources) -> dict[str, str]:
+    return {name: text for name, text in sources.environment.items() if name not in _OF_START_SCRIPTS}
+
+
+def _is_replaced(key: str, setting: Setting) -> bool:
+    return setting.source is SettingSource.KAFKA_VARIABLE and key not in _BESIDE_ANY_FILE
+
+
+def variables_ask_for_security(settings: Settings) -> bool:
+    """Whether a `KAFKA_…` variable sets a broker's key for TLS, logins or ACLs, or names such a protocol."""
+    return any(
+        _SECURITY_KEY.search(key) or ("listener" in key and _SECURE_PROTOCOL.search(each.text))
+        for key, each in settings.items()
+        if each.source is SettingSource.KAFKA_VARIABLE and find_broker_key(key)
+    )
 
 
 def is_written_for_kafka(settings: Settings) -> bool:

@@ -3,49 +3,79 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+import signal
+import threading
+from collections.abc import Callable, Mapping, Sequence
 
 from msgspec.structs import replace
 
+from cli.configs import report_mistakes
 from cli.image import bitnami
 from cli.image.announcement import announcing
 from cli.image.container import ContainerNode, StartRequest, read_container
 from cli.image.first_topics import parse_topics
 from cli.image.published_port import with_published_port
+from cli.image.start_scripts import start_environment
 from cli.run import node_config, run_configured
+from kraft.process.complaints import FAILURE, complain
 from kraft.server.config import ConfigError, NodeConfig
 from kraft.server.data_directories import FormatError
 
 
+def run_start_script(arguments: Sequence[str], *, keeps_cluster_id: bool) -> int:
+    """Run the node as a start script of Kafka's images does; returns the exit status of the process."""
+    try:
+        environment = start_environment(arguments, os.environ)
+    except ConfigError as error:
+        return report_mistakes(error)
+    os.environ.clear()
+    os.environ.update(environment)
+    return run_container(StartRequest(keeps_cluster_id=keeps_cluster_id))
+
+
 def run_container(request: StartRequest) -> int:
     """Run the node; returns the exit status of the process."""
-    return run_configured(lambda: _configure(request, os.environ))
+    has_failed = threading.Event()
+
+    def stop(error: ConfigError) -> None:
+        has_failed.set()
+        complain(str(error))
+        os.kill(os.getpid(), signal.SIGTERM)
+
+    try:
+        status = run_configured(lambda: _configure(request, os.environ, stop))
+    except SystemExit:  # the signal has come before the node handles signals
+        if not has_failed.is_set():
+            raise
+    return FAILURE if has_failed.is_set() else status
 
 
-def _configure(request: StartRequest, environment: Mapping[str, str]) -> NodeConfig:
+def _configure(
+    request: StartRequest, environment: Mapping[str, str], stop: Callable[[ConfigError], None]
+) -> NodeConfig:
     """Raises ConfigError, JoinError, FormatError."""
     topics = parse_topics(environment)
     node = read_container(request, environment)
     config = node_config(node.start)
-    config = replace(config, warnings=(*config.warnings, *node.warnings, *_replace_zookeeper(node)))
+    config = replace(config, warnings=(*config.warnings, *node.warnings, *_replace_zookeeper(node, stop)))
     store_first_users(node, config)
-    # In Kubernetes, clients from other networks are pods, and nothing publishes a port.
+    # In Kubernetes, nothing publishes a port.
     if node.has_default_listener and "KUBERNETES_SERVICE_HOST" not in environment:
         config = with_published_port(config)
     return announcing(config, topics)
 
 
-def _replace_zookeeper(node: ContainerNode) -> list[str]:
+def _replace_zookeeper(node: ContainerNode, stop: Callable[[ConfigError], None]) -> list[str]:
     """Make sure that the node is the only broker; returns the warnings. Raises ConfigError."""
     if not node.zookeeper:
         return []
     from cli.image.zookeeper import claim_only_broker
 
-    if claim_only_broker(node.zookeeper):
+    if claim_only_broker(node.zookeeper, stop):
         return []
     return [
         f"zookeeper.connect: {node.zookeeper} does not respond, so the node assumes that it is the only "
-        "broker. Any further broker would be a cluster of its own."
+        "broker. The node keeps asking, and stops if it then finds another broker."
     ]
 
 

@@ -11,6 +11,7 @@ import socket
 import struct
 import threading
 import time
+from collections.abc import Callable
 from contextlib import closing, suppress
 from typing import Final
 
@@ -22,6 +23,7 @@ _START_SECONDS: Final = 18.0
 """The wait for a ZooKeeper that is still starting; Kafka's `zookeeper.connection.timeout.ms`."""
 _SESSION_MS: Final = 4000
 _PAUSE: Final = 0.5
+_RETRY_SECONDS: Final = 2.0
 
 _CREATE, _GET_CHILDREN = 1, 8
 _EPHEMERAL: Final = 1
@@ -29,28 +31,14 @@ _ALL_PERMISSIONS: Final = 31
 _NODE_EXISTS: Final = -110
 
 
-def claim_only_broker(connect: str) -> bool:
-    """Hold the claim until the process ends. False if no ZooKeeper responds. Raises ConfigError."""
-    servers, chroot = parse_connect(connect)
-    session = _awaited_session(servers)
-    if session is None:
-        return False
-    # The session of this node's previous process outlives that process by up to a timeout and a tick.
-    deadline = time.monotonic() + 2 * session.timeout
-    try:
-        while not session.claim(chroot):
-            if time.monotonic() > deadline:
-                session.close()
-                raise ConfigError(
-                    f"another broker uses the ZooKeeper at {connect}, and kraft-node does not use ZooKeeper. "
-                    + SEPARATE_CLUSTERS
-                )
-            time.sleep(_PAUSE)
-    except OSError:
-        session.close()
-        return False
-    threading.Thread(target=_hold, args=(session, servers, chroot), name="zookeeper", daemon=True).start()
-    return True
+def claim_only_broker(connect: str, on_lost: Callable[[ConfigError], None]) -> bool:
+    """Hold the claim until the process ends. False if no ZooKeeper responds yet. Raises ConfigError.
+
+    A thread keeps trying, and calls `on_lost` if it later finds that another broker has the claim.
+    """
+    session = _claiming_session(connect)
+    threading.Thread(target=_hold, args=(session, connect, on_lost), name="zookeeper", daemon=True).start()
+    return session is not None
 
 
 def parse_connect(connect: str) -> tuple[list[Address], str]:
@@ -126,13 +114,41 @@ def _awaited_session(servers: list[Address]) -> _Session | None:
         time.sleep(_PAUSE)
 
 
-def _hold(session: _Session | None, servers: list[Address], chroot: str) -> None:
-    """Repeat the claim, which keeps the session alive, and renews the znode after ZooKeeper's restart."""
+def _claiming_session(connect: str) -> _Session | None:
+    """A session that has the claim, or None if no ZooKeeper responds. Raises ConfigError."""
+    servers, chroot = parse_connect(connect)
+    session = _awaited_session(servers)
+    if session is None:
+        return None
+    # This node's previous session outlives its connection by up to a timeout and a tick.
+    deadline = time.monotonic() + 2 * session.timeout
+    try:
+        while not session.claim(chroot):
+            if time.monotonic() > deadline:
+                session.close()
+                raise ConfigError(
+                    f"another broker uses the ZooKeeper at {connect}, and kraft-node does not use ZooKeeper. "
+                    + SEPARATE_CLUSTERS
+                )
+            time.sleep(_PAUSE)
+    except OSError:
+        session.close()
+        return None
+    return session
+
+
+def _hold(session: _Session | None, connect: str, on_lost: Callable[[ConfigError], None]) -> None:
+    """Repeat the claim, which keeps the session alive, and claim anew whenever there is no session."""
+    _, chroot = parse_connect(connect)
     while True:
         if session is not None:
             with closing(session), suppress(OSError):
                 while True:
                     session.claim(chroot)
                     time.sleep(max(_PAUSE, session.timeout / 3))
-        time.sleep(_SESSION_MS / 1000)
-        session = _awaited_session(servers)
+        time.sleep(_RETRY_SECONDS)
+        try:
+            session = _claiming_session(connect)
+        except ConfigError as error:
+            on_lost(error)
+            return

@@ -32,8 +32,11 @@ class Image:
         )
 
     @contextlib.contextmanager
-    def serving(self, *words: str, variables: Mapping[str, str]) -> Iterator[str]:
-        """Run a node until the end of the block; yields its log up to Kafka's last line."""
+    def serving(self, *words: str, variables: Mapping[str, str], status: int = 0) -> Iterator[str]:
+        """Run a node until the end of the block; yields its log up to Kafka's last line.
+
+        A node that is expected to fail with `status` must end by itself.
+        """
         path = self.root / "node.log"
         with (
             path.open("w") as log,
@@ -43,9 +46,11 @@ class Image:
                 eventually(path.read_text, lambda seen: "] started" in seen or node.poll() is not None)
                 assert node.poll() is None, path.read_text()
                 yield path.read_text()
+                if status:
+                    node.wait(PATIENCE)
             finally:
                 node.terminate()
-        assert node.returncode == 0
+        assert node.returncode == status
 
 
 def single_node(listener: str = "PLAINTEXT", prefix: str = "KAFKA_") -> tuple[str, dict[str, str]]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
 import pytest
@@ -11,13 +10,12 @@ import yaml
 from cli.image.container import ContainerNode, StartRequest, read_container
 from cli.image.first_topics import FirstTopic, open_listener, parse_topics
 from cli.image.programs import command_of
-from cli.image.published_port import parse_routes
+from cli.image.published_port import published_port
 from cli.image.zookeeper import parse_connect
 from cli.kafka_data import refuse_kafka_data
 from cli.plain_arguments import read_arguments
 from cli.run import read_start
 from kraft.server.config import Address, ConfigError, NodeConfig, Secret, build_config
-from kraft.server.config.model import PublishedPort
 from kraft.server.config.values import PUBLIC_SECRET
 from kraft.server.data_directories import FormatError
 from kraft.server.security.tls.node_tls import NodeTls
@@ -328,14 +326,92 @@ def test_the_entry_point_prefers_the_commands_of_kraft_node(first: str, is_own: 
         ("172.18.0.2", True),
         ("192.168.65.1", True),
         ("fd00::3", False),
+        ("10.0.2.7", False),
     ],
 )
-def test_only_other_containers_get_the_containers_address(client: str, is_published: bool) -> None:
-    routes = parse_routes(
+def test_only_the_hosts_clients_get_localhost(client: str, is_published: bool) -> None:
+    routes = (
         "Iface Destination Gateway Flags RefCnt Use Metric Mask\n"
         "eth0 00000000 010012AC 0003 0 0 0 00000000\n"
         "eth0 000012AC 00000000 0001 0 0 0 0000FFFF\n"
     )
-    assert routes == ((IPv4Network("172.18.0.0/16"),), {IPv4Address("172.18.0.1")})
-    published = PublishedPort("PLAINTEXT", Address("localhost", 9092), *routes)
+    published = published_port("PLAINTEXT", 9092, routes)
+    assert published.advertised == Address("localhost", 9092)
     assert published.is_used_by(client, "172.18.0.2") is is_published
+
+
+ACLS = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n"
+EVERYONE = "allow.everyone.if.no.acl.found"
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        "etc/kafka/docker/server.properties",
+        "etc/kafka/kafka.properties",
+        "bitnami/kafka/config/kraft/server.properties",
+        "opt/bitnami/kafka/config/kraft/server.properties",
+    ],
+)
+def test_no_file_of_kafkas_images_is_ignored(path: str, tmp_path: Path) -> None:
+    mount(tmp_path, path, ACLS)
+    assert config_of(tmp_path, SINGLE).needs_login
+
+
+def test_two_files_that_differ_are_refused(tmp_path: Path) -> None:
+    mount(tmp_path, "mnt/shared/config/server.properties", "num.partitions=2")
+    mount(tmp_path, "etc/kafka/docker/server.properties", ACLS)
+    with pytest.raises(ConfigError, match="differ, and a node reads only one file"):
+        node_of(tmp_path, {})
+
+
+@pytest.mark.parametrize(
+    ("path", "is_named", "text", "replaces"),
+    [
+        ("my.properties", True, ACLS, True),
+        ("bitnami/kafka/config/server.properties", False, ACLS, True),
+        ("etc/kafka/kafka.properties", True, f"{ACLS}process.roles=broker,controller", True),
+        ("etc/kafka/kafka.properties", True, ACLS, False),
+    ],
+)
+def test_variables_do_not_leak_into_a_file_that_replaces_them(
+    path: str, is_named: bool, text: str, replaces: bool, tmp_path: Path
+) -> None:
+    mount(tmp_path, path, text)
+    variables = {"KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND": "true", "CLUSTER_ID": "a", "KRAFT_NODE_ID": "1"}
+    request = StartRequest(str(tmp_path / path) if is_named else None)
+    node = read_container(request, {"KRAFT_IMAGE_ROOT": str(tmp_path), **variables})
+    assert (EVERYONE not in node.start.given) is replaces
+    assert ("KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND: ignored" in "".join(node.warnings)) is replaces
+    assert (node.start.text("cluster.id"), node.start.given["node.id"].origin) == ("a", "KRAFT_NODE_ID")
+
+
+def test_a_member_ignores_the_variables_that_an_earlier_image_ignored(tmp_path: Path) -> None:
+    mount(tmp_path, "var/lib/kraft/membership.json")
+    variables = {
+        "KAFKA_COMPRESSION_TYPE": "gzip",
+        "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://kafka:29092,HOST://localhost:9092",
+        "KAFKA_METADATA_LOG_DIR": f"{tmp_path}/metadata",
+    }
+    start = node_of(tmp_path, variables | {"CLUSTER_ID": "prod-eu"}).start
+    assert (start.has_membership, start.given.keys()) == (True, {"log.dirs", *variables})
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "key"),
+    [
+        ("KAFKA_LISTENERS", "SASL_PLAINTEXT://:9092", "listeners"),
+        ("KAFKA_AUTHORIZER_CLASS_NAME", "kafka.security.authorizer.AclAuthorizer", "authorizer.class.name"),
+    ],
+)
+def test_a_member_never_ignores_security(name: str, text: str, key: str, tmp_path: Path) -> None:
+    mount(tmp_path, "var/lib/kraft/membership.json")
+    assert node_of(tmp_path, {name: text}).start.text(key) == text
+
+
+@pytest.mark.parametrize("name", ["KAFKA_NUM_PARTITIONS", "KAFKA_NODE_ID"])
+def test_a_join_secret_counts_as_a_token(name: str, tmp_path: Path) -> None:
+    declared = {"KRAFT_JOIN_SECRET": "0123456789abcdefgh", "KRAFT_JOIN_NODES": "a,b,c"}
+    start = node_of(tmp_path, declared | {name: "3"}).start
+    assert start.flags.init
+    assert "node.listener" not in start.given
