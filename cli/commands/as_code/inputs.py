@@ -84,7 +84,8 @@ def password_of(user: Resource) -> str:
     else:
         password = os.environ.get(source.name, "")
     if not password:  # the name is not quoted: a password may stand there by mistake
-        advice = "Write it into the file's first line." if source.is_file else "Set its password_env."
+        in_variable = "Set the environment variable that its password_env names."
+        advice = "Write it into the file's first line." if source.is_file else in_variable
         raise source.place.mistake(f"user {user.name} needs a password", advice)
     return password
 

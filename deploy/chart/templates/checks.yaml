@@ -20,3 +20,12 @@
 {{- if and (eq .Values.external.type "LoadBalancer") (eq .Values.external.host "$(HOST_IP)") }}
 {{- fail "Set external.host to the load balancers' names, such as kafka-$(POD_INDEX).example.com." }}
 {{- end }}
+{{- if and .Values.external.enabled (gt (int .Values.replicas) 10) (eq (toString .Values.external.port) "3009$(POD_INDEX)") }}
+{{- fail "The default external.port has room for ten pods. Use load balancers, with $(POD_INDEX) in external.host." }}
+{{- end }}
+{{- if and (contains "\"password_env\":" (toJson .Values.apply)) (not .Values.applySecretName) }}
+{{- fail "A password_env in apply needs the Secret with that variable. Set applySecretName." }}
+{{- end }}
+{{- if and .Values.apply.acls (not .Values.secure) (not (hasKey .Values.settings "authorizer.class.name")) }}
+{{- fail "The ACLs in apply need a cluster that checks them. Set secure=true." }}
+{{- end }}

@@ -128,7 +128,10 @@ def _check_listener_keys(
     known = (*prefixes, listener_key_name(network.node_listener_name, ""))
     for name, key in keys.items():
         if prefixes and key.obeyed and name.startswith("listener.name.") and not name.startswith(known):
-            reader.warn(name, f"names no client listener. Begin the key with {' or '.join(prefixes)}")
+            advice = f"Begin the key with {' or '.join(prefixes)}"
+            if any("_" in prefix for prefix in prefixes):
+                advice += " (in the name of a variable, write an underscore as __)"
+            reader.warn(name, f"names no client listener. {advice}")
 
 
 def _parse_fallback(text: str) -> tuple[str, ...]:
