@@ -117,5 +117,7 @@ def _check_abandoned(home: Place, alternatives: Sequence[Place]) -> str | None:
     if mounted.is_below_mount:
         return f"{fact}. Move the files if that volume is meant for them"
     raise ConfigError(
-        f"{fact}. Move the files there, or discard them with `docker compose up --renew-anon-volumes`."
+        f"{fact}. Move the files with `docker run --rm --volumes-from CONTAINER IMAGE sh -c "
+        f"'mkdir -p {mounted.path} && mv {home.path}/* {mounted.path}'`, or discard them with "
+        "`docker compose up --renew-anon-volumes`."
     )

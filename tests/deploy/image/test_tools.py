@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Iterator
 from importlib import import_module
+from pathlib import Path
 
 import pytest
 
@@ -12,6 +13,7 @@ from cli.image.programs import TOOLS
 from cli.image.tools.frame import ToolParser
 from tests.deploy.image.image_files import ENTRY_POINT, Image, single_node
 from tests.deploy.image.tool_calls import CALLS, normalized, words_of
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.linux
 
@@ -55,12 +57,25 @@ def test_cub_waits_for_the_number_of_brokers(
     assert "Expected 2 brokers but found only 1" in capsys.readouterr().err
 
 
+@pytest.mark.cluster
+def test_the_health_check_finds_a_listener_on_the_containers_own_address(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    variables = {name: text.replace("127.0.0.1", "127.0.0.2") for name, text in single_node()[1].items()}
+    port = variables["KAFKA_CONTROLLER_QUORUM_VOTERS"].rpartition(":")[2]
+    with Image(tmp_path).serving(ENTRY_POINT, variables=variables):
+        eventually(lambda: call("kraft-ready", f"127.0.0.2:{port}") == 0)
+        assert call("kraft-ready", f"127.0.0.1:{port}") == 1
+        monkeypatch.setattr(socket, "gethostname", lambda: "127.0.0.2")
+        eventually(lambda: call("kraft-ready", port) == 0)
+
+
 def test_checks_fail_without_a_broker() -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         port = str(closed.getsockname()[1])
         assert call("nc", "-zw", "1", "127.0.0.1", port) == 1
-        assert call("kraft-ready", port) == 1
+        assert call("kraft-ready", f"127.0.0.1:{port}") == 1
         assert call("kafka-broker-api-versions", "--bootstrap-server", f"127.0.0.1:{port}") == 1
         closed.listen()
         assert call("nc", "-z", "127.0.0.1", port) == 0
