@@ -27,6 +27,7 @@ from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import HOST, plan_cluster
 from kraft.server.broker.handlers.records import fetch, fetch_coalescing, fetch_lingers
 from kraft.server.broker.handlers.records.fetch_lingers import LINGERS_FROM, Lingers
+from kraft.server.stepping import scheduler
 from kraft.server.system import loop_load
 from logstore.segments.slices import LogSlice
 from replication.partition import LocalReplica
@@ -128,6 +129,8 @@ async def scene(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
         count("encode", fetch, "encode_fetch_response")
         count("encode", fetch_coalescing, "encode_fetch_response")
         monkeypatch.setattr(fetch, "MAX_RESULT_AGE", math.inf)  # a stalled machine must not add a read
+        for name in ("TURN", "PASS_BUDGET"):  # nor may the end of a turn
+            monkeypatch.setattr(scheduler, name, 3600.0)
         monkeypatch.setattr(fetch_lingers, "LINGERS_FROM", math.inf)
         for name in ("SAMPLE", "BUSY_FROM"):  # the loop counts as busy
             monkeypatch.setattr(loop_load, name, 0)
