@@ -39,11 +39,13 @@ from replication.settings import ReplicationSettings
 from replication.tiers.best_copy import Candidacy, is_candidate
 from replication.topic_holds import configure_replica, place_topic_holds
 
-OPENED_TOGETHER: Final = 8
-"""Logs that are opened in one task of a thread.
+OPENED_TOGETHER: Final = 16
+"""Logs that are opened in one task of a thread."""
+LONG_BACKLOG: Final = 100
+"""Unopened logs from which the groups are half as large.
 
-A heartbeat needs several passes of the event loop, and waits for one group in each. On a slow machine, a long
-series of larger groups could outlast the broker's session.
+A heartbeat needs several passes of the event loop, and waits for one group in each. A few large groups do no
+harm, but on a slow machine a long series of them could outlast the broker's session.
 """
 CHANGED_TOGETHER: Final = 64
 """Role changes after which fetches from the new leaders start."""
@@ -375,7 +377,8 @@ class Replicas:
     def open_logs(self) -> LogSteps[None]:
         """Open missing logs, a few at a time, and start their replicas. Raises StorageError."""
         while self._unopened:
-            begun = tuple(islice(self._unopened.values(), OPENED_TOGETHER))
+            count = OPENED_TOGETHER if len(self._unopened) < LONG_BACKLOG else OPENED_TOGETHER // 2
+            begun = tuple(islice(self._unopened.values(), count))
             logs = yield from together([self._open_if_possible(change) for change in begun])
             for change, opened in zip(begun, logs, strict=True):
                 if opened is None:

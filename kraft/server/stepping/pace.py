@@ -29,12 +29,6 @@ class Pace:
     def begin_turn(self) -> None:
         """Begin a turn without queueing, because the job has just waited for something else."""
         self.turn_ends = self._now() + turn_length(self._lane, waited=0.0)
-        self._items = 0
-
-    def admit_item(self) -> bool:
-        """Count one more item of work, and return whether it fits into this turn."""
-        self._items += 1
-        return self._items < MAX_ITEMS_PER_TURN and self._now() < self.turn_ends
 
     @property
     def is_turn_over(self) -> bool:
@@ -51,7 +45,7 @@ class Pace:
         paused = self._now()
         length = await self._lane.next_turn()
         resumed = self._now()
-        self.turn_ends, self._items = resumed + length, 0
+        self.turn_ends = resumed + length
         if self._lane.work_class is WorkClass.BACKGROUND:
             self._lane.backlog += (resumed - paused) / FULL_BACKLOG_AFTER
 
@@ -61,8 +55,8 @@ async def in_turns(
 ) -> AsyncIterator[T]:
     """Yield the items, and pause whenever a turn is used up."""
     pace = Pace(clock.monotonic, work_class)
-    for item in items:
-        if not pace.admit_item():
+    for number, item in enumerate(items, 1):
+        if number % MAX_ITEMS_PER_TURN == 0 or pace.is_turn_over:
             await pace.next_turn()
         yield item
 
@@ -73,5 +67,5 @@ async def apply_in_turns(
     """Exhaust a lazy iterable as `in_turns` does, at a lower cost for each item."""
     pace = Pace(clock.monotonic, work_class)
     for _ in work:
-        if not pace.admit_item():
+        if pace.is_turn_over:
             await pace.next_turn()

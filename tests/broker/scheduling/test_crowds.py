@@ -19,7 +19,7 @@ from kraft.server.http_api.relay.pipe import Carrier, PipeEnd
 from kraft.server.stepping import scheduler
 from kraft.server.stepping.coroutines import run_in_lane
 from kraft.server.stepping.fair_shares import WorkClass
-from kraft.server.stepping.pace import MAX_ITEMS_PER_TURN, apply_in_turns, in_turns
+from kraft.server.stepping.pace import MAX_ITEMS_PER_TURN, in_turns
 from kraft.server.stepping.scheduler import PASS_BUDGET, TURN, Lane
 from kraft.server.stepping.turns import Turns
 from tests.broker.network.test_request_memory import Slow, framed
@@ -127,26 +127,3 @@ async def test_a_long_scan_gives_way_although_the_clock_stands_still():
         seen += [item]
     assert seen == list(range(1000))
     assert seen_at_first_pause[0] <= MAX_ITEMS_PER_TURN
-
-
-async def test_applied_work_gives_way_although_the_clock_stands_still():
-    seen, seen_at_first_pause = [], []
-    asyncio.get_running_loop().call_soon(lambda: seen_at_first_pause.append(len(seen)))
-    await apply_in_turns(map(seen.append, range(1000)), SimpleNamespace(monotonic=float))
-    assert seen == list(range(1000))
-    assert seen_at_first_pause[0] <= MAX_ITEMS_PER_TURN
-
-
-@pytest.mark.parametrize("has_time", [True, False])
-async def test_a_finished_response_leaves_at_once_only_if_the_pass_has_time(monkeypatch, has_time):
-    slots, written = [], []
-    shared = SharedByConnections(float, RequestMemory())
-    connection = connect(lambda client, _: slots.append(client.defer(hold=True)), shared, framed(b"x") * 2)
-    await passes(5)
-    monkeypatch.setattr(connection._outgoing, "write", written.extend)
-    if not has_time:
-        monkeypatch.setattr(scheduler, "PASS_BUDGET", 0.0)
-    connection.respond(slots[0], [b"first"])
-    assert written == ([b"first"] if has_time else [])
-    await passes(10)
-    assert (written, len(slots)) == ([b"first"], 2)

@@ -543,13 +543,6 @@ class ClientConnection(asyncio.BufferedProtocol):
         if self._frames.needs_accounting or not flow.is_reading:
             self.process_soon()
 
-    def respond(self, slot: ResponseSlot, parts: Sequence[ResponsePart]) -> None:
-        """As `send_at_once`, for a caller outside any turn. If this pass is full, a later turn writes."""
-        if self.lane.has_time() and not self.closed:
-            self.lane.run_now(lambda _until: self.send_at_once(slot, parts))
-        else:
-            slot.send(parts)
-
     def _process_later(self) -> None:
         # A moving high watermark often completes several responses, which then share one write.
         if self._flow.turn is not _RUNNING:

@@ -244,7 +244,7 @@ class Dispatcher:
             response_size = sum(map(len, pieces))
             if size + response_size >= FREED_IN_STEPS_FROM:
                 await self._turns.finish(_free_in_steps(messages))
-            request.connection.respond(slot, pieces)
+            slot.send(pieces)
         except Exception as error:  # noqa: BLE001 - as in `dispatch`
             self._failed(request.connection, error)
         finally:

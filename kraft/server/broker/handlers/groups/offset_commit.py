@@ -34,7 +34,6 @@ from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.committed_offsets import existing_offsets, partition_error, response_topics
 from kraft.server.broker.handlers.long_lists import OFFSETS_AT_ONCE
 from kraft.server.broker.handlers.topic_names import are_same, find_topic
-from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.dispatch import Request, admit_long, close_after
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.stepping.coroutines import run_in_lane
@@ -75,15 +74,12 @@ class OffsetCommitHandler:
             return False
         for name, topic_id, partitions in asked.topics:
             found = find_topic(known, name, topic_id, by_id=by_id)
-            if found is None:
-                return False
-            topic, count = found.name, len(found.partitions)
-            if self._rights and not self._was_allowed(request, ResourceType.TOPIC, topic):
+            if self._rights and not (found and self._was_allowed(request, ResourceType.TOPIC, found.name)):
                 return False
             for partition, offset, leader_epoch, metadata in partitions:
-                if not 0 <= partition < count:
+                if found is None or not 0 <= partition < len(found.partitions):
                     return False
-                fields = (topic, partition, offset, leader_epoch, metadata or "")
+                fields = (found.name, partition, offset, leader_epoch, metadata or "")
                 offsets.append(tuple.__new__(NewOffset, fields))  # half the cost of the constructor
         if not 0 < len(offsets) <= OFFSETS_AT_ONCE:
             return False
@@ -100,7 +96,7 @@ class OffsetCommitHandler:
         # The commit is decided at once, so later requests need not wait for its replication.
         done = self._submit(command)
         slot = request.connection.defer(hold=False)
-        done.add_done_callback(partial(_send, request.connection, request.header, asked.topics, slot))
+        done.add_done_callback(partial(_send, request.header, asked.topics, slot))
         return True
 
     def _was_allowed(self, request: Request, kind: ResourceType, name: str) -> bool:
@@ -181,7 +177,6 @@ class OffsetCommitHandler:
 
 
 def _send(
-    connection: ClientConnection,
     header: RequestHeader,
     topics: Sequence[CommittedTopic],
     slot: ResponseSlot,
@@ -195,9 +190,7 @@ def _send(
         (name, topic_id, [(each.partition, next(codes)) for each in partitions])
         for name, topic_id, partitions in topics
     ]
-    connection.respond(
-        slot, [encode_offset_commit_response(header.api_version, header.correlation_id, results)]
-    )
+    slot.send([encode_offset_commit_response(header.api_version, header.correlation_id, results)])
 
 
 def _highest_partitions(message: OffsetCommitRequest) -> Steps[dict[tuple[str, UUID | None], int]]:
