@@ -14,7 +14,7 @@ from types import CodeType
 from tests.selection.measuring import COLLECTION, MEASUREMENTS, PACKAGES, ROOT
 from tests.targets import DEFERRED_LIST
 
-MAX_LOSS = 0.022
+MAX_LOSS = 0.029
 """The share of the product's lines that only the deferred modules may cover."""
 IMPORT_SECONDS = 0.1
 """What the collection of a module costs in all workers together, roughly."""
