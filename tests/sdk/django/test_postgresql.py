@@ -125,6 +125,7 @@ def test_a_stopping_worker_ends_the_statements_of_its_processes(site: Site) -> N
 
 
 def test_a_stopping_worker_warns_of_the_statements_of_its_threads(site: Site) -> None:
+    site.project.mode = ()  # `mode` has the scope of the module, so its time limit may still apply
     assert "in database 'default' may still commit" in stop_during_update(site)
 
 
