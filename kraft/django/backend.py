@@ -181,9 +181,11 @@ class KraftBackend(BaseTaskBackend):  # type: ignore[misc]
         """
         from kraft.django.models import FAILED, READY, stored_tasks
         from kraft.django.results import stored_error
+        from kraft.django.sessions import unfinished_attempt_warning
 
         row, rows = self._row(result_id), stored_tasks()
-        error = TaskCancelledError("The task was cancelled before its start.")
+        warning = unfinished_attempt_warning(row.attempts)  # a task is READY again when it is sent again
+        error = TaskCancelledError(f"The task was cancelled before its start.{warning}")
         row.status, row.finished_at, row.errors = FAILED, timezone.now(), [*row.errors, stored_error(error)]
         ready = rows.filter(pk=row.pk, status=READY)
         if not ready.update(status=FAILED, finished_at=row.finished_at, errors=row.errors, send_at=None):

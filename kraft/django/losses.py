@@ -30,6 +30,7 @@ from kraft.django.options import BackendOptions
 from kraft.django.resending import mark_for_resending
 from kraft.django.results import announce_failure, stored_error
 from kraft.django.sending import ensure_topic
+from kraft.django.sessions import unfinished_attempt_warning
 from kraft.sdk.flows.delay_format import delay_topic, with_delay_topics
 from kraft.sdk.flows.side_feeds import next_records, side_feed
 from kraft.sdk.runtime import ClientRuntime
@@ -95,17 +96,22 @@ class LossCheck:
         }
 
     def _fail(self, suspects: Collection[_Suspect]) -> None:
-        alias, error = self._options.alias, stored_error(TaskLostError(_LOST))
+        alias = self._options.alias
         for each in suspects:
             unchanged = due_tasks(alias).filter(
                 pk=each.id, attempts=each.attempts, ticket=each.ticket, sent_to=each.sent_to
             )
             if (row := unchanged.first()) is None:
                 continue
-            row.status, row.finished_at, row.errors = FAILED, timezone.now(), [*row.errors, error]
+            warning = unfinished_attempt_warning(row.attempts)
+            error = TaskLostError(_LOST + warning)
+            row.status, row.finished_at = FAILED, timezone.now()
+            row.errors = [*row.errors, stored_error(error)]
             if unchanged.update(status=FAILED, finished_at=row.finished_at, errors=row.errors, is_lost=True):
-                _log.warning("task %s has left its queue without an outcome, and is marked as failed", row)
-                announce_failure(row, TaskLostError(_LOST))
+                _log.warning(
+                    "task %s has left its queue without an outcome, and is marked as failed.%s", row, warning
+                )
+                announce_failure(row, error)
 
     async def _offsets(self, topic: str, which: int, *, committed_only: bool = False) -> dict[int, int]:
         cluster, count = self._runtime.cluster, await self._runtime.partition_count(topic)

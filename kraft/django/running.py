@@ -23,6 +23,7 @@ from kraft.django.models import READY, RUNNING, StoredTask, change_row, stored_t
 from kraft.django.options import BackendOptions
 from kraft.django.results import result_of
 from kraft.django.sending import Ticket
+from kraft.django.sessions import unfinished_attempt_warning
 from kraft.sdk.queues.handling import TaskNotBegunError
 from kraft.sdk.queues.tasks import QueueTask
 
@@ -121,7 +122,7 @@ class TaskRunner:
                 continue
             if record.is_lost:  # during the preparation, or a wait for the database
                 return None
-            now = timezone.now()
+            now, warning = timezone.now(), unfinished_attempt_warning(row.attempts)
             if change_row(
                 row,
                 _as_read(row),
@@ -137,6 +138,8 @@ class TaskRunner:
                 postponed_at=None,
                 is_lost=False,
             ):
+                if warning:
+                    _log.warning("task %s starts again.%s", row, warning)
                 return partial(call, row)
         _log.warning("task %s %s is not in the database of backend %r", ticket.task, ticket.id, self._alias)
         record.reject(f"The task is not in the database of backend {self._alias!r}.")

@@ -8,6 +8,11 @@ second remedy.
 
 Nothing like that works through a pooler. The server's session serves other clients too, and a cancel request
 is valid only while the task's own connection is open.
+
+Neither remedy covers a worker on MySQL that is killed, or a worker whose machine leaves the network. So
+whoever restarts or fails a task whose attempt has left no outcome warns; see `unfinished_attempt_warning`.
+Another worker must not end that attempt's sessions, because the attempt may have lost only its record's lock.
+The attempt would then store the broken connection as the task's failure.
 """
 
 from __future__ import annotations
@@ -19,6 +24,7 @@ from contextlib import closing, suppress
 from datetime import datetime
 from typing import Any, NamedTuple
 
+from django.core.exceptions import ImproperlyConfigured
 from django.db import Error, connections
 from django.db.backends.signals import connection_created
 
@@ -48,6 +54,33 @@ class DatabaseSession(NamedTuple):
     On PostgreSQL, it is a process id and that process's start. On MySQL, it is the name of a lock that the
     session holds for life.
     """
+
+
+def database_servers() -> str:
+    """The quoted aliases of the databases in which a statement can outlive its process. May be empty."""
+    return ", ".join(repr(alias) for alias in connections if _is_server(alias))
+
+
+def _is_server(alias: str) -> bool:
+    if connections.settings[alias]["ENGINE"] == "django.db.backends.dummy":  # an empty entry of DATABASES
+        return False
+    try:
+        return bool(connections[alias].vendor != "sqlite")
+    except ImproperlyConfigured:  # another worker may have the driver that this process lacks
+        return True
+
+
+def unfinished_attempt_warning(attempts: int) -> str:
+    """A sentence, after a space, about a task that has no outcome after `attempts` starts.
+
+    The result is empty if no statement of the task can be running.
+    """
+    if not attempts or not (servers := database_servers()):
+        return ""
+    return (
+        f" Attempt {attempts} has left no outcome, "
+        f"and a statement that it has begun in database {servers} may still commit."
+    )
 
 
 def watch_sessions(report: Callable[[DatabaseSession], None] | None = None) -> None:

@@ -26,6 +26,7 @@ from kraft.django.options import BackendOptions
 from kraft.django.processes import TaskProcesses
 from kraft.django.running import TaskRunner
 from kraft.django.sending import Ticket, destination, ensure_topic
+from kraft.django.sessions import database_servers
 from kraft.django.upkeep import Upkeep
 from kraft.sdk.client import Client
 from kraft.sdk.outages import OutageLog
@@ -86,13 +87,12 @@ class Worker:
 
     def _warn_of_statements(self) -> None:
         """A thread cannot be killed. If its session were ended, its task would fail, and not run again."""
-        servers = [repr(alias) for alias in connections if connections[alias].vendor != "sqlite"]
-        if servers and (count := len(self._runner.running)):
+        if (count := len(self._runner.running)) and (servers := database_servers()):
             _log.warning(
                 "the worker leaves %d of its tasks unfinished; a statement that they have begun in database "
                 "%s may still commit",
                 count,
-                ", ".join(servers),
+                servers,
             )
 
     def stop_for_restart(self) -> None:

@@ -1,4 +1,4 @@
-"""A killed task's statement does not commit later, on a real MariaDB."""
+"""A killed task's statement does not commit later without a warning, on a real MariaDB."""
 
 from __future__ import annotations
 
@@ -43,9 +43,13 @@ def shop(tmp_path) -> Iterator[Any]:
             server.kill()
 
 
-def test_a_statement_has_ended_when_its_task_has_timed_out(project: Project, shop: Any) -> None:
+def databases_with(shop: Any, project: Project) -> dict[str, Any]:
     server = {"ENGINE": "django.db.backends.mysql", "HOST": "127.0.0.1", "PORT": shop.port, "NAME": "shop"}
-    databases = project.settings["DATABASES"] | {"shop": server | {"USER": "root"}}
+    return project.settings["DATABASES"] | {"shop": server | {"USER": "root"}}
+
+
+def test_a_statement_has_ended_when_its_task_has_timed_out(project: Project, shop: Any) -> None:
+    databases = databases_with(shop, project)
     cursor = shop.cursor()
     cursor.execute("begin")
     cursor.execute("select cents from shop.account for update")  # the task's statement waits for this lock
@@ -59,3 +63,34 @@ def test_a_statement_has_ended_when_its_task_has_timed_out(project: Project, sho
     cursor.execute("select cents from shop.account for update")
     assert cursor.fetchall() == ((0,),)
     assert "time limit of 3 s, and was killed.\n" in error.traceback
+
+
+@pytest.mark.usefixtures("mode")
+def test_whoever_retries_or_fails_the_task_of_a_killed_worker_warns(project: Project, shop: Any) -> None:
+    statement, warning = "update account set cents = cents + 1", "in database 'shop' may still commit"
+    databases = databases_with(shop, project) | {"unused": {}}
+    cursor = shop.cursor()
+    cursor.execute("begin")
+    cursor.execute("select cents from shop.account for update")  # the task's statements wait for this lock
+
+    def waiting() -> int:
+        return cursor.execute("select id from information_schema.processlist where info = %s", [statement])
+
+    def kill_in_attempt(attempt: int) -> str:
+        worker = project.worker("--queue=mariadb", DATABASES=databases)
+        eventually(waiting, lambda count: count == attempt)
+        worker.kill()
+        worker.wait()
+        return project.log(worker)
+
+    result = project.tasks.execute.using(queue_name="mariadb").enqueue(statement, "shop")
+    try:
+        assert "may still commit" not in kill_in_attempt(1)
+        (line,) = [each for each in kill_in_attempt(2).splitlines() if warning in each]
+        assert f"{result.id} starts again" in line
+        last = project.worker("--queue=mariadb", DATABASES=databases)
+        (error,) = project.reach(result).errors
+        assert warning in error.traceback
+        eventually(lambda: warning in project.log(last))
+    finally:
+        project.close()

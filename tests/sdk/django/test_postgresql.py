@@ -110,6 +110,13 @@ def test_a_statement_ends_with_its_killed_worker(site: Site) -> None:
     assert site.rows("select cents from account") == [(0,)]
 
 
+def test_the_cancellation_of_a_task_that_has_started_before_warns(site: Site) -> None:
+    task = "from tests.sdk.django.tasks import StoredTask, divide; result = divide.enqueue(1, by=1)"
+    sent_again = "StoredTask.objects.update(attempts=1)"
+    site.manage("shell", "-c", f"{task}; {sent_again}; assert divide.get_backend().cancel(result.id)")
+    assert "in database 'default' may still commit" in site.error()
+
+
 def stop_during_update(site: Site, *flags: str) -> str:
     """Stop a worker whose statement does not notice its client's end, and return the worker's log."""
     worker = site.start_update("--drain-timeout=1", *flags, options="-c client_connection_check_interval=1h")

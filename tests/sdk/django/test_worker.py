@@ -64,6 +64,7 @@ def test_a_worker_outlives_the_processes_of_its_tasks(project: Project) -> None:
     assert [error.exception_class for error in project.reach(crashing).errors] == [TaskLostError]
     assert crashing.attempts == 2
     assert "The task's process has ended with status 3" in project.log(worker)
+    assert "may still commit" not in project.log(worker) + crashing.errors[0].traceback  # SQLite
     forking = project.reach(project.tasks.fork_children.using(queue_name="limited").enqueue())
     assert forking.return_value == {"terminated": -15, "exited": 7}
     worker.terminate()
