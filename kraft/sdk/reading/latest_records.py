@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+from collections import OrderedDict
 from collections.abc import ItemsView, Iterator, Mapping, ValuesView
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Generic
@@ -13,6 +15,17 @@ from kraft.sdk.typed_topic import K, TypedTopic, V
 if TYPE_CHECKING:
     from kraft.sdk.reading.records import ConsumerRecord
 
+_log = logging.getLogger(__name__)
+
+_MOST_DELETIONS = 100_000
+"""The latest tombstones that a table remembers. Partitions arrive in any order, so an older value of a
+deleted key may follow from another partition."""
+_WITHOUT_KEY = "the table of %s leaves out records without a key, such as offset %d of partition %d"
+_MOVED_KEY = (
+    "the table of %s has a key in several partitions, at offset %d of partition %d. The newer timestamp "
+    "wins, but a deleted key can return unless each of its partitions has a tombstone"
+)
+
 
 class LatestRecords(Generic[K, V]):
     """The latest record of each key. One thread writes, and any thread may read."""
@@ -21,6 +34,9 @@ class LatestRecords(Generic[K, V]):
         self._topic = topic
         self._runtime = topic.runtime
         self._records: dict[Any, ConsumerRecord[K, V]] = {}
+        self._deletions: OrderedDict[Any, tuple[int, int]] = OrderedDict()
+        """The partition and the timestamp of each deleted key's tombstone."""
+        self._warnings: set[str] = set()
         self.is_loaded = False
         self.failure: Exception | None = None
 
@@ -30,6 +46,7 @@ class LatestRecords(Generic[K, V]):
     def apply(self, record: ConsumerRecord[K, V]) -> None:
         """Store a record, or delete its key for a tombstone; raises DeserializationError for the key."""
         if record.raw_key is None:
+            self._warn_once(_WITHOUT_KEY, record)
             return
         try:
             old = self._records.get(key := record.key)
@@ -38,12 +55,26 @@ class LatestRecords(Generic[K, V]):
                 f"A `{type(record.key).__name__}` cannot be the key of a table, because it is not hashable. "
                 "Declare the key's class with frozen=True, or leave out key=."
             ) from None
-        if old is not None and old.timestamp > record.timestamp and old.partition != record.partition:
-            return  # the key has moved, as after partitions were added
+        previous = self._deletions.get(key) if old is None else (old.partition, old.timestamp)
+        if previous is not None:
+            partition, timestamp = previous
+            if partition != record.partition:  # the key has moved, as after partitions were added
+                self._warn_once(_MOVED_KEY, record)
+                if timestamp > record.timestamp:
+                    return
+            self._deletions.pop(key, None)
         if record.raw_value is None:
             self._records.pop(key, None)
+            self._deletions[key] = record.partition, record.timestamp
+            if len(self._deletions) > _MOST_DELETIONS:
+                self._deletions.popitem(last=False)
         else:
             self._records[key] = record
+
+    def _warn_once(self, text: str, record: ConsumerRecord[K, V]) -> None:
+        if text not in self._warnings:
+            self._warnings.add(text)
+            _log.warning(text, self._topic.name, record.offset, record.partition)
 
     def current(self) -> dict[Any, ConsumerRecord[K, V]]:
         """The records by key. Raises unless the records are complete and have followed the topic."""

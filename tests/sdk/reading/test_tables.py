@@ -71,6 +71,35 @@ async def test_keys_need_a_hash_and_the_newer_partition_wins(k: kraft.Client, na
     assert list((await k.topic(name, value=str).table()).values()) == ["3000"]
 
 
+async def test_a_deleted_key_does_not_return_from_another_partition(
+    k: kraft.Client, name: str, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kraft.sdk.reading.latest_records._MOST_DELETIONS", 2)
+    topic = k.topic(name, key=str, value=int | None)
+    await topic.create(partitions=2, config={"retention.ms": -1})  # the timestamps are of 1970
+    keys = ("forgotten", "deleted", "renewed")
+    for key in keys:
+        await topic.send(None, key=key, partition=1, timestamp=2000)
+    async with topic.table() as table:
+        assert "several partitions" not in caplog.text
+        for key, timestamp in zip(keys, (1000, 1000, 3000), strict=True):
+            await topic.send(timestamp, key=key, partition=0, timestamp=timestamp)
+        await table.catch_up()
+        assert table == {"forgotten": 1000, "renewed": 3000}
+    assert caplog.text.count(f"{name} has a key in several partitions") == 1
+
+
+async def test_a_table_warns_once_of_records_without_a_key(
+    k: kraft.Client, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    topic = k.topic(name, value=int)
+    await topic.create(partitions=1)
+    await topic.send_many([1, 2])
+    async with topic.table() as table:
+        assert not table
+    assert caplog.text.count(f"{name} leaves out records without a key") == 1
+
+
 def test_a_synchronous_table_takes_the_keys_that_send_takes(bootstrap: str, name: str) -> None:
     with kraft.sync.connect(bootstrap, fetch_max_wait_ms=20) as k:
         topic = k.topic(name, value=str)
