@@ -67,8 +67,10 @@ async def configure_group(
     try:
         described = await describe_configs(cluster, GROUP, group)
         values = {each.name: each.value or "" for each in described}
-        if options.get("configure", True):
-            own = {each.name for each in described if each.config_source == _OWN_VALUE}
+        own = {each.name for each in described if each.config_source == _OWN_VALUE}
+        if not options.get("configure", True):
+            _report_unprepared(group, values, own)
+        else:
             if _BACKOFF not in values:
                 given.pop(_BACKOFF, None)
             wanted = {key: value for key, value in _defaults(runtime).items() if key in values.keys() - own}
@@ -148,6 +150,22 @@ def _report_replaced(group: str, changes: Mapping[str, str], values: Mapping[str
     if changes:
         listed = ", ".join(f"{key} from {values[key]!r} to {changes[key]!r}" for key in sorted(changes))
         _log.warning("this worker replaces settings for all workers of queue %s: %s", group, listed)
+
+
+def _report_unprepared(group: str, values: Mapping[str, str], own: set[str]) -> None:
+    """Warn of the cluster's defaults that lose tasks. An operator's own value for the group is a choice."""
+    risks = {}
+    if _START not in own and values.get(_START) != "earliest":
+        risks[_START] = "may skip the tasks that were sent before now"
+    if not own and values.get(_DEAD_LETTER) == "":  # a prepared group may need no dead letters
+        risks[_DEAD_LETTER] = "drops failed tasks"
+    if risks:
+        _log.warning(
+            "queue %s has configure=False, and %s. Set %s for the group, or leave out that keyword",
+            group,
+            ", and ".join(risks.values()),
+            " and ".join(risks),
+        )
 
 
 def _report_denial(

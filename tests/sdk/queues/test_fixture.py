@@ -37,8 +37,12 @@ async def test_a_worker_that_may_only_read_says_what_it_cannot_set(kafka: Cluste
             await jobs.queue("q", attempts=3).open()
         async with jobs.queue("other"):
             assert "may skip the tasks that were sent before now" in caplog.text
+        async with jobs.queue("unprepared", configure=False):
+            assert "queue unprepared has configure=False, and may skip the tasks" in caplog.text
+            assert "and drops failed tasks" in caplog.text
         async with admin.topic(name).queue("q"):
             caplog.clear()
         async with jobs.queue("q", configure=False) as queue:
             assert (await anext(queue)).value == b"tea"
         assert "cluster's settings" not in caplog.text
+        assert "has configure=False" not in caplog.text
