@@ -4,11 +4,19 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from cli.image.volumes import Place, Volume, choose_beside_setting, choose_default, storage_warnings
+from cli.image.volumes import (
+    START_EMPTY,
+    Place,
+    Volume,
+    choose_beside_setting,
+    choose_default,
+    refuse_empty_start,
+    storage_warnings,
+)
 from kraft.server.config import ConfigError, Setting
 from kraft.server.config.build import directories_in
 from kraft.server.config.setting import SettingSource
@@ -36,17 +44,37 @@ _KEY: Final = "log.dirs"
 
 def with_image_directory(given: Mapping[str, Setting], environment: Mapping[str, str]) -> dict[str, Setting]:
     """The settings with the image's choice of `log.dirs`. Raises ConfigError."""
+    root = Path(environment[IMAGE_ROOT])
+    known = _known_places(root)
+    chosen = _with_choice(given, environment, known)
+    log_dirs, metadata_dir = directories_in(chosen, environment)
+    used = _places((*log_dirs, metadata_dir), root)
+    declared = environment.get(START_EMPTY)
+    if not declared or os.path.realpath(declared) not in {each.path for each in used}:
+        refuse_empty_start(used, known, _setting_name(chosen))
+    return chosen
+
+
+def _setting_name(given: Mapping[str, Setting]) -> str:
+    """The name under which the user has set `log.dirs`. A setting of a lower rank would have no effect."""
+    origin = given[_KEY].origin if _KEY in given else ""
+    return origin if origin.endswith(("--log-dirs", "_LOG_DIRS", "_LOG_DIR")) else _KEY
+
+
+def _with_choice(
+    given: Mapping[str, Setting], environment: Mapping[str, str], known: Sequence[Place]
+) -> dict[str, Setting]:
     setting = given.get(_KEY)
     is_set = setting is not None and bool(setting.text.strip())
     if setting and is_set and setting.source in {SettingSource.FLAG, SettingSource.KRAFT_VARIABLE}:
         return dict(given)
     root = Path(environment[IMAGE_ROOT])
-    home, *others = _known_places(root)
+    home, *others = known
     if not is_set and "log.dir" not in given:
         choice = choose_default(home, others)
         return {**given, _KEY: Setting(str(choice.path), "the image", warning=choice.warning)}
     log_dirs, _ = directories_in(given, environment)
-    choice = choose_beside_setting(_places(log_dirs, root), home, others)
+    choice = choose_beside_setting(_places(log_dirs, root), home)
     if choice.path is None:
         return dict(given)
     origin = given[_KEY if is_set else "log.dir"].origin

@@ -2,17 +2,24 @@
 
 Each of Kafka's images has its own default directory, and a Compose file mounts its volume there. A node that
 writes elsewhere serves well, and loses its records when the container is removed. The `choose_…` functions
-avoid that where they may, and `storage_warnings` checks the result.
+avoid that where they may, and `refuse_empty_start` and `storage_warnings` check the result.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from enum import Enum, auto
+from typing import Final
 
 import msgspec
 
 from kraft.server.config import ConfigError
+
+START_EMPTY: Final = "START_EMPTY_IN"
+"""The variable that names the directory of a new node beside another node's data.
+
+Its value is a path, so a forgotten variable does not excuse a later mistake in `log.dirs`.
+"""
 
 
 class Volume(Enum):
@@ -71,7 +78,7 @@ def choose_default(home: Place, others: Sequence[Place]) -> Choice:
     return Choice([*used, *mounted, *writable, home][0].path)
 
 
-def choose_beside_setting(wanted: Sequence[Place], home: Place, others: Sequence[Place]) -> Choice:
+def choose_beside_setting(wanted: Sequence[Place], home: Place) -> Choice:
     """The directory of a node whose file or `KAFKA_…` variable names `wanted`. Raises ConfigError.
 
     Images before 0.15.0 overruled such a setting, and wrote to `home`. Their volumes stay in use.
@@ -84,11 +91,6 @@ def choose_beside_setting(wanted: Sequence[Place], home: Place, others: Sequence
         remedy = "Remove the setting, or stop the node and move the files"
         return Choice(home.path, f"{paths[0]} is not used, since the data is in {home.path}. {remedy}")
     is_new = not any(each.has_data for each in wanted)
-    if is_new and (used := next((each for each in others if each.has_data), None)):
-        raise ConfigError(
-            f"{used.path} holds the data of a node, and this node would start empty in {paths[0]}. "
-            f"Set KAFKA_LOG_DIRS={used.path}, or remove that volume."
-        )
     if any(each.is_mounted for each in wanted):
         return Choice(None)
     expects_volume = any(each.expects_volume for each in wanted)
@@ -98,6 +100,20 @@ def choose_beside_setting(wanted: Sequence[Place], home: Place, others: Sequence
         reason = f"{paths[0]} is not on a volume, so the node uses the volume at {home.path}"
         return Choice(home.path, f"{reason}. Remove the setting")
     return Choice(None)
+
+
+def refuse_empty_start(used: Sequence[Place], known: Sequence[Place], setting: str) -> None:
+    """Raise ConfigError if none of the node's directories has data, and one of the `known` directories has.
+
+    `setting` is the name of the flag, variable or key that has chosen the directories.
+    """
+    former = next((each for each in known if each.has_data), None)
+    if former and not any(each.has_data for each in used):
+        raise ConfigError(
+            f"{former.path} holds the data of a node, and this node would start empty in {used[0].path}. "
+            f"Set {setting}={former.path} to continue with that data. "
+            f"For a new node beside that data, set the variable {START_EMPTY}={used[0].path}."
+        )
 
 
 def storage_warnings(used: Sequence[Place], known: Sequence[Place]) -> Iterator[str]:
@@ -117,12 +133,6 @@ def storage_warnings(used: Sequence[Place], known: Sequence[Place]) -> Iterator[
                 f"{each.path} is on an anonymous volume, so ALL RECORDS ARE LOST at `docker compose down` "
                 f"or `docker rm`. {remedy}"
             )
-    former = next((each for each in unused if each.has_data), None)
-    if former and not any(each.has_data for each in used):
-        yield (
-            f"this node starts empty in {used[0].path}, and {former.path} holds the data of a node. "
-            "To continue with that data, stop the node, and name that directory in log.dirs."
-        )
 
 
 def _check_abandoned(home: Place, alternatives: Sequence[Place]) -> str | None:

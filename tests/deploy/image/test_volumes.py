@@ -7,7 +7,15 @@ from pathlib import Path
 import pytest
 
 from cli.image.directories import parse_volumes, with_image_directory
-from cli.image.volumes import Choice, Place, Volume, choose_beside_setting, choose_default, storage_warnings
+from cli.image.volumes import (
+    Choice,
+    Place,
+    Volume,
+    choose_beside_setting,
+    choose_default,
+    refuse_empty_start,
+    storage_warnings,
+)
 from kraft.server.config import ConfigError
 
 NONE, ANONYMOUS, MOUNTED = Volume
@@ -41,9 +49,9 @@ def test_two_directories_with_data_need_a_setting() -> None:
 
 def test_a_setting_wins_over_the_default() -> None:
     wanted = Place(KAFKA, MOUNTED)
-    assert choose_beside_setting([wanted], NEW_HOME, [wanted]) == Choice(None)
-    assert choose_beside_setting([wanted], Place(HOME, MOUNTED), [wanted]) == Choice(None)
-    assert choose_beside_setting([Place(TMP)], NEW_HOME, [Place(KAFKA)]) == Choice(None)
+    assert choose_beside_setting([wanted], NEW_HOME) == Choice(None)
+    assert choose_beside_setting([wanted], Place(HOME, MOUNTED)) == Choice(None)
+    assert choose_beside_setting([Place(TMP)], NEW_HOME) == Choice(None)
 
 
 @pytest.mark.parametrize(
@@ -55,7 +63,7 @@ def test_a_setting_wins_over_the_default() -> None:
     ],
 )
 def test_a_file_for_an_earlier_image_keeps_its_volume(home: Place, wanted: Place) -> None:
-    choice = choose_beside_setting([wanted], home, [])
+    choice = choose_beside_setting([wanted], home)
     assert choice.path == HOME
     assert wanted.path in str(choice.warning)
 
@@ -65,16 +73,17 @@ def test_data_are_not_left_in_an_anonymous_volume_beside_the_users_volume() -> N
     with pytest.raises(ConfigError, match="anonymous volume"):
         choose_default(home, [mounted])
     with pytest.raises(ConfigError, match="anonymous volume"):
-        choose_beside_setting([mounted], home, [mounted])
+        choose_beside_setting([mounted], home)
 
 
 def test_a_node_does_not_start_empty_beside_data() -> None:
+    known = [NEW_HOME, Place(KAFKA, MOUNTED, has_data=True)]
     with pytest.raises(ConfigError, match=f"would start empty in {TMP}. Set KAFKA_LOG_DIRS={KAFKA}"):
-        choose_beside_setting([Place(TMP)], NEW_HOME, [Place(KAFKA, MOUNTED, has_data=True)])
+        refuse_empty_start([Place(TMP)], known, "KAFKA_LOG_DIRS")
 
 
 def test_a_setting_that_misses_the_volume_is_obeyed_with_a_warning() -> None:
-    assert choose_beside_setting([Place(TMP)], NEW_HOME, [Place(KAFKA, MOUNTED)]).path is None
+    assert choose_beside_setting([Place(TMP)], NEW_HOME).path is None
     (warning,) = storage_warnings([Place(TMP)], [NEW_HOME, Place(KAFKA, MOUNTED)])
     assert warning.endswith(f"ALL RECORDS ARE LOST with the container. Use {KAFKA}, which is on a volume.")
 
@@ -94,18 +103,16 @@ def test_the_mount_table_tells_anonymous_volumes_from_the_users() -> None:
     }
 
 
-def test_naming_the_images_directory_does_not_hide_other_data() -> None:
-    others = [Place(KAFKA, MOUNTED, has_data=True)]
-    with pytest.raises(ConfigError, match=f"would start empty in {HOME}"):
-        choose_beside_setting([NEW_HOME], NEW_HOME, others)
+def test_the_images_directory_with_data_may_be_named() -> None:
     used = Place(HOME, ANONYMOUS, has_data=True)
-    assert choose_beside_setting([used], used, others) == Choice(None)
+    assert choose_beside_setting([used], used) == Choice(None)
+    refuse_empty_start([used], [used, Place(KAFKA, MOUNTED, has_data=True)], "KAFKA_LOG_DIRS")
 
 
 def test_the_volume_that_kafkas_images_declare_is_replaced_by_ours() -> None:
     wanted = Place(KAFKA, expects_volume=True)
-    assert choose_beside_setting([wanted], NEW_HOME, [wanted]).path == HOME
-    choice = choose_beside_setting([wanted], Place(HOME, ANONYMOUS, is_writable=False), [wanted])
+    assert choose_beside_setting([wanted], NEW_HOME).path == HOME
+    choice = choose_beside_setting([wanted], Place(HOME, ANONYMOUS, is_writable=False))
     assert choice.path is None
     assert "ALL RECORDS ARE LOST" in "".join(storage_warnings([wanted], [wanted]))
 

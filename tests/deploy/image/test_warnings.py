@@ -1,4 +1,4 @@
-"""The warnings with which a node in the image starts. `tmp_path` is the container's root."""
+"""The warnings and refusals about a node's directories in the image. `tmp_path` is the container's root."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import pytest
 
 from cli.plain_arguments import read_arguments
 from cli.run import node_config, read_start
+from kraft.server.config import ConfigError
 
 pytestmark = pytest.mark.linux
 
@@ -56,8 +57,55 @@ def test_each_directory_outside_the_users_volumes_gets_a_warning(
     assert [each.split()[0] for each in warnings if LOSS in each] == lost
 
 
-def test_a_flag_that_leaves_data_behind_gets_a_warning(tmp_path: Path) -> None:
-    (tmp_path / "var/lib/kraft").mkdir(parents=True)
-    (tmp_path / "var/lib/kraft/meta.properties").touch()
-    warnings = "".join(warnings_of_run(tmp_path, ["--log-dirs=ROOT/kept"], {}))
-    assert "starts empty in /kept, and /var/lib/kraft holds the data of a node" in warnings
+def put_data(directory: Path) -> None:
+    directory.mkdir(parents=True)
+    (directory / "meta.properties").touch()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "variables", "former", "setting"),
+    [
+        (["--log-dirs=ROOT/kept"], {}, "var/lib/kraft", "--log-dirs"),
+        (["--log-dirs=ROOT/kept"], {}, "var/lib/kraft/data", "--log-dirs"),
+        (["--set=log.dirs=ROOT/kept"], {}, "var/lib/kraft", "log.dirs"),
+        ([], {"KRAFT_LOG_DIRS": "ROOT/kept"}, "var/lib/kraft", "KRAFT_LOG_DIRS"),
+        ([], {"KRAFT_LOG_DIRS": "ROOT/kept"}, "bitnami/kafka/data", "KRAFT_LOG_DIRS"),
+        ([], {"KAFKA_LOG_DIRS": "ROOT/kept"}, "var/lib/kafka/data", "KAFKA_LOG_DIRS"),
+        (["--config=ROOT/server.properties"], {}, "var/lib/kafka/data", "log.dirs"),
+    ],
+)
+def test_a_node_starts_empty_beside_data_only_in_a_directory_that_is_declared_new(
+    arguments: list[str], variables: dict[str, str], former: str, setting: str, tmp_path: Path
+) -> None:
+    (tmp_path / "server.properties").write_text(f"log.dirs={tmp_path}/kept")
+    put_data(tmp_path / former)
+    for declared in ({}, {"START_EMPTY_IN": "ROOT/other"}, {"START_EMPTY_IN": "true"}):
+        with pytest.raises(ConfigError) as refusal:
+            warnings_of_run(tmp_path, arguments, variables | declared)
+        (line,) = str(refusal.value).replace(str(tmp_path), "").splitlines()
+        assert line.startswith(
+            f"/{former} holds the data of a node, and this node would start empty in /kept"
+        )
+        assert f"Set {setting}=/{former} " in line
+        assert "START_EMPTY_IN=/kept" in line
+    assert not (tmp_path / "kept").exists()
+    assert warnings_of_run(tmp_path, arguments, variables | {"START_EMPTY_IN": "ROOT/kept/"}) == []
+
+
+def test_naming_the_images_directory_does_not_hide_other_data(tmp_path: Path) -> None:
+    put_data(tmp_path / "var/lib/kafka/data")
+    with pytest.raises(ConfigError, match=f"would start empty in {tmp_path}/var/lib/kraft"):
+        warnings_of_run(tmp_path, [], {"KAFKA_LOG_DIRS": "ROOT/var/lib/kraft"})
+
+
+@pytest.mark.parametrize(
+    "variables",
+    [
+        {"KRAFT_LOG_DIRS": "ROOT/kept/new,ROOT/kept/old"},
+        {"KRAFT_LOG_DIRS": "ROOT/kept/new", "KRAFT_METADATA_LOG_DIR": "ROOT/kept/old"},
+    ],
+)
+def test_a_node_with_data_takes_a_new_directory(variables: dict[str, str], tmp_path: Path) -> None:
+    put_data(tmp_path / "var/lib/kraft")
+    put_data(tmp_path / "kept/old")
+    assert warnings_of_run(tmp_path, [], variables) == []
