@@ -58,7 +58,7 @@ def _configure(
     topics = parse_topics(environment)
     node = read_container(request, environment)
     config = node_config(node.start)
-    warnings = (*node.warnings, *_replace_zookeeper(node, stop), *_changed_users(node, config))
+    warnings = (*node.warnings, *_replace_zookeeper(node, config, stop), *_changed_users(node, config))
     config = replace(config, warnings=(*config.warnings, *warnings))
     store_first_users(node, config)
     # In Kubernetes, nothing publishes a port.
@@ -67,13 +67,16 @@ def _configure(
     return announcing(config, topics)
 
 
-def _replace_zookeeper(node: ContainerNode, stop: Callable[[ConfigError], None]) -> list[str]:
+def _replace_zookeeper(
+    node: ContainerNode, config: NodeConfig, stop: Callable[[ConfigError], None]
+) -> list[str]:
     """Make sure that the node is the only broker; returns the warnings. Raises ConfigError."""
     if not node.zookeeper:
         return []
     from cli.image.zookeeper import claim_only_broker
 
-    if claim_only_broker(node.zookeeper, stop):
+    is_new = not os.path.exists(f"{config.metadata_dir}/meta.properties")
+    if claim_only_broker(node.zookeeper, stop, node_id=config.node_id, is_new=is_new):
         return []
     return [
         f"zookeeper.connect: {node.zookeeper} does not respond, so the node assumes that it is the only "

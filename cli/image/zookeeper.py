@@ -2,7 +2,7 @@
 
 A container sees only its own variables, so broker 0 and broker 1 each look like a single broker. The first
 node therefore holds an ephemeral znode, and a second node finds the znode taken. A node stores nothing else
-in ZooKeeper, and also runs without it.
+in ZooKeeper, and needs it only to found its cluster.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import closing, suppress
+from enum import Enum, auto
 from typing import Final
 
 from cli.image.membership import SEPARATE_CLUSTERS
@@ -32,14 +33,41 @@ _ALL_PERMISSIONS: Final = 31
 _NODE_EXISTS: Final = -110
 
 
-def claim_only_broker(connect: str, on_lost: Callable[[ConfigError], None]) -> bool:
-    """Hold the claim until the process ends. False if no ZooKeeper responds yet. Raises ConfigError.
+class _Silence(Enum):
+    """The reason why no ZooKeeper responds. Among several servers, the last of these reasons counts."""
+
+    NOT_IN_CONTAINER = auto()
+    """The port on loopback is closed. Testcontainers names such a ZooKeeper, which never starts."""
+    NO_HOST = auto()
+    """The name is unknown: the user has removed the service, or its container has yet to start."""
+    NO_RESPONSE = auto()
+    """The host exists, so other brokers may use it."""
+
+
+def claim_only_broker(
+    connect: str, on_lost: Callable[[ConfigError], None], *, node_id: int, is_new: bool
+) -> bool:
+    """Hold the claim until the process ends. False if the node may start without it. Raises ConfigError.
 
     A thread keeps trying, and calls `on_lost` if it later finds that another broker has the claim.
     """
-    session = _claiming_session(connect)
+    session = _claiming_session(connect, awaits_host=is_new)
+    if is_new and isinstance(session, _Silence) and not _may_found_cluster(session, node_id):
+        raise ConfigError(
+            f"the ZooKeeper at {connect} does not respond, so this new node cannot tell whether there are "
+            f"further brokers. {SEPARATE_CLUSTERS}"
+        )
     threading.Thread(target=_hold, args=(session, connect, on_lost), name="zookeeper", daemon=True).start()
-    return session is not None
+    return isinstance(session, _Session)
+
+
+def _may_found_cluster(silence: _Silence, node_id: int) -> bool:
+    """Whether a new node may do without the claim.
+
+    A file without a ZooKeeper service should work for one broker. Ids above 1 are refused earlier, so two
+    brokers with ids are 0 and 1. Refusing broker 0 therefore leaves one cluster.
+    """
+    return silence is _Silence.NOT_IN_CONTAINER or (silence is _Silence.NO_HOST and node_id != 0)
 
 
 def parse_connect(connect: str) -> tuple[list[Address], str]:
@@ -98,53 +126,63 @@ def _sized(data: bytes) -> bytes:
     return struct.pack(">i", len(data)) + data
 
 
-def _awaited_session(servers: list[Address]) -> _Session | None:
-    """Wait only for a host that exists. Testcontainers names a ZooKeeper on localhost, which never starts."""
+def _first_session(servers: list[Address]) -> _Session | _Silence:
+    """Try each server once."""
+    silences = set()
+    for server in servers:
+        try:
+            return _Session(server)
+        except (socket.gaierror, UnicodeError):
+            silences.add(_Silence.NO_HOST)
+        except OSError as error:
+            # A ZooKeeper that is still starting accepts connections, and closes them.
+            is_open = isinstance(error, ConnectionError | TimeoutError) and error.errno != errno.ECONNREFUSED
+            is_absent = server.is_loopback and not is_open
+            silences.add(_Silence.NOT_IN_CONTAINER if is_absent else _Silence.NO_RESPONSE)
+    return max(silences, key=lambda each: each.value)
+
+
+def _claiming_session(connect: str, *, awaits_host: bool = False) -> _Session | _Silence:
+    """A session that has the claim, after a wait for a ZooKeeper that may start. Raises ConfigError.
+
+    With `awaits_host`, the wait covers an unknown name, since an engine knows only running containers.
+    """
+    servers, _ = parse_connect(connect)
     deadline = time.monotonic() + _START_SECONDS
     while True:
-        may_start = False
-        for server in servers:
+        outcome = _first_session(servers)
+        if isinstance(outcome, _Session):
             try:
-                return _Session(server)
-            except (socket.gaierror, UnicodeError):
-                continue
-            except OSError as error:
-                # A ZooKeeper that is still starting accepts connections, and closes them.
-                has_hung_up = isinstance(error, ConnectionError) and error.errno != errno.ECONNREFUSED
-                may_start |= has_hung_up or not server.is_loopback
+                _claim(outcome, connect)
+            except OSError:
+                outcome.close()
+                outcome = _Silence.NO_RESPONSE
+        may_start = outcome is _Silence.NO_RESPONSE or (outcome is _Silence.NO_HOST and awaits_host)
         if not may_start or time.monotonic() > deadline:
-            return None
+            return outcome
         time.sleep(_PAUSE)
 
 
-def _claiming_session(connect: str) -> _Session | None:
-    """A session that has the claim, or None if no ZooKeeper responds. Raises ConfigError."""
-    servers, chroot = parse_connect(connect)
-    session = _awaited_session(servers)
-    if session is None:
-        return None
+def _claim(session: _Session, connect: str) -> None:
+    """Raises ConfigError if another broker has the claim, and OSError."""
+    _, chroot = parse_connect(connect)
     # This node's previous session outlives its connection by up to a timeout and a tick.
     deadline = time.monotonic() + 2 * session.timeout
-    try:
-        while not session.claim(chroot):
-            if time.monotonic() > deadline:
-                session.close()
-                raise ConfigError(
-                    f"another broker uses the ZooKeeper at {connect}, and kraft-node does not use ZooKeeper. "
-                    + SEPARATE_CLUSTERS
-                )
-            time.sleep(_PAUSE)
-    except OSError:
-        session.close()
-        return None
-    return session
+    while not session.claim(chroot):
+        if time.monotonic() > deadline:
+            session.close()
+            raise ConfigError(
+                f"another broker uses the ZooKeeper at {connect}, and kraft-node does not use ZooKeeper. "
+                + SEPARATE_CLUSTERS
+            )
+        time.sleep(_PAUSE)
 
 
-def _hold(session: _Session | None, connect: str, on_lost: Callable[[ConfigError], None]) -> None:
+def _hold(session: _Session | _Silence, connect: str, on_lost: Callable[[ConfigError], None]) -> None:
     """Repeat the claim, which keeps the session alive, and claim anew whenever there is no session."""
     _, chroot = parse_connect(connect)
     while True:
-        if session is not None:
+        if isinstance(session, _Session):
             with closing(session), suppress(OSError):
                 while True:
                     session.claim(chroot)
