@@ -12,6 +12,41 @@ import psutil
 from tests.waiting import PATIENCE
 from tests.windows.programs import running
 
+KEYBOARD = """\
+import ctypes, signal, subprocess, sys
+
+kernel = ctypes.WinDLL("kernel32", use_last_error=True)
+kernel.SetConsoleCtrlHandler(None, False)  # the runner of the tests may have passed on that Ctrl-C is ignored
+signal.signal(signal.SIGINT, lambda *_: None)
+dev = subprocess.Popen(sys.argv[1:], stdin=sys.stdin, stdout=subprocess.PIPE, stderr=sys.stderr, text=True)
+print(dev.stdout.readline(), end="", flush=True)
+if not kernel.GenerateConsoleCtrlEvent(signal.CTRL_C_EVENT, 0):
+    dev.kill()
+    raise ctypes.WinError(ctypes.get_last_error())
+print(dev.stdout.read(), end="")
+sys.exit(ctypes.c_int32(dev.wait()).value)
+"""
+"""Runs a program, and sends Ctrl-C to the whole console after its first line. Wine 8 sends no Ctrl-Break."""
+
+INTERRUPTED = """\
+import queue, signal, sys
+import kraft
+
+received = queue.SimpleQueue()
+signal.signal(signal.SIGINT, lambda number, _: received.put(signal.Signals(number).name))
+print("read", input(), flush=True)
+for _ in range(1200):  # Windows runs no handler during a wait
+    try:
+        print("received", received.get(timeout=0.1))
+        break
+    except queue.Empty:
+        pass
+with kraft.sync.connect() as client:
+    client.topic("farewell").create()
+print("used the cluster; further signals:", received.qsize())
+sys.exit(7)
+"""
+
 
 def test_dev_runs_a_batch_file_in_a_cluster_and_returns_its_status(tmp_path: Path) -> None:
     """`npm` is such a file, and is called without its extension."""
@@ -32,6 +67,36 @@ def test_dev_runs_a_batch_file_in_a_cluster_and_returns_its_status(tmp_path: Pat
     assert ran.stdout == "1 record written to orders, partition 0, offset 0\ntea\n"
     assert "applied: created 1 topic" in ran.stderr
     assert not Path(re.findall(r"data in (.*), removed", ran.stderr)[0]).exists()
+
+
+def test_ctrl_c_reaches_the_command_once_and_the_cluster_outlasts_the_command() -> None:
+    ran = interrupt(INTERRUPTED)
+    assert ran.stdout == "read tea\nreceived SIGINT\nused the cluster; further signals: 0\n", ran.stderr
+    assert ran.returncode == 7, ran.stderr
+
+
+def test_dev_returns_the_status_of_a_command_that_ctrl_c_ends() -> None:
+    ran = interrupt("import time\nprint('waiting', flush=True)\nfor _ in range(1200): time.sleep(0.1)")
+    assert ran.returncode == 0xC000013A, ran.stderr  # STATUS_CONTROL_C_EXIT
+
+
+def interrupt(program: str) -> subprocess.CompletedProcess[str]:
+    """Run a Python program under `dev` in a console of its own, press Ctrl-C, and check the cleanup."""
+    assert sys.platform == "win32"
+    dev = ["kraft-node", "dev", "--port", "0", "--", sys.executable, "-c", program]
+    ran = subprocess.run(
+        [sys.executable, "-c", KEYBOARD, *dev],
+        input="tea\n",
+        capture_output=True,
+        encoding="utf-8",
+        creationflags=subprocess.CREATE_NO_WINDOW,
+        check=False,
+        timeout=2 * PATIENCE,
+    )
+    (node,) = re.findall(r"pid (\d+)", ran.stderr)
+    assert not psutil.pid_exists(int(node)), ran.stderr
+    assert not Path(re.findall(r"data in (.*), removed", ran.stderr)[0]).exists(), ran.stderr
+    return ran
 
 
 def test_the_command_of_dev_ends_with_a_killed_dev(tmp_path: Path) -> None:
