@@ -213,6 +213,7 @@ class _Struct:
         self._table = table
         self._depth = depth
         self._is_plain_json = is_plain_json
+        self._has_earlier_records = bool(self.columns)
         self._families = table.by_field(self.columns.values())
         origins = map(table.origin, self.columns.values())
         self._aliases = {alias: origin.field for origin in origins for alias in origin.aliases}
@@ -233,6 +234,10 @@ class _Struct:
             self.columns[fitted.column.name], self.placed[fitted.column.name] = fitted.column, fitted.values
             add_field(self.leftovers, field.name, fitted.leftovers)
             self._update_origin(fitted, hints)
+        if structs.null_count < len(structs):
+            for name in self._families.keys() - present:
+                for column in self._families[name]:
+                    self._table.origin(column).is_in_all_schemas = False
 
     def _current_name(self, name: str, hints: Hints, present: set[str]) -> str:
         """The name under which the origins know a field. A renamed field takes over its former columns.
@@ -287,6 +292,7 @@ class _Struct:
             time_type="DATE" if kind == pa.string() else "",
             required_by=hints.required_by,
             default=hints.default,
+            is_in_all_schemas=not (self._is_plain_json or self._has_earlier_records),
         )
         others = {column.name: column.type for column in self.columns.values()}
         typed = f"{name.replace('.', '_')}_{'empty' if is_placeholder else type_name(kind)}"
@@ -298,6 +304,7 @@ class _Struct:
         """Keep only those statements of the origin that also hold for the new values."""
         origin = self._table.origin(fitted.column)
         origin.aliases = tuple(dict.fromkeys((*origin.aliases, *hints.aliases)))[-_MOST_ALIASES:]
+        origin.has_default |= hints.has_default or hints.default is not None
         if origin.required_by != hints.required_by:
             origin.required_by, origin.default = "", None
         if self._is_plain_json and fitted.column.type == pa.string() and not origin.has_times:

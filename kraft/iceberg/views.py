@@ -168,6 +168,7 @@ class View:
             field = origins[0].field
             self._warn(field, f"{field} has times among other or unchecked values, so it is compared as text")
         if len(family) > 1:
+            self._check_missing_default(struct, family)
             return f"coalesce({', '.join(self._in_one_type(values))})"
         origin, (sql,) = origins[0], self._in_one_type(values)
         if origin.time_type and self._parses_times:
@@ -175,29 +176,45 @@ class View:
                 dropped = f"{origin.field} has digits beyond microseconds, which are dropped"
                 self._warn_if_any(values[0], values[0].matches(_BEYOND_MICROSECONDS), dropped)
             return f"{sql}::{origin.time_type}"
-        return sql if origin.default is None else self._with_default(sql, struct, family[0])
-
-    def _with_default(self, sql: str, struct: _Value, column: pa.Field) -> str:
-        """A required field is null only in rows whose schema lacks the field.
-
-        Such a row gets the default if it is another version of the same type of record, and not a tombstone
-        or another type. Any other required field of that type is a witness of this.
-        """
-        origin = self._columns.origin(column)
-        witnesses = (
-            f"{struct.part(other.name)} IS NOT NULL"
-            for other in struct.kind
-            if other.name != column.name and self._columns.origin(other).required_by == origin.required_by
-        )
-        is_same_type = " OR ".join(itertools.islice(witnesses, _WITNESSES))
-        if not is_same_type or pa.types.is_struct(column.type):
-            value = self._stored(struct, column)
-            is_missing = f"{value.sql} IS NULL" + (f" AND {struct.sql} IS NOT NULL" if struct.sql else "")
-            missing = f"{origin.field} is null instead of its default in the rows of older schemas"
-            self._warn_if_any(value, is_missing, missing)
+        is_same_type = self._is_same_type(struct, family)
+        if origin.default is None or not is_same_type or pa.types.is_struct(family[0].type):
+            self._check_missing_default(struct, family)
             return sql
         default = f"cast_to_type({literal(json.dumps(origin.default))}::JSON ->> '$', {sql})"
         return f"coalesce({sql}, CASE WHEN {is_same_type} THEN try({default}) END)"
+
+    def _is_same_type(self, struct: _Value, family: Sequence[pa.Field]) -> str:
+        """The condition that a row has the type of record that requires a field. Empty if nothing tells.
+
+        A required field is null only in rows whose schema lacks the field. Such a row gets the default if it
+        is another version of the same type of record, and not a tombstone or another type. Any other required
+        field of that type is a witness of this.
+        """
+        types = {self._columns.origin(column).required_by for column in family}
+        if "" in types:
+            return ""
+        own_names = {column.name for column in family}
+        witnesses = (
+            f"{struct.part(other.name)} IS NOT NULL"
+            for other in struct.kind
+            if other.name not in own_names and self._columns.origin(other).required_by in types
+        )
+        return " OR ".join(itertools.islice(witnesses, _WITNESSES))
+
+    def _check_missing_default(self, struct: _Value, family: Sequence[pa.Field]) -> None:
+        """Warn if a field that the view shows without a default is null in a row that may be due one.
+
+        Releases before 0.17.0 did not record `has_default`, so any required field may have a default.
+        """
+        value, origins = self._stored(struct, family[0]), list(map(self._columns.origin, family))
+        if all(origin.is_in_all_schemas and origin.default is None for origin in origins):
+            return
+        is_same_type = self._is_same_type(struct, family)
+        if is_same_type or any(origin.has_default or origin.default is not None for origin in origins):
+            is_record = is_same_type or (f"{struct.sql} IS NOT NULL" if struct.sql else "true")
+            is_null = " AND ".join(f"{struct.part(column.name)} IS NULL" for column in family)
+            missing = f"{value.field} may be null instead of its default in the rows of older schemas"
+            self._warn_if_any(value, f"{is_null} AND ({is_record})", missing)
 
     def _in_one_type(self, values: Sequence[_Value]) -> list[str]:
         """An expression for each value, all of the same type."""

@@ -10,6 +10,7 @@ from tests.iceberg.test_whole_fields import AS_TEXT, committed, write_avro
 
 HOUR = 3_600_000_000
 SORTED_AS_TEXT = "t: v holds {} as text, so it is sorted as text"
+LACKS_DEFAULT = "t: {} may be null instead of its default in the rows of older schemas"
 
 
 def warnings_of(topic, query):
@@ -77,8 +78,51 @@ async def test_a_default_that_cannot_be_shown_is_reported():
     await write_avro(topic, record(n=["null", "int"]), {"n": 1})
     await write_avro(topic, newer, {"n": 2, "currency": "EUR"})
     assert warnings_of(topic, "select count(*) from t where currency = 'EUR'") == [
-        "t: currency is null instead of its default in the rows of older schemas"
+        LACKS_DEFAULT.format("currency")
     ]
+
+
+def with_default(kind, default):
+    schema = record(n="int", v=kind)
+    schema["fields"][1]["default"] = default
+    return schema
+
+
+@pytest.mark.parametrize("step", [1, -1])
+@pytest.mark.parametrize(
+    ("kind", "default", "value"),
+    [
+        ({"type": "int", "logicalType": "date"}, 0, 1),
+        ({"type": "bytes", "logicalType": "decimal", "precision": 4, "scale": 2}, "\x01", b"\x02"),
+        (record("Part", size="int"), {"size": 1}, {"size": 2}),
+        ({"type": "array", "items": "int"}, [1], [2]),
+        ("bytes", "a", b"b"),
+        (["string", "null"], "a", "b"),
+    ],
+)
+async def test_a_default_of_any_other_type_is_reported(kind, default, value, step):
+    topic = QueriedTopic()
+    versions = [(record(n="int"), {"n": 1}), (with_default(kind, default), {"n": 2, "v": value})]
+    for version in versions[::step]:
+        await write_avro(topic, *version)
+    assert warnings_of(topic, "select count(v) from t") == [LACKS_DEFAULT.format("v")]
+    assert warnings_of(topic, "select sum(n) from t") == []
+
+
+@pytest.mark.parametrize("later", [with_default("double", 1.5), record(n="int", v=["null", "int"])])
+async def test_the_default_of_a_field_that_changes_its_type_is_reported(later):
+    topic = QueriedTopic()
+    await write_avro(topic, record(n="int"), {"n": 1})
+    await write_avro(topic, with_default("int", 1), {"n": 2, "v": 2})
+    await write_avro(topic, later, {"n": 3, "v": 3})
+    assert warnings_of(topic, "select count(v) from t") == [LACKS_DEFAULT.format("v")]
+
+
+async def test_a_null_that_a_record_has_is_not_taken_for_a_missing_default():
+    topic = QueriedTopic()
+    for value in ("b", None):
+        await write_avro(topic, with_default(["string", "null"], "a"), {"n": 1, "v": value})
+    assert warnings_of(topic, "select count(v) from t") == []
 
 
 def test_only_an_order_counts_as_sorting():

@@ -149,11 +149,14 @@ class AvroDecoder(SchemaDecoder):
     def _hints(self, field: Definition, record_name: str) -> Hints:
         full, listed = self._schema.types.expand(field["type"]), field.get("aliases")
         aliases = tuple(map(str, listed)) if isinstance(listed, list) else ()
-        if full["type"] in ("union", "null"):
-            return Hints(aliases)
-        is_literal = full["type"] in _LITERAL_DEFAULTS and not full.keys() & {"logicalType", "connect.name"}
         default = field.get("default")
-        return Hints(aliases, record_name, default if is_literal or default in ([], {}) else None)
+        has_default = default is not None
+        if full["type"] in ("union", "null"):
+            return Hints(aliases, has_default=has_default)
+        is_literal = full["type"] in _LITERAL_DEFAULTS and not full.keys() & {"logicalType", "connect.name"}
+        return Hints(
+            aliases, record_name, default if is_literal or default in ([], {}) else None, has_default
+        )
 
     def _union(self, branches: list[Any], outer: tuple[str, ...]) -> Shape:
         """An optional value is its type. Several records are a struct, and other unions are text."""

@@ -59,6 +59,7 @@ class Hints(msgspec.Struct, frozen=True):
     aliases: tuple[str, ...] = ()
     required_by: str = ""
     default: Any = None
+    has_default: bool = False
 
 
 def hints_of(field: pa.Field) -> Hints:
