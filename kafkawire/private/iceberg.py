@@ -123,6 +123,8 @@ class TableFileRange(msgspec.Struct, frozen=True):
     name: str
     position: int
     size: int
+    needs_checksums: bool = False
+    """Whether the broker refuses a file that it cannot verify, with CORRUPT_MESSAGE."""
 
 
 _DESCRIBE, _READ = AclOperation.DESCRIBE, AclOperation.READ

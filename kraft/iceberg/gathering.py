@@ -44,6 +44,8 @@ class _OverlaidFiles:
         self._folder = folder
         self._loop = asyncio.get_running_loop()
         self.failure: MissingFileError | None = None
+        self.unverified: set[str] = set()
+        """The files that were read although they have no checksums."""
 
     def put(self, name: str, data: bytes) -> None:
         (self._folder / Path(name).name).write_bytes(data)
@@ -58,13 +60,23 @@ class _OverlaidFiles:
     async def _download(self, name: str, position: int, size: int) -> bytes:
         parts = []
         for start in range(position, position + size, MAX_READ_BYTES):
-            asked = TableFileRange(self._topic, name, start, min(MAX_READ_BYTES, position + size - start))
             try:
-                parts.append(await ask(self._cluster, READ_TABLE_FILE, asked))
+                parts.append(await self._read(name, start, min(MAX_READ_BYTES, position + size - start)))
             except KafkaError as error:
                 self.failure = MissingFileError(f"cannot read the table {self._topic}: {error.message}")
                 raise self.failure from None
         return b"".join(parts)
+
+    async def _read(self, name: str, position: int, size: int) -> bytes:
+        if name not in self.unverified:
+            verified = TableFileRange(self._topic, name, position, size, needs_checksums=True)
+            try:
+                return await ask(self._cluster, READ_TABLE_FILE, verified)
+            except KafkaError as error:
+                if error.code is not ErrorCode.CORRUPT_MESSAGE:
+                    raise
+            self.unverified.add(name)
+        return await ask(self._cluster, READ_TABLE_FILE, TableFileRange(self._topic, name, position, size))
 
 
 class TableFileSystem(fsspec.AbstractFileSystem):  # type: ignore[misc]

@@ -88,7 +88,14 @@ class Query:
             of_source = rows.draft.source.warnings(rows.draft.columns.schema.names)
             warnings = dict.fromkeys([*of_source, *view.warnings, *self._incomplete_rows(rows, stored)])
             self.warnings += (f"{rows.topic}: {warning}" for warning in warnings)
-        return self._database.execute(self._text).to_arrow_table()
+        result = self._database.execute(self._text).to_arrow_table()
+        for rows in dict.fromkeys(rows for rows, _ in self._topics.values()):
+            if count := len(rows.files.unverified):
+                self.warnings.append(
+                    f"{rows.topic}: {count:,} of the table's files could not be verified. "
+                    "Their checksums are lost, or a release before 0.14.0 wrote them"
+                )
+        return result
 
     def _has_row(self, stored: str, condition: str) -> bool:
         return bool(self._database.execute(f"SELECT 1 FROM {stored} WHERE {condition} LIMIT 1").fetchall())

@@ -15,7 +15,8 @@ class QueriedTopic(Topic):
 
     def __init__(self, **settings):
         super().__init__(**settings)
-        self.files.failure, self.schemas, self.warnings = None, [], []
+        self.files.failure, self.files.unverified = None, set()
+        self.schemas, self.warnings = [], []
 
     def register(self, kind, schema):
         """Returns the prefix of the schema's values."""

@@ -120,6 +120,17 @@ def test_a_changed_bit_fails_each_reader_and_each_check(lake):
     assert lake.column(topic, "n") == ROWS
 
 
+def test_a_query_says_that_it_has_read_a_file_whose_checksums_are_lost(lake):
+    topic = lake.topic()
+    lake.produce(topic, (b"key", {"n": 1}))
+    lake.flush(topic)
+    (checksums,) = folder_of(lake, topic).glob("checksums/data/*")
+    checksums.unlink()
+    result = lake.kraft(f"sql 'select sum(n) + 41 as total from {topic}'")
+    assert "42" in result.stdout
+    assert "1 of the table's files could not be verified" in said(result)
+
+
 @pytest.mark.parametrize("setting", ["iceberg.retention.ms=1d", "iceberg.debezium.enable=true", UPSERTS])
 def test_a_setting_that_removes_rows_says_so_first(lake, setting):
     lake.produce(topic := lake.topic(), {"n": 1}, {"n": 2})

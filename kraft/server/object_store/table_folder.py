@@ -2,7 +2,7 @@
 
 Each file has a companion object with a CRC-32C for each of its blocks, so any range can be verified by
 itself. Parquet's own page checksums would not do: they leave out the footer, and most readers ignore them.
-A file from before 0.14.0 has no companion, and only its size is checked.
+Without a companion, as for a file from before 0.14.0, only the size is checked, and the log says so.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from crc32c import crc32c
 
 from kafkawire.aliases import Buffer
 from kafkawire.private.iceberg import TABLES_FOLDER, TableFileName
+from kraft.process.events import Events
 from kraft.server.object_store.store import ObjectStore
 from logstore.remote.extents import DamagedObjectError, MissingObjectError
 
@@ -74,6 +75,8 @@ class TableFolder:
                 self._cache[key] = bytes(await self._store.get(self._checksums_name(name)))
             except MissingObjectError:
                 self._cache[key] = b""
+            if not self._cache[key]:
+                Events("iceberg").warning("iceberg.checksums_missing", file=key)
         found = self._cache[key]
         if len(self._cache) > MAX_CACHED_FILES:
             del self._cache[next(iter(self._cache))]

@@ -129,10 +129,14 @@ class IcebergService:
         """Raises KafkaError."""
         await self._calls.command(DropIcebergTable(record.folder))
 
+    async def folder(self, record: IcebergTableRecord) -> TableFolder:
+        """The files of a table. Raises BucketError."""
+        store = await self._bucket.service.access.open(record.url)
+        return TableFolder(store, record.version.folder, self._checksums)
+
     async def read(self, record: IcebergTableRecord, name: str, position: int, size: int) -> Buffer:
         """A verified range of a table's file, which ends with the file. Raises BucketError."""
-        store = await self._bucket.service.access.open(record.url)
-        return await TableFolder(store, record.version.folder, self._checksums).get(name, position, size)
+        return await (await self.folder(record)).get(name, position, size)
 
     # For this broker's writer.
 

@@ -50,9 +50,13 @@ async def answer_iceberg_call(
         return Nothing()
     assert isinstance(asked, TableFileRange)
     try:
-        return bytes(await service.read(record, asked.name, asked.position, min(asked.size, MAX_READ_BYTES)))
+        folder = await service.folder(record)
+        data = await folder.get(asked.name, asked.position, min(asked.size, MAX_READ_BYTES))
+        if asked.needs_checksums and not await folder.checksums(asked.name):
+            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"{asked.name} has no checksums")
     except BucketError as error:
         raise KafkaError(ErrorCode.INVALID_REQUEST, str(error)) from None
+    return data
 
 
 def _allowed_topic(
