@@ -105,6 +105,8 @@ class Columns:
         self, schema: pa.Schema | None = None, last_id: int = 0, properties: Mapping[str, str] | None = None
     ) -> None:
         self.last_id = last_id
+        self.has_records = False
+        """Whether any record lies before those that are being placed."""
         self.schema = pa.schema(
             schema or [self._own_column(name, kind) for name, kind in OWN_COLUMNS.items()]
         )
@@ -165,6 +167,7 @@ class Columns:
         top = _Struct(self, self.of_values(), 0, is_plain_json)
         top.place(values)
         self._set_columns(top.columns.values())
+        self.has_records |= values.null_count < len(values)
         return top.placed, top.leftovers
 
     def rest_column(self) -> str:
@@ -213,7 +216,6 @@ class _Struct:
         self._table = table
         self._depth = depth
         self._is_plain_json = is_plain_json
-        self._has_earlier_records = bool(self.columns)
         self._families = table.by_field(self.columns.values())
         origins = map(table.origin, self.columns.values())
         self._aliases = {alias: origin.field for origin in origins for alias in origin.aliases}
@@ -292,7 +294,7 @@ class _Struct:
             time_type="DATE" if kind == pa.string() else "",
             required_by=hints.required_by,
             default=hints.default,
-            is_in_all_schemas=not (self._is_plain_json or self._has_earlier_records),
+            is_in_all_schemas=not (self._is_plain_json or self._table.has_records),
         )
         others = {column.name: column.type for column in self.columns.values()}
         typed = f"{name.replace('.', '_')}_{'empty' if is_placeholder else type_name(kind)}"
@@ -304,7 +306,8 @@ class _Struct:
         """Keep only those statements of the origin that also hold for the new values."""
         origin = self._table.origin(fitted.column)
         origin.aliases = tuple(dict.fromkeys((*origin.aliases, *hints.aliases)))[-_MOST_ALIASES:]
-        origin.has_default |= hints.has_default or hints.default is not None
+        if not self._is_plain_json:
+            origin.has_default = origin.has_default or hints.has_default or hints.default is not None
         if origin.required_by != hints.required_by:
             origin.required_by, origin.default = "", None
         if self._is_plain_json and fitted.column.type == pa.string() and not origin.has_times:

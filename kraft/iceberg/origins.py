@@ -45,8 +45,11 @@ class Origin(msgspec.Struct, omit_defaults=True):
     """The type of record that has written all values of the column, and never leaves the field null."""
     default: Any = None
     """The value for the records of that type whose version of the schema lacks the field."""
-    has_default: bool = False
-    """Some schema gives the field a default other than null, even if `default` cannot hold that value."""
+    has_default: bool | None = None
+    """Some schema gives the field a default other than null, even if `default` cannot hold that value.
+
+    None for JSON without a schema, and if only releases before 0.17.0 have written the column.
+    """
     is_in_all_schemas: bool = False
     """Each record had the field in its schema. So a null is the record's own, and no default is missing."""
 

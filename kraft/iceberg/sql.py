@@ -26,6 +26,8 @@ class Query:
         self._topics: dict[tuple[str, ...], tuple[TopicRows, str]] = {}
         self.warnings: list[str] = []
         """After `run`, the reasons for which the result may be incomplete."""
+        self._sequences: dict[str, str] = {}
+        """For each warning that the views can raise, the name of the sequence that they then advance."""
         self._file_system = TableFileSystem()
         settings: Any = {"autoinstall_known_extensions": False, "temp_directory": str(scratch / "spill")}
         self._database = duckdb.connect(config=settings)
@@ -75,12 +77,13 @@ class Query:
             raise QueryError(_first_line(error)) from None
 
     def _run(self, *, parses_times: bool) -> pa.Table:
-        self.warnings = []
+        self.warnings, self._sequences = [], {}
         for parts, (rows, stored) in self._topics.items():
             view = View(
                 rows.draft.columns,
                 self._text,
                 partial(self._has_row, stored),
+                partial(self._warning_call, rows.topic),
                 parses_times=parses_times,
                 follows_database=rows.settings.opens_envelopes,
             )
@@ -89,6 +92,7 @@ class Query:
             warnings = dict.fromkeys([*of_source, *view.warnings, *self._incomplete_rows(rows, stored)])
             self.warnings += (f"{rows.topic}: {warning}" for warning in warnings)
         result = self._database.execute(self._text).to_arrow_table()
+        self.warnings += self._raised_warnings()
         for rows in dict.fromkeys(rows for rows, _ in self._topics.values()):
             if count := len(rows.files.unverified):
                 self.warnings.append(
@@ -96,6 +100,19 @@ class Query:
                     "Their checksums are lost, or a release before 0.14.0 wrote them"
                 )
         return result
+
+    def _warning_call(self, topic: str, warning: str) -> str:
+        """A sequence is DuckDB's way for an expression to leave a trace without a call into Python."""
+        name = self._sequences.setdefault(f"{topic}: {warning}", f"warning_{len(self._sequences)}")
+        self._database.execute(f"CREATE TEMPORARY SEQUENCE IF NOT EXISTS {name}")
+        return f"nextval('{name}') > 0"
+
+    def _raised_warnings(self) -> list[str]:
+        if not self._sequences:
+            return []
+        listing = "SELECT sequence_name FROM duckdb_sequences() WHERE last_value IS NOT NULL"
+        advanced = {name for (name,) in self._database.execute(listing).fetchall()}
+        return [warning for warning, name in self._sequences.items() if name in advanced]
 
     def _has_row(self, stored: str, condition: str) -> bool:
         return bool(self._database.execute(f"SELECT 1 FROM {stored} WHERE {condition} LIMIT 1").fetchall())

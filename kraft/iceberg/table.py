@@ -115,6 +115,9 @@ class Table(NamedTuple):
         """The current schema, as a copy that may grow."""
         schema = pa.schema(list(from_iceberg(self.metadata["schemas"][-1])))
         columns = Columns(schema, self.metadata["last-column-id"], self.metadata["properties"])
+        columns.has_records = any(
+            int(each["summary"].get("total-records", 0)) for each in self.snapshots[-1:]
+        )
         if self.snapshots and _TIMES_CHECKED not in self.snapshots[-1]["summary"]:
             for origin in columns.origins.values():
                 origin.time_type = ""

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import itertools
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 
 import pyarrow as pa
@@ -22,6 +22,7 @@ _EXACT_IN_DOUBLE: Final = 2**53
 _DIGITS_OF_LONG: Final = 19
 _MOST_DIGITS: Final = 38
 _WITNESSES: Final = 3
+_LACKS_DEFAULT: Final = "{} may be null instead of its default in the rows of older schemas"
 _DURATION: Final = r"-?\d+:\d\d:\d\d(\.\d+)?"
 _UNSORTABLE_DURATION: Final = r"-.*|\d{3}.*"
 """A negative duration, or one of 100 hours or more."""
@@ -63,13 +64,18 @@ class _Value(NamedTuple):
 
 
 class View:
-    """One topic as one query sees it. `has_row` tests a condition on the relation `stored`."""
+    """One topic as one query sees it. `has_row` tests a condition on the relation `stored`.
+
+    `warning_call` turns a warning into a condition that is always true. The query gets the warning if it
+    evaluates that condition.
+    """
 
     def __init__(
         self,
         columns: Columns,
         query: str,
         has_row: Callable[[str], bool],
+        warning_call: Callable[[str], str],
         *,
         parses_times: bool,
         follows_database: bool,
@@ -78,6 +84,7 @@ class View:
         self._columns = columns
         self._usage = FieldUsage(query)
         self._has_row = has_row
+        self._warning_call = warning_call
         self._parses_times = parses_times
         self._follows_database = follows_database
         self._variables = (f"item{number}" for number in itertools.count())
@@ -118,7 +125,7 @@ class View:
                     field, f"the field {field} is the column {name}, since SQL has another of its name"
                 )
             taken.add(name.casefold())
-            shown[name] = self._field(struct, family)
+            shown[name] = self._noting_missing_default(self._field(struct, family), struct, family)
             for column in family:
                 optional[column.name] = struct.part(column.name)
                 optional |= dict.fromkeys(self._columns.origin(column).aliases, shown[name])
@@ -168,7 +175,6 @@ class View:
             field = origins[0].field
             self._warn(field, f"{field} has times among other or unchecked values, so it is compared as text")
         if len(family) > 1:
-            self._check_missing_default(struct, family)
             return f"coalesce({', '.join(self._in_one_type(values))})"
         origin, (sql,) = origins[0], self._in_one_type(values)
         if origin.time_type and self._parses_times:
@@ -176,45 +182,50 @@ class View:
                 dropped = f"{origin.field} has digits beyond microseconds, which are dropped"
                 self._warn_if_any(values[0], values[0].matches(_BEYOND_MICROSECONDS), dropped)
             return f"{sql}::{origin.time_type}"
-        is_same_type = self._is_same_type(struct, family)
-        if origin.default is None or not is_same_type or pa.types.is_struct(family[0].type):
-            self._check_missing_default(struct, family)
+        return sql if origin.default is None else self._with_default(sql, struct, family[0])
+
+    def _with_default(self, sql: str, struct: _Value, column: pa.Field) -> str:
+        """A required field is null only in rows whose schema lacks the field.
+
+        Such a row gets the default if it is another version of the same type of record, and not a tombstone
+        or another type. Any other required field of that type is a witness of this.
+        """
+        origin = self._columns.origin(column)
+        others = [other for other in struct.kind if other.name != column.name]
+        is_same_type = self._is_of_type(struct, others, origin.required_by)
+        if not is_same_type or pa.types.is_struct(column.type):
             return sql
         default = f"cast_to_type({literal(json.dumps(origin.default))}::JSON ->> '$', {sql})"
         return f"coalesce({sql}, CASE WHEN {is_same_type} THEN try({default}) END)"
 
-    def _is_same_type(self, struct: _Value, family: Sequence[pa.Field]) -> str:
-        """The condition that a row has the type of record that requires a field. Empty if nothing tells.
+    def _is_of_type(self, struct: _Value, columns: Iterable[pa.Field], record_type: str) -> str:
+        """A condition that only records of one type meet. Empty if the type requires none of the columns."""
+        required = (column for column in columns if self._columns.origin(column).required_by == record_type)
+        witnesses = itertools.islice(required, _WITNESSES)
+        return " OR ".join(f"{struct.part(column.name)} IS NOT NULL" for column in witnesses)
 
-        A required field is null only in rows whose schema lacks the field. Such a row gets the default if it
-        is another version of the same type of record, and not a tombstone or another type. Any other required
-        field of that type is a witness of this.
+    def _noting_missing_default(self, sql: str, struct: _Value, family: Sequence[pa.Field]) -> str:
+        """Let the query itself raise a warning if it reads a null where a default may be due.
+
+        Each null is suspect once some record's schema has lacked the field, unless the row is known to have
+        another type of record. Releases before 0.17.0 did not record whether a required field has a default.
         """
-        types = {self._columns.origin(column).required_by for column in family}
-        if "" in types:
-            return ""
-        own_names = {column.name for column in family}
-        witnesses = (
-            f"{struct.part(other.name)} IS NOT NULL"
-            for other in struct.kind
-            if other.name not in own_names and self._columns.origin(other).required_by in types
-        )
-        return " OR ".join(itertools.islice(witnesses, _WITNESSES))
-
-    def _check_missing_default(self, struct: _Value, family: Sequence[pa.Field]) -> None:
-        """Warn if a field that the view shows without a default is null in a row that may be due one.
-
-        Releases before 0.17.0 did not record `has_default`, so any required field may have a default.
-        """
-        value, origins = self._stored(struct, family[0]), list(map(self._columns.origin, family))
-        if all(origin.is_in_all_schemas and origin.default is None for origin in origins):
-            return
-        is_same_type = self._is_same_type(struct, family)
-        if is_same_type or any(origin.has_default or origin.default is not None for origin in origins):
-            is_record = is_same_type or (f"{struct.sql} IS NOT NULL" if struct.sql else "true")
-            is_null = " AND ".join(f"{struct.part(column.name)} IS NULL" for column in family)
-            missing = f"{value.field} may be null instead of its default in the rows of older schemas"
-            self._warn_if_any(value, f"{is_null} AND ({is_record})", missing)
+        origins = list(map(self._columns.origin, family))
+        if all(origin.is_in_all_schemas for origin in origins) or not any(
+            bool(origin.required_by) if origin.has_default is None else origin.has_default
+            for origin in origins
+        ):
+            return sql
+        conditions = [f"{struct.sql} IS NOT NULL" if struct.sql else "true"]
+        own_types = {origin.required_by for origin in origins}
+        if "" not in own_types:
+            other_types = {self._columns.origin(column).required_by for column in struct.kind} - own_types
+            conditions += (
+                f"NOT ({self._is_of_type(struct, struct.kind, other)})"
+                for other in sorted(other_types - {""})
+            )
+        warn = self._warning_call(_LACKS_DEFAULT.format(origins[0].field))
+        return f"coalesce({sql}, CASE WHEN {' AND '.join(conditions)} THEN if({warn}, NULL, {sql}) END)"
 
     def _in_one_type(self, values: Sequence[_Value]) -> list[str]:
         """An expression for each value, all of the same type."""
@@ -276,7 +287,11 @@ class View:
             parts = (
                 f"{quoted(name)} := {sql if value is filled else 'NULL'}" for name, sql in fields.items()
             )
-            return value.unless_null(f"struct_pack({', '.join(parts)})")
+            sql = f"struct_pack({', '.join(parts)})"
+            if value is not filled and any(self._columns.origin(each).has_default for each in filled.kind):
+                warn = self._warning_call(_LACKS_DEFAULT.format(f"a field of {value.field}"))
+                sql = f"CASE WHEN {warn} THEN {sql} END"
+            return value.unless_null(sql)
 
         return [value.sql if value is filled and is_as_stored else packed(value) for value in values]
 
@@ -326,7 +341,8 @@ class View:
             entries = []
             for field, family in self._families(value).items():
                 parts = self._as_json([self._stored(value, column) for column in family])
-                entries.append(f"{literal(field)}, coalesce({', '.join(parts)})")
+                joined = self._noting_missing_default(f"coalesce({', '.join(parts)})", value, family)
+                entries.append(f"{literal(field)}, {joined}")
             # The patch drops the nulls, which mostly stand for the fields of other records.
             return value.unless_null(f"json_merge_patch('{{}}', json_object({', '.join(entries)}))")
         if pa.types.is_nested(kind):

@@ -118,6 +118,39 @@ async def test_the_default_of_a_field_that_changes_its_type_is_reported(later):
     assert warnings_of(topic, "select count(v) from t") == [LACKS_DEFAULT.format("v")]
 
 
+@pytest.mark.parametrize(
+    "query", ["select * from t", "select t from t", "select p from t", "select p[1].v from t"]
+)
+async def test_a_missing_default_is_reported_however_the_query_reaches_it(query):
+    topic = QueriedTopic()
+    for schema, value in [(record(n="int"), {"n": 1}), (with_default("bytes", "a"), {"n": 2, "v": b""})]:
+        await write_avro(topic, record("Top", p={"type": "array", "items": schema}), {"p": [value]})
+    assert warnings_of(topic, query) == [LACKS_DEFAULT.format("v")]
+    assert warnings_of(topic, "select count(*) from t") == []
+
+
+async def test_two_new_fields_do_not_hide_each_others_missing_default():
+    topic, newer = QueriedTopic(), record(n=["null", "int"], v="int", w="int")
+    newer["fields"][1]["default"] = newer["fields"][2]["default"] = 7
+    await write_avro(topic, record(n=["null", "int"]), {"n": 1})
+    await write_avro(topic, newer, {"n": 2, "v": 1, "w": 1})
+    assert warnings_of(topic, "select sum(v) from t") == [LACKS_DEFAULT.format("v")]
+
+
+async def test_the_default_in_a_record_that_was_empty_is_reported():
+    topic = QueriedTopic()
+    await write_avro(topic, record("Top", p=record()), {"p": {}})
+    await write_avro(topic, record("Top", p=with_default("int", 7)), {"p": {"n": 1, "v": 2}})
+    assert warnings_of(topic, "select p.v from t") == [LACKS_DEFAULT.format("a field of p")]
+
+
+async def test_another_type_of_record_lacks_no_default():
+    topic = QueriedTopic()
+    await write_avro(topic, record("Click", page="string"), {"page": "/"})
+    await write_avro(topic, with_default("bytes", "a"), {"n": 2, "v": b""})
+    assert warnings_of(topic, "select count(v) from t") == []
+
+
 async def test_a_null_that_a_record_has_is_not_taken_for_a_missing_default():
     topic = QueriedTopic()
     for value in ("b", None):

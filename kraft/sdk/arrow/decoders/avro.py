@@ -143,7 +143,7 @@ class AvroDecoder(SchemaDecoder):
         if kind == "array":
             return list_shape(self._shape(full["items"], (*outer, "")))
         fields = {each["name"]: self._shape(each["type"], (*outer, full["name"])) for each in full["fields"]}
-        hints = {field["name"]: self._hints(field, full["name"]) for field in full["fields"]}
+        hints = {field["name"]: self._hints(field, _first_name(full)) for field in full["fields"]}
         return struct_shape(fields, dict.get, hints)
 
     def _hints(self, field: Definition, record_name: str) -> Hints:
@@ -215,6 +215,14 @@ class _Survey:
             self._records[name] = 1 + sum(counts) if all(counts) else 0
         self.is_recursive |= self._records[name] is None
         return self._records[name] or 0
+
+
+def _first_name(record: Definition) -> str:
+    """The full name under which earlier versions of a record may have been written."""
+    aliases, namespace = record.get("aliases"), record["name"].rpartition(".")[0]
+    if not isinstance(aliases, list) or not aliases:
+        return str(record["name"])
+    return f"{namespace}.{aliases[0]}" if namespace and "." not in str(aliases[0]) else str(aliases[0])
 
 
 def _flat(name: str) -> str:

@@ -126,7 +126,7 @@ def _hints(field: Any) -> Hints:
     message = field.containing_type.full_name
     aliases = (f"{message} field {field.number} type {field.type}",)
     if field.has_presence:
-        return Hints(aliases)
+        return Hints(aliases, has_default=field.has_default_value)
     if _is_repeated(field):
         is_map = field.message_type is not None and field.message_type.GetOptions().map_entry
         return Hints(aliases, message, {} if is_map else [])
