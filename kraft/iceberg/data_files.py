@@ -15,7 +15,7 @@ from pyiceberg.typedef import Record
 from kafkawire.private.iceberg import location_of
 from kraft.iceberg.arrow_types import as_batch, field_id, with_id
 from kraft.iceberg.columns import Columns
-from kraft.iceberg.files import Files, RangeFile, read_whole, store_new
+from kraft.iceberg.files import Files, MissingFileError, RangeFile, read_whole, store_new
 from kraft.iceberg.statistics import Statistics, count_nans, statistics_of
 from kraft.iceberg.table import PATH_ID, POSITION_ID, Change, Progress, Table, deleted_from
 from kraft.sdk.arrow.raw_columns import row_numbers
@@ -46,7 +46,12 @@ class NewFile:
         self._nans: Counter[int] = Counter()
         self._sink = pa.BufferOutputStream()
         self._writer = pq.ParquetWriter(
-            self._sink, schema, store_decimal_as_integer=True, store_schema=False, **encoding
+            self._sink,
+            schema,
+            store_decimal_as_integer=True,
+            store_schema=False,
+            write_page_checksum=True,
+            **encoding,
         )
 
     @property
@@ -64,6 +69,16 @@ class NewFile:
         self._writer.close()
         data = self._sink.getvalue()
         return data, statistics_of(pq.read_metadata(pa.BufferReader(data)), self.schema, self._nans)
+
+
+def check_pages(name: str, data: bytes) -> None:
+    """Verify the page checksums that a Parquet file has from 0.17.0 on. Raises MissingFileError."""
+    try:
+        file = pq.ParquetFile(pa.BufferReader(data), page_checksum_verification=True)
+        for group in range(file.num_row_groups):
+            file.read_row_group(group, use_threads=False)
+    except (OSError, pa.ArrowException) as error:
+        raise MissingFileError(f"{name} is damaged: {str(error).strip().splitlines()[0]}") from None
 
 
 class DataFiles:
@@ -114,7 +129,8 @@ class DataFiles:
             self._drop(path)
         elif len(positions) > len(deleted):
             rows = pa.table([pa.repeat(path, len(positions)), positions], schema=_DELETES)
-            pq.write_table(rows, sink := pa.BufferOutputStream(), compression="zstd", store_schema=False)
+            sink = pa.BufferOutputStream()
+            pq.write_table(rows, sink, compression="zstd", store_schema=False, write_page_checksum=True)
             data = sink.getvalue()
             statistics = statistics_of(pq.read_metadata(pa.BufferReader(data)), _DELETES, {})
             statistics["lower_bounds"][PATH_ID] = statistics["upper_bounds"][PATH_ID] = path.encode()

@@ -125,10 +125,30 @@ def test_a_query_says_that_it_has_read_a_file_whose_checksums_are_lost(lake):
     lake.produce(topic, (b"key", {"n": 1}))
     lake.flush(topic)
     (checksums,) = folder_of(lake, topic).glob("checksums/data/*")
+    intact = checksums.read_bytes()
     checksums.unlink()
     result = lake.kraft(f"sql 'select sum(n) + 41 as total from {topic}'")
     assert "42" in result.stdout
     assert "1 of the table's files could not be verified" in said(result)
+    checksums.write_bytes(intact)
+    assert not lake.kraft(f"sql 'select sum(n) from {topic}'").stderr
+
+
+def test_the_writer_finds_damage_in_a_file_whose_checksums_are_lost(lake):
+    topic, number = lake.topic(), 0x1122334455
+    lake.produce(topic, (b"key", {"n": number}))
+    lake.flush(topic)
+    back_up(lake)
+    folder, stored = folder_of(lake, topic), number.to_bytes(8, "little")
+    (checksums,), (file,) = folder.glob("checksums/data/*"), folder.glob("data/*")
+    checksums.unlink()
+    intact = file.read_bytes()
+    file.write_bytes(intact.replace(stored, b"\x54" + stored[1:], 1))
+    lake.kraft(f"backups restore {topic} --as {topic}-copy --execute", status=None)
+    eventually(lambda: f"{file.name} is damaged" in (lake.problem(f"{topic}-copy") or ""))
+    file.write_bytes(intact)
+    eventually(lambda: not lake.status(f"{topic}-copy")["awaits_copy"])
+    assert lake.column(f"{topic}-copy", "n") == [number]
 
 
 @pytest.mark.parametrize("setting", ["iceberg.retention.ms=1d", "iceberg.debezium.enable=true", UPSERTS])

@@ -15,6 +15,7 @@ from kafkawire.private.registry import RegistryRequest
 from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES, failure_reason
 from kraft.iceberg.copying import copy_to_bucket, copy_to_folder
+from kraft.iceberg.data_files import check_pages
 from kraft.iceberg.files import MissingFileError
 from kraft.iceberg.reading import TableError, TopicReader
 from kraft.iceberg.rows import RowDecoder
@@ -66,6 +67,7 @@ class _FolderFiles:
         self.url = url
         self._host = host
         self._name = folder
+        self._checked_by_pages: set[str] = set()
         self._loop = asyncio.get_running_loop()
 
     def _run(self, work: Coroutine[Any, Any, T]) -> T:
@@ -78,10 +80,20 @@ class _FolderFiles:
         self._run(self._folder().put(name, data))
 
     def get(self, name: str, position: int, size: int) -> bytes:
+        """What the writer merges or copies gets new checksums, which must not vouch for damaged rows.
+
+        So a Parquet file that has lost its checksums is verified by those of its pages.
+        """
+        folder = self._folder()
         try:
-            return self._run(self._folder().get(name, position, size))
+            data = self._run(folder.get(name, position, size))
+            is_unchecked_parquet = name.endswith(".parquet") and name not in self._checked_by_pages
+            if is_unchecked_parquet and not self._run(folder.checksums(name)):
+                check_pages(name, self._run(folder.get(name)))
+                self._checked_by_pages.add(name)
         except (MissingObjectError, DamagedObjectError) as error:
             raise MissingFileError(str(error)) from None
+        return data
 
     def names(self) -> Collection[str]:
         return self._run(self._folder().complete_files())

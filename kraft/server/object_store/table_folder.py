@@ -1,7 +1,7 @@
 """An Iceberg table's folder in a store. All reads and writes of a table's files pass through here.
 
 Each file has a companion object with a CRC-32C for each of its blocks, so any range can be verified by
-itself. Parquet's own page checksums would not do: they leave out the footer, and most readers ignore them.
+itself. Parquet's own page checksums are not enough: they leave out the footer, and most readers ignore them.
 Without a companion, as for a file from before 0.14.0, only the size is checked, and the log says so.
 """
 
@@ -81,6 +81,11 @@ class TableFolder:
         if len(self._cache) > MAX_CACHED_FILES:
             del self._cache[next(iter(self._cache))]
         return found
+
+    def forget_missing_checksums(self, name: str) -> None:
+        """Let the next read look again for a file's checksums, which an operator may have put back."""
+        if self._cache.get(self.object_name(name)) == b"":
+            del self._cache[self.object_name(name)]
 
     async def complete_files(self) -> set[str]:
         """The files that a listing shows with their full size."""
