@@ -1,6 +1,7 @@
 """The Iceberg tables of an old release go on without losing a row, and become restorable."""
 
 import json
+import re
 
 import pytest
 
@@ -16,6 +17,10 @@ from tests.waiting import PATIENCE
 pytestmark = [pytest.mark.long, pytest.mark.cluster, pytest.mark.xdist_group("releases")]
 
 POLICIES = {"events": "delete", "latest": "compact,delete"}
+WITHOUT_CHECKSUMS = (
+    "warning: some of the table's files could not be verified. "
+    "Their checksums are lost, or a release before 0.14.0 wrote them"
+)
 
 
 async def test_rows_that_only_the_tables_have_survive_an_upgrade_a_rollback_and_a_restore(
@@ -24,7 +29,7 @@ async def test_rows_that_only_the_tables_have_survive_an_upgrade_a_rollback_and_
     isolate(monkeypatch, tmp_path)
     for name in ("release", "nodes", "bucket"):
         (tmp_path / name).mkdir()
-    site, keys = unpacked_wheel(tmp_path / "release", "0.12.0"), []
+    site, keys, warnings = unpacked_wheel(tmp_path / "release", "0.12.0"), [], set()
     settings = SETTINGS | {"object.storage.url": (tmp_path / "bucket").as_uri(), "backup.interval.ms": "500"}
     async with (
         forked_cluster(plan_cluster(1, 1, tmp_path / "nodes"), settings) as new,
@@ -43,7 +48,8 @@ async def test_rows_that_only_the_tables_have_survive_an_upgrade_a_rollback_and_
                 await mixed.command(f"iceberg flush {topic} --wait {PATIENCE}s")
                 await mixed.command(f"topics truncate {topic} --execute --yes")
                 found = await mixed.command(f"sql 'select n from {topic} order by n' -o json")
-                assert ([row["n"] for row in json.loads(found.stdout)], found.stderr) == (expected, "")
+                assert [row["n"] for row in json.loads(found.stdout)] == expected
+                warnings.update(re.sub(r"\w+: \d+ of", "some of", line) for line in found.stderr.splitlines())
 
         await mixed.start(old, 1)
         await mixed.command("backups create --execute")
@@ -67,3 +73,4 @@ async def test_rows_that_only_the_tables_have_survive_an_upgrade_a_rollback_and_
             await mixed.command(f"backups restore {topic} --execute")
         await write_and_compare("e")
         assert mixed.observed.tracebacks() == []
+    assert warnings == {WITHOUT_CHECKSUMS}
