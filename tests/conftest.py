@@ -109,10 +109,9 @@ def registry_url(tmp_path_factory: pytest.TempPathFactory):
 
 
 def pytest_configure() -> None:
-    """Collect garbage rarely, and allow more than the 256 open files with which macOS starts."""
+    """Collect garbage rarely, and raise the limit of open files for nodes in this process, as a node does."""
     gc.set_threshold(20_000, 10, 50)
-    if not IS_LINUX:
-        children.raise_file_limit()
+    children.raise_file_limit()
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
