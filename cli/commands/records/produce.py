@@ -29,7 +29,7 @@ from cli.frame.nouns import Noun
 from cli.frame.options import TopicArgument
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.records.encoders import SchemaChoice, ValueEncoder
-from kraft.admin.operations.records.partitioners import Partitioner, parse_partitioner
+from kraft.admin.operations.records.partitioners import parse_partitioner
 from kraft.admin.operations.records.producing import RecordDraft, TopicWriter
 from kraft.admin.operations.records.query import ValueFormat
 from kraft.admin.operations.records.scanning.fields import FieldCondition
@@ -37,6 +37,7 @@ from kraft.admin.operations.records.write_checks import WriteCheck
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import parse_time_ms
 from kraft.client.producing.outbox import wall_clock_ms
+from kraft.client.producing.partitioners import Partitioner
 
 noun = Noun()
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import logging
 from collections import OrderedDict
-from collections.abc import ItemsView, Iterator, Mapping, ValuesView
+from collections.abc import Collection, ItemsView, Iterator, Mapping, ValuesView
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Generic
 
+from kraft.client.producing.partitioners import Partitioner
 from kraft.sdk.errors import FORKED, ClientClosedError, UsageError
 from kraft.sdk.serializers import PLAIN_KEY
 from kraft.sdk.typed_topic import K, TypedTopic, V
@@ -25,6 +26,10 @@ _MOVED_KEY = (
     "the table of %s has a key in several partitions, at offset %d of partition %d. The newer timestamp "
     "wins, but a deleted key can return unless each of its partitions has a tombstone"
 )
+_MISPLACED_KEYS = (
+    "the table of %s has keys outside the partitions that the usual partitioners choose, as after partitions "
+    "were added. A deleted key can return unless its tombstone is sent to `table.record(key).partition`"
+)
 
 
 class LatestRecords(Generic[K, V]):
@@ -37,6 +42,8 @@ class LatestRecords(Generic[K, V]):
         self._deletions: OrderedDict[Any, tuple[int, int]] = OrderedDict()
         """The partition and the timestamp of each deleted key's tombstone."""
         self._warnings: set[str] = set()
+        self._partitioners = list(Partitioner)
+        """The partitioners that would have chosen the partition of every value so far."""
         self.is_loaded = False
         self.failure: Exception | None = None
 
@@ -70,6 +77,26 @@ class LatestRecords(Generic[K, V]):
                 self._deletions.popitem(last=False)
         else:
             self._records[key] = record
+
+    def check_placement(self, records: Collection[ConsumerRecord[K, V]], partitions: int) -> None:
+        """Warn if a tombstone may go to another partition than the value of its key.
+
+        Compaction later removes that tombstone, and keeps the value. A table that opens afterwards has no
+        other sign of the deletion than the value's unexpected partition.
+        """
+        if partitions < 2 or not self._partitioners:
+            return
+        places = [
+            (each.raw_key, each.partition) for each in records if each.raw_key and each.raw_value is not None
+        ]
+
+        def fits(partitioner: Partitioner) -> bool:
+            chosen = partitioner.partitions_of((key for key, _ in places), partitions)
+            return all(chosen[key] == partition for key, partition in places)
+
+        self._partitioners = list(filter(fits, self._partitioners))
+        if not self._partitioners:
+            _log.warning(_MISPLACED_KEYS, self._topic.name)
 
     def _warn_once(self, text: str, record: ConsumerRecord[K, V]) -> None:
         if text not in self._warnings:

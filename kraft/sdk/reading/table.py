@@ -121,6 +121,8 @@ class AsyncTable(TableMapping[K, V]):
             while await self._fill():
                 self._check_same_topic()
                 feed.handout.unpack()
+                if (topic := self._runtime.cluster.topics.get(name)) is not None:
+                    self._latest.check_placement(feed.handout.ready, len(topic.partitions))
                 while feed.handout.ready:
                     self._latest.apply(feed.handout.ready.popleft())
                 self._advanced.set()

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 import pytest
 
 import kraft
+from kraft.client.producing.partitioners import Partitioner
 from kraft.testing import Simulation, simulated
 
 COMPACT = {"cleanup.policy": "compact"}
@@ -87,6 +88,23 @@ async def test_a_deleted_key_does_not_return_from_another_partition(
         await table.catch_up()
         assert table == {"forgotten": 1000, "renewed": 3000}
     assert caplog.text.count(f"{name} has a key in several partitions") == 1
+
+
+@pytest.mark.parametrize("partitioner", Partitioner)
+async def test_a_table_warns_of_keys_whose_tombstones_would_go_to_another_partition(
+    k: kraft.Client, name: str, caplog: pytest.LogCaptureFixture, partitioner: Partitioner
+) -> None:
+    """Once compaction has removed such a tombstone, only the old record's place shows the risk."""
+    keys = [f"key-{number}".encode() for number in range(20)]
+    for suffix, earlier_count in (("unchanged", 3), ("grown", 2)):
+        topic = k.topic(f"{name}-{suffix}", value=int)
+        await topic.create(partitions=3)
+        for key in keys:
+            await topic.send(1, key=key, partition=partitioner.partition_of(key, earlier_count))
+        async with topic.table() as table:
+            assert len(table) == len(keys)
+    assert f"{name}-unchanged has keys outside" not in caplog.text
+    assert caplog.text.count(f"{name}-grown has keys outside") == 1
 
 
 async def test_a_table_warns_once_of_records_without_a_key(

@@ -23,7 +23,6 @@ from kraft.admin.console.routes.record_streams import CSV, JSON_LINES, csv_lines
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.records.encoders import SchemaChoice, ValueEncoder
 from kraft.admin.operations.records.json_lines import export_records
-from kraft.admin.operations.records.partitioners import Partitioner
 from kraft.admin.operations.records.producing import ProduceReport, RecordDraft
 from kraft.admin.operations.records.query import (
     Decoding,
@@ -35,6 +34,7 @@ from kraft.admin.operations.records.query import (
 from kraft.admin.operations.records.replay import HeaderChanges, ReplayPlan, apply_replay, plan_replay
 from kraft.admin.operations.records.search import FoundRecord, SearchStep, find_records, read_record
 from kraft.admin.operations.records.write_checks import produce_checked
+from kraft.client.producing.partitioners import Partitioner
 
 DEFAULT_PAGE: Final = 50
 MAX_PAGE: Final = 1000

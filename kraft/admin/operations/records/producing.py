@@ -12,12 +12,12 @@ import msgspec
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.admin.operations.errors import FAILURES, OperationError, denial, explain_failure, invalid
 from kraft.admin.operations.records.known_topics import known_topic
-from kraft.admin.operations.records.partitioners import Partitioner
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import select_partitions
 from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
+from kraft.client.producing.partitioners import Partitioner
 from kraft.sdk.settings.options import producer_options
 
 _CATCH_UP_SECONDS: Final = 0.1

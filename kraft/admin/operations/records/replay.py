@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.records.decoding.decoders import FoundRecord
 from kraft.admin.operations.records.known_topics import known_topic
-from kraft.admin.operations.records.partitioners import Partitioner
 from kraft.admin.operations.records.producing import ProduceReport, RecordDraft, TopicWriter
 from kraft.admin.operations.records.query import RecordQuery
 from kraft.admin.operations.records.repeats import RepeatCheck
@@ -24,6 +23,7 @@ from kraft.admin.operations.records.write_checks import WriteCheck
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import refuse_internal, select_partitions
 from kraft.client.producing.outbox import ignore
+from kraft.client.producing.partitioners import Partitioner
 
 SAMPLE_RECORDS: Final = 5
 _SAMPLE_TEXT: Final = 500

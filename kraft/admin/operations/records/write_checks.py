@@ -14,7 +14,6 @@ from kraft.admin.operations.errors import FAILURES, explain_failure
 from kraft.admin.operations.records.copying.topic_configs import PINNED_KEYS, TIMESTAMP_TYPE, retention_limit
 from kraft.admin.operations.records.decoding.values import plain_value
 from kraft.admin.operations.records.known_topics import known_topic
-from kraft.admin.operations.records.partitioners import Partitioner
 from kraft.admin.operations.records.producing import ProduceReport, RecordDraft, produce_records
 from kraft.admin.operations.records.query import RecordQuery
 from kraft.admin.operations.records.scanning.scan import TopicScan
@@ -24,6 +23,7 @@ from kraft.admin.operations.units import format_duration, format_size, format_ti
 from kraft.admin.operations.visibility import lacks_on_topic
 from kraft.client.admin import Admin
 from kraft.client.producing.outbox import wall_clock_ms
+from kraft.client.producing.partitioners import Partitioner
 
 MAX_KEYS: Final = 10_000
 """The keys of tombstones, and of other records, that are looked for in the topic."""
