@@ -43,6 +43,10 @@ _DEAD_LETTER, _COPIES = "errors.deadletterqueue.topic.name", "errors.deadletterq
 _ENABLED, _PREFIX = "errors.deadletterqueue.group.enable", "errors.deadletterqueue.topic.name.prefix"
 
 _USUAL_BACKOFF = 1.0
+_NO_DEAD_LETTERS = (
+    "queue %s drops a task after its last attempt, also if that attempt crashes the worker. Dead letters "
+    "need share.version 2, as in Apache Kafka 4.4"
+)
 
 
 class GroupSettings(NamedTuple):
@@ -93,6 +97,8 @@ async def configure_group(
         if error.code not in DENIED:
             raise
         _report_denial(error, group, given, values, is_wanted=options.get("configure", True))
+    if share_version < 2 and "dead_letter" not in options:
+        _log.warning(_NO_DEAD_LETTERS, group)
     backoff = seconds("backoff", options.get("backoff", _USUAL_BACKOFF))
     return GroupSettings(
         attempts=int(values[_ATTEMPTS]) if values.get(_ATTEMPTS) else None,
@@ -171,6 +177,17 @@ def _report_unprepared(group: str, values: Mapping[str, str], own: set[str]) -> 
 def _report_denial(
     error: KafkaError, group: str, given: Mapping[str, str], values: Mapping[str, str], *, is_wanted: bool
 ) -> None:
+    if not is_wanted:
+        _log.warning(
+            "queue %s has configure=False, and may not read the group's settings: %s. Unless the operator "
+            "has set %s and %s, it skips earlier tasks and drops failed tasks. With DESCRIBE_CONFIGS on the "
+            "group, the worker can check this",
+            group,
+            error.code.name,
+            _START,
+            _DEAD_LETTER,
+        )
+        return
     advice = (
         f"Ask the cluster's operator for DESCRIBE_CONFIGS and ALTER_CONFIGS on group {group!r}, "
         "or let the operator set up the group, and pass configure=False."
@@ -181,11 +198,12 @@ def _report_denial(
         raise SecurityError(
             f"{error.code.name}: cannot set {', '.join(given)}. {advice}", error.code
         ) from None
-    if is_wanted:
-        risk = (
-            "" if values.get(_START) == "earliest" else ", and may skip the tasks that were sent before now"
-        )
-        _log.warning("queue %s keeps the cluster's settings%s: %s. %s", group, risk, error.code.name, advice)
+    risks = ""
+    if values.get(_START) != "earliest":
+        risks += ", and may skip the tasks that were sent before now"
+    if not values.get(_DEAD_LETTER):
+        risks += ", and may drop failed tasks"
+    _log.warning("queue %s keeps the cluster's settings%s: %s. %s", group, risks, error.code.name, advice)
 
 
 async def _dead_letter_setting(

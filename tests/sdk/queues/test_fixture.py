@@ -7,7 +7,13 @@ import asyncio
 import pytest
 
 import kraft
+from kafkawire.versions.admin import UpgradeType
+from kraft.admin.operations.access.acl_selection import AclSelection
+from kraft.admin.operations.access.acls import create_acls
+from kraft.admin.operations.cluster.features import FeaturePlan, apply_feature_change
+from kraft.admin.operations.target import Target
 from kraft.testing import Cluster
+from tests.waiting import PATIENCE
 
 pytestmark = pytest.mark.cluster
 
@@ -46,3 +52,29 @@ async def test_a_worker_that_may_only_read_says_what_it_cannot_set(kafka: Cluste
             assert (await anext(queue)).value == b"tea"
         assert "cluster's settings" not in caplog.text
         assert "has configure=False" not in caplog.text
+
+
+@pytest.mark.xdist_group("secure-kit")
+@pytest.mark.kafka(secure=True, brokers=1)
+async def test_a_worker_that_may_not_read_the_settings_says_that_they_are_unchecked(
+    kafka: Cluster, caplog
+) -> None:
+    name = await kafka.topic("jobs")
+    async with Target(kafka.settings(), timeout=PATIENCE) as admin:
+        await create_acls(
+            admin, AclSelection(["writer"], [("group", "q"), ("topic", name)], ["read"]).expand()
+        )
+    async with kraft.connect(kafka.settings("writer")) as k, k.topic(name).queue("q", configure=False):
+        assert "queue q has configure=False, and may not read the group's settings" in caplog.text
+
+
+async def test_a_worker_warns_if_the_cluster_has_no_dead_letters(caplog) -> None:
+    with Cluster() as cluster:
+        name = await cluster.topic("jobs")
+        async with Target(cluster.settings(), timeout=PATIENCE) as admin:
+            await apply_feature_change(admin, FeaturePlan("share.version", 2, 1, UpgradeType.SAFE_DOWNGRADE))
+        async with kraft.connect(cluster.settings()) as k:
+            jobs = k.topic(name)
+            async with jobs.queue("chosen", dead_letter=None), jobs.queue("unaware"):
+                assert "queue unaware drops a task after its last attempt" in caplog.text
+                assert "queue chosen" not in caplog.text
