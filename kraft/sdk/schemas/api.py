@@ -110,11 +110,12 @@ def _qualified(stored: StoredSchema | None, asked: str | None) -> StoredSchema |
     return replace(stored, references=tuple(references))
 
 
-class Registered(msgspec.Struct):
+class Registered(msgspec.Struct, rename="camel"):
     """The id of a schema. Only kraft-node's registry has `warnings`: allowed changes that alter values."""
 
     id: int
     warnings: tuple[str, ...] = ()
+    rule_set: object = None
 
 
 class ScopeConfig(msgspec.Struct, rename="camel"):

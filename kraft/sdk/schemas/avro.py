@@ -29,6 +29,7 @@ from kraft.sdk.schemas.api import RegistryApi, SchemaReference, StoredSchema
 from kraft.sdk.schemas.avro_resolution import branch_decoder, resolving_decoder
 from kraft.sdk.schemas.avro_schema import avro_schema
 from kraft.sdk.schemas.framing import SchemaFormat, SchemaText, WriterCache
+from kraft.sdk.schemas.rules import warn_of_rules
 from kraft.sdk.table_models import TableModels
 
 T = TypeVar("T")
@@ -81,8 +82,11 @@ class _ResolvingFormat(SchemaFormat[T]):
 
         async def load(schema_id: SchemaKey) -> _Read | str | None:
             stored = await api.by_id(schema_id, subject)
+            if stored is None:
+                return None
+            warn_of_rules(stored.rule_set, schema_id, subject, is_writing=False)
             try:
-                return None if stored is None else self._reading(await parsed_writer(api, stored))
+                return self._reading(await parsed_writer(api, stored))
             except (ValueError, RecursionError) as error:
                 return f"{error} (id {schema_id})"
 

@@ -13,6 +13,7 @@ from kraft.schemas.prefix import SchemaKey, prefix_length, prefix_of, schema_key
 from kraft.sdk.errors import UsageError
 from kraft.sdk.schemas.api import RegistryApi, SchemaReference, StoredSchema, in_context_of
 from kraft.sdk.schemas.cluster_transport import ClusterTransport
+from kraft.sdk.schemas.rules import warn_of_rules
 from kraft.sdk.serializers import Serializer
 
 if TYPE_CHECKING:
@@ -120,8 +121,9 @@ class SchemaFormat(ABC, Generic[T]):
     def decode(self, subject: str | None, schema_id: SchemaKey, body: bytes) -> T:
         """Decode a value that was written with the schema that has `schema_id` in the subject's context."""
 
+    @abstractmethod
     async def fetch_writers(self, api: RegistryApi, subject: str | None, payloads: Iterable[bytes]) -> None:
-        """Fetch the writers' schemas, if the format needs them for decoding."""
+        """Fetch what decoding needs of the writers' schemas, and warn of their rules."""
 
     def derived_avro_schema(self, subject: str | None, schema_id: SchemaKey) -> ParsedAvro | None:  # noqa: ARG002
         """The Avro schema that was derived from the type, if the fetched `schema_id` names that schema."""
@@ -204,7 +206,9 @@ class RegistrySerializer(Serializer[T]):
         registers = self._options.get("auto_register", True)
         schema = await with_references(self._api, self._format.schema(), subject, {}, registers=registers)
         if not registers:
-            return (await self._api.look_up(subject, schema)).id
+            found = await self._api.look_up(subject, schema)
+            warn_of_rules(found.rule_set, found.id, subject, is_writing=True)
+            return found.id
         level = self._options.get("compatibility")
         is_set = level is None or await self._api.configure(subject, {"compatibility": level})
         registered = await self._api.register(subject, schema)
@@ -212,6 +216,7 @@ class RegistrySerializer(Serializer[T]):
             await self._api.configure(subject, {"compatibility": level})
         for warning in registered.warnings:
             _log.warning("the new schema of subject %r alters values: %s", subject, warning)
+        warn_of_rules(registered.rule_set, registered.id, subject, is_writing=True)
         return registered.id
 
     async def prepare_decoding(self, payloads: Iterable[bytes]) -> None:

@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any, TypeVar, cast
 
 import msgspec
 
-from kraft.schemas.prefix import SchemaKey
+from kraft.schemas.prefix import SchemaKey, schema_key_of
 from kraft.sdk.json_types import json_functions, tagged_classes, uses_pydantic
+from kraft.sdk.schemas.api import RegistryApi
 from kraft.sdk.schemas.defaults import is_json
-from kraft.sdk.schemas.framing import SchemaFormat, SchemaText
+from kraft.sdk.schemas.framing import SchemaFormat, SchemaText, WriterCache
+from kraft.sdk.schemas.rules import check_writer
 from kraft.sdk.tagged_unions import EventTags
 
 T = TypeVar("T")
+
+MAX_WRITERS = 1000
+"""Writers' schemas that one serializer remembers having checked for rules."""
 
 _DRAFT_7 = "http://json-schema.org/draft-07/schema#"
 _DEFINITIONS = "#/definitions/"
@@ -28,6 +34,7 @@ class JsonSchemaFormat(SchemaFormat[T]):
         self._encode, self._decode = json_functions(kind)
         self._text = json.dumps(derived_schema(kind), separators=(",", ":")) if text is None else text
         self._check = None if text is None else _checker(text)
+        self._checked = WriterCache[bool](MAX_WRITERS)
 
     def schema(self) -> SchemaText:
         """The given or derived schema."""
@@ -43,6 +50,10 @@ class JsonSchemaFormat(SchemaFormat[T]):
     def decode(self, subject: str | None, schema_id: SchemaKey, body: bytes) -> T:  # noqa: ARG002
         """Decode a value. Unknown fields are ignored, and missing fields get their defaults."""
         return cast(T, self._decode(body))
+
+    async def fetch_writers(self, api: RegistryApi, subject: str | None, payloads: Iterable[bytes]) -> None:
+        """Check each writer's schema for rules, once."""
+        await self._checked.fetch(subject, map(schema_key_of, payloads), partial(check_writer, api, subject))
 
 
 def _checker(text: str) -> Callable[[bytes], str]:

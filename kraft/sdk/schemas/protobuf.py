@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from functools import partial
 from typing import Any, TypeVar, cast
 
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
@@ -18,6 +19,7 @@ from kraft.sdk.errors import UsageError
 from kraft.sdk.round_trip import wrong_type
 from kraft.sdk.schemas.api import RegistryApi
 from kraft.sdk.schemas.framing import SchemaFormat, SchemaText, WriterCache
+from kraft.sdk.schemas.rules import check_writer
 
 T = TypeVar("T")
 
@@ -42,6 +44,7 @@ class ProtobufFormat(SchemaFormat[T]):
         self._kind: type[Message] = kind
         self._text = text
         self._writers = WriterCache[dict[tuple[int, ...], str]](MAX_WRITERS)
+        self._checked = WriterCache[bool](MAX_WRITERS)
         self._files: dict[str, SchemaText] = {}
         indexes = _indexes(kind.DESCRIPTOR)
         self._indexes = b"\0" if indexes == [0] else b"".join(map(zigzag, (len(indexes), *indexes)))
@@ -73,6 +76,8 @@ class ProtobufFormat(SchemaFormat[T]):
             stored = await api.by_id(schema_id, subject)
             return message_names(stored.schema if stored else "")
 
+        payloads = list(payloads)
+        await self._checked.fetch(subject, map(schema_key_of, payloads), partial(check_writer, api, subject))
         others = (each for each in payloads if not each.startswith(self._indexes, prefix_length(each)))
         await self._writers.fetch(subject, map(schema_key_of, others), load)
 
