@@ -137,3 +137,15 @@ def test_simulated_tests_run_without_a_fork(runner: str, tmp_path: Path) -> None
     journal = Counter((tmp_path / "journal").read_text().splitlines())
     assert journal["seed 1"] == journal["seed 2"] == 1
     assert journal["set up"] == journal["torn down"] > 2
+
+
+@pytest.mark.cluster
+def test_a_script_runs_its_simulated_functions_without_a_fork(tmp_path: Path) -> None:
+    shutil.copy(Path(__file__).with_name("simulated_samples") / "as_script.py.txt", tmp_path / "script.py")
+    command = [*IMITATION, sys.executable, "script.py"]
+    finished = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert finished.returncode == 0, finished.stderr
+    assert finished.stderr.count("script.py again") == 1
+    assert "Traceback" not in finished.stderr
+    lines = sorted((tmp_path / "journal").read_text().splitlines())
+    assert lines == ["end", "seed 1 of the main block", "seed 2 of the main block"]

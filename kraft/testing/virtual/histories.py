@@ -6,6 +6,8 @@ import functools
 import inspect
 import json
 import os
+import sys
+import warnings
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from datetime import timedelta
 from typing import NoReturn, TypedDict
@@ -30,6 +32,11 @@ SEED_VARIABLE = "SIMULATION_SEED"
 HISTORIES_VARIABLE = "SIMULATION_HISTORIES"
 START_VARIABLE = "SIMULATION_START_METHOD"
 PARAMETER = "sim"
+_NO_RERUN = (
+    "{} runs in a forked process, where the system libraries of macOS can crash, because no test runner or "
+    "script can be started again for it. Run it with pytest or unittest, or from the script that defines "
+    f"it. {START_VARIABLE}=fork turns this warning off."
+)
 
 _Main = Callable[[Simulation], Awaitable[object]]
 
@@ -117,7 +124,7 @@ def _decorator(
                 return test(*bound.args, **bound.kwargs)
 
             name = getattr(test, "__qualname__", "")
-            match _outcome(name, args, main, options, _seeds(histories, seed)):
+            match _outcome(test.__module__, name, args, main, options, _seeds(histories, seed)):
                 case {"refused": reason}:
                     raise ValueError(reason)
                 case {"seed": failed, "report": report}:
@@ -156,7 +163,7 @@ def _number(variable: str) -> int:
 
 
 def _outcome(
-    name: str, arguments: Sequence[object], main: _Main, options: SimulationOptions, seeds: range
+    module: str, name: str, arguments: Sequence[object], main: _Main, options: SimulationOptions, seeds: range
 ) -> Outcome:
     """Run the histories of the function `name`, in forks or in new interpreters."""
     if REQUEST is not None:
@@ -166,8 +173,10 @@ def _outcome(
     method = os.environ.get(START_VARIABLE) or START_METHOD
     if method not in ("fork", "spawn"):
         raise ValueError(f"{START_VARIABLE} must be fork or spawn, not {method!r}")
-    if method == "spawn" and (rerun := rerun_of(arguments)) is not None:
-        return rerun.search(name, seeds)
+    if method == "spawn":
+        if (rerun := rerun_of(module, arguments)) is not None:
+            return rerun.search(name, seeds)
+        warnings.warn(_NO_RERUN.format(name), RuntimeWarning, stacklevel=3)
     outcome: Outcome = json.loads(ForkedCall(functools.partial(_search, main, options, seeds)).result())
     return outcome
 
@@ -186,6 +195,8 @@ def _serve(request: HistoryRequest, main: _Main, options: SimulationOptions) -> 
             request.store({"refused": problem})
         else:
             run_in_this_process(main, options, request.seed, store, alone=request.is_alone)
+    if request.is_script:
+        sys.exit()
     raise SkipTest(f"this process has run seed {request.seed} for another process")
 
 

@@ -3,7 +3,8 @@
 A history needs a fresh copy of everything that the test and its fixtures have set up, such as a fake in place
 of a database. No such copy can be sent to another interpreter. So that interpreter starts the test's runner
 for this one test, and the runner sets up the fixtures again. When the test reaches the simulated call, the
-interpreter runs one history there, stores the outcome, and skips the rest of the test.
+interpreter runs one history there, stores the outcome, and skips the rest of the test. A script that calls
+the function directly is its own runner.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ _LONGEST_OUTPUT = 4000
 """Characters of a runner's output in the report of a history without a result."""
 _OUTCOMES = "_kraft_outcomes"
 """The attribute of a `TestCase` that holds the outcomes of its simulated calls."""
+_SCRIPT_OUTCOMES: dict[str, list[Outcome]] = {}
 
 
 @dataclass(frozen=True)
@@ -48,6 +50,7 @@ class HistoryRequest:
     earlier: dict[str, list[Outcome]]
     parent: int
     result_path: str
+    is_script: bool
 
     def store(self, outcome: Outcome) -> None:
         """Leave the outcome for the parent."""
@@ -73,6 +76,7 @@ class Rerun:
     directory: Path
     environment: Mapping[str, str]
     outcomes: dict[str, list[Outcome]] = field(repr=False)
+    is_script: bool = False
 
     def search(self, name: str, seeds: range) -> Outcome:
         """Run the seeds on all cores, and return the outcome of the lowest seed that fails."""
@@ -89,7 +93,9 @@ class Rerun:
         """A history that runs alone has the terminal, for its output and for a debugger."""
         with tempfile.TemporaryDirectory(prefix="kraft-history-") as folder:
             result, output = Path(folder, "result"), Path(folder, "output")
-            request = HistoryRequest(name, seed, is_alone, self.outcomes, os.getpid(), str(result))
+            request = HistoryRequest(
+                name, seed, is_alone, self.outcomes, os.getpid(), str(result), self.is_script
+            )
             with output.open("wb") as file:
                 code = subprocess.call(
                     [sys.executable, *self.arguments(Path(folder))],
@@ -107,13 +113,30 @@ class Rerun:
         return {"seed": seed, "report": f"{problem}\n{printed}".rstrip()}
 
 
-def rerun_of(arguments: Sequence[object]) -> Rerun | None:
-    """The rerun of the test that has called a function with `arguments`. None without a known runner."""
+def rerun_of(module: str, arguments: Sequence[object]) -> Rerun | None:
+    """The rerun of the test or script that has called a function of `module` with `arguments`, if known."""
     if "kraft.testing.plugin" in sys.modules and (rerun := _with_pytest()) is not None:
         return rerun
     if arguments and isinstance(arguments[0], TestCase):
         return _with_unittest(arguments[0])
-    return None
+    return _of_script() if module == "__main__" else None
+
+
+def _of_script() -> Rerun | None:
+    """Run the whole script again, up to the simulated call. A notebook or a prompt has no script."""
+    main = sys.modules["__main__"]
+    script = getattr(main, "__file__", "")
+    if not os.path.isfile(script):
+        return None
+    program = [script] if main.__spec__ is None else ["-m", main.__spec__.name]
+    arguments = [*program, *sys.argv[1:]]
+    if not _SCRIPT_OUTCOMES:
+        print(f"simulated: each history runs {script} again, up to the simulated call", file=sys.stderr)
+    return Rerun(script, lambda _: arguments, Path.cwd(), _environment(), _SCRIPT_OUTCOMES, is_script=True)
+
+
+def _environment() -> dict[str, str]:
+    return {**os.environ, "PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))}
 
 
 def _with_pytest() -> Rerun | None:
@@ -161,5 +184,4 @@ def _with_unittest(case: TestCase) -> Rerun | None:
         arguments = [script, node.removeprefix("__main__.")]
     else:
         return None
-    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))}
-    return Rerun(node, lambda _: arguments, Path.cwd(), environment, vars(case).setdefault(_OUTCOMES, {}))
+    return Rerun(node, lambda _: arguments, Path.cwd(), _environment(), vars(case).setdefault(_OUTCOMES, {}))
