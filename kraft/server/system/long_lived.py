@@ -20,6 +20,8 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Final
 
+from kraft.server.system.free_heap import release_free_heap
+
 StepRunner = Callable[[Iterator[None]], Awaitable[None]]
 """Takes steps in the background."""
 
@@ -78,7 +80,7 @@ class LongLived:
         self._loop: asyncio.AbstractEventLoop | None = None
 
     async def run(self, take_steps: StepRunner) -> None:
-        """Freeze long-lived objects, and free their cycles, until cancelled."""
+        """Freeze long-lived objects, free their cycles, and release free memory, until cancelled."""
         self._loop = asyncio.get_running_loop()
         young, _, _ = gc.get_threshold()
         gc.set_threshold(young, NEW_CONTAINERS // young, FULL_COLLECTION_AFTER)
@@ -90,6 +92,7 @@ class LongLived:
                     await _free_frozen_cycles(take_steps)
                     self._was_active = False
                     self._smallest_heap = self._heap_size()
+                await asyncio.to_thread(release_free_heap)
         finally:
             gc.callbacks.remove(self.collected)
 
