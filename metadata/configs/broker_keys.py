@@ -464,7 +464,7 @@ _GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
 NODE_KEY_GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     *_GROUPS,
     (
-        "Defaults of topic keys",
+        "Defaults of topic settings",
         _topic_key_synonyms(frozenset(key.name for _, keys in _GROUPS for key in keys)),
     ),
 )

@@ -23,27 +23,31 @@ _INTRODUCTION: Final = """\
 
 <!-- Written by `python -m metadata.configs.docs`; do not edit. -->
 
-Keys have Kafka's names, types, defaults and meanings. Exceptions say "not in Kafka", or give Kafka's default.
-Below each meaning stand the key's type, its valid values, and where the key is set. `short`, `int` and `long`
-are whole numbers, and `[100,...]` means at least 100.
+This page lists the settings of [topics](#topics), [groups](#groups) and [nodes](#nodes), and the status of
+[each of Kafka's broker settings](#kafkas-broker-settings). To check a configuration file and run a node with
+it:
 
-    kraft-node configs check server.properties    # all mistakes with their lines; exit status 2 if any
-    kraft-node configs show server.properties     # each effective value and its origin
-    kraft-node configs check --topic orders.properties
-    kraft-node run --config server.properties
+```sh
+kraft-node configs check server.properties    # all mistakes with their lines; exit status 2 if any
+kraft-node configs show server.properties     # each effective value and its origin
+kraft-node configs check --topic orders.properties
+kraft-node run --config server.properties
+```
 
-Tables: [topics](#topics), [groups](#groups), [nodes](#nodes), [all of Kafka's keys](#kafkas-broker-keys).
+Settings have the same names, types, defaults and meanings as in Kafka. Exceptions are marked "not in Kafka",
+or give Kafka's default. Each description ends with the setting's type, its valid values, and where you can
+set it. `short`, `int` and `long` are whole numbers, and `[100,...]` means at least 100.
 
 ## Sources
 
-Later rows win.
+A source overrides the sources above it in this table.
 
-| Source | Example | An unknown key is |
+| Source | Example | An unknown setting is |
 | --- | --- | --- |
-| file | `node.id=1` | an error, or a warning if it looks like a plugin's key |
+| file | `node.id=1` | an error, or a warning if it looks like a plugin's setting |
 | variables of the `apache/kafka` image | `KAFKA_NODE_ID=1`, `CLUSTER_ID=…` | a warning |
 | variables of Bitnami's image | `KAFKA_CFG_NODE_ID=1`, `KAFKA_KRAFT_CLUSTER_ID=…` | a warning |
-| our variables | `KRAFT_NODE_ID=1` | a warning |
+| kraft-node's variables | `KRAFT_NODE_ID=1` | a warning |
 | flags | `--set node.id=1`, `--node-id 1` | an error |
 
 In a variable's name, `_` stands for a dot, `__` for an underscore and `___` for a dash.
@@ -56,14 +60,15 @@ As in the image, `KAFKA_SSL_KEYSTORE_FILENAME` and `KAFKA_SSL_TRUSTSTORE_FILENAM
 `KAFKA_SSL_TRUSTSTORE_CREDENTIALS` name files there that hold the passwords. Absolute paths work too. These
 variables count only if `KAFKA_ADVERTISED_LISTENERS` contains `SSL://`.
 
-Properties files follow Java's syntax, in UTF-8, Latin-1, or UTF-16 with a byte order mark. If a key is set
-twice, the last value wins, with a warning. A file named `*.toml` is TOML, where tables are prefixes of keys:
+Properties files follow Java's syntax, in UTF-8, Latin-1, or UTF-16 with a byte order mark. If a setting
+appears twice, the last value is used, and the node logs a warning. A file named `*.toml` is read as TOML,
+where a table's name is a prefix of the names in it:
 
 ```toml
 node.id = 1
 process.roles = ["broker", "controller"]
 listeners = ["PLAINTEXT://localhost:9092"]
-"max.connections" = 1000  # quote a key that is also the prefix of another key
+"max.connections" = 1000  # quote a name that is also the prefix of another name
 "max.connections.per.ip" = 100
 
 [log]
@@ -73,7 +78,7 @@ retention.hours = 24
 
 ## The cluster secret
 
-Nodes authenticate each other with `cluster.secret`. Without the key, the first case that fits applies:
+Nodes authenticate each other with `cluster.secret`. If you do not set it, the first matching case applies:
 
 1. **All controllers are named by loopback addresses**, as in Kafka's example files. The nodes of one user
    share a generated secret in `~/.local/state/kraft-node/cluster.secret` (or under `XDG_STATE_HOME`).
@@ -83,7 +88,7 @@ Nodes authenticate each other with `cluster.secret`. Without the key, the first 
    authenticated, as in Kafka, and warn of it at each start. Set `KAFKA_CLUSTER_SECRET` to change that.
 4. Otherwise the node refuses to start.
 
-Case 3 is closed to a node with TLS, SASL or an authorizer. [security.md](security.md) shows how to secure a
+Case 3 does not apply to a node with TLS, SASL or an authorizer. [Security](security.md) shows how to secure a
 cluster, and how to fill values from other files with `config.providers`.
 
 ## Listeners
@@ -101,13 +106,15 @@ cluster, and how to fill values from other files with `config.providers`.
   host of `inter.broker.listener.name` instead of the machine's name, as does any broker with TLS between
   nodes.
 
-## Changes while running
+## Dynamic configuration
+
+You can change these settings without a restart:
 
 | `kafka-configs --entity-type` | Changes |
 | --- | --- |
-| `topics` | every topic key; a topic without its own value uses the node key |
-| `groups` | every group key, even before the group exists |
-| `brokers` | keys not marked "at start". Unknown keys are stored, and shown without their values |
+| `topics` | every topic setting; a topic without its own value uses the node's setting |
+| `groups` | every group setting, even before the group exists |
+| `brokers` | settings not marked "at start". Unknown settings are stored, and shown without their values |
 | `broker-loggers` | log levels of one broker, until it restarts |
 | `client-metrics` | subscriptions to [the metrics of clients](admin/monitoring.md) |
 
@@ -124,13 +131,13 @@ An override of 0 blocks its address, and a negative override is refused.
 """
 
 _KAFKAS_KEYS: Final = """
-## Kafka's broker keys
+## Kafka's broker settings
 
-All broker keys of Kafka 4.4, and keys that files of Kafka 3 often have. A node logs the keys without effect
-that it was given.
+This table lists all broker settings of Kafka 4.4, and common settings of Kafka 3. At startup, a node logs the
+settings in its configuration that have no effect.
 """
 
-_COLUMNS: Final = ("Key", "Default", "Meaning")
+_COLUMNS: Final = ("Setting", "Default", "Meaning")
 _ROLES: Final = {KeyScope.NODE: "both roles", KeyScope.BROKER: "brokers", KeyScope.CONTROLLER: "controllers"}
 _UPDATES: Final = {
     UpdateMode.READ_ONLY: "at start",
@@ -161,7 +168,7 @@ def _page() -> Iterator[str]:
     yield _KAFKAS_KEYS
     known = sorted({**BROKER_KEYS, **foreign_keys()}.items())
     rows = (_kafka_row(key) for _, key in known if not key.doc.startswith("Ours"))
-    yield from _table(("Key", "Status", "Note"), rows)
+    yield from _table(("Setting", "Status", "Note"), rows)
 
 
 def _table(titles: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> Iterator[str]:

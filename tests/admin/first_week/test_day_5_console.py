@@ -68,7 +68,7 @@ async def test_29_let_a_group_read_everything_again(target, billing, page):
 
 async def test_30_allow_larger_messages_in_a_topic(target, orders, page):
     await look_up(page, "Topics", orders)
-    await link(page, "All keys").click()
+    await link(page, "All settings").click()
     dialog = await open_dialog(page, "Edit max.message.bytes")
     await dialog.get_by_role("textbox").fill("5MB")
     await preview(dialog)

@@ -118,7 +118,7 @@ async def check_broker(page: Page, home: int) -> None:
     await expect(rows(page, "Replicas")).to_contain_text(re.compile(rf"{home} leader\d+ B"))
     await expect(rows(page, "Log directories")).to_have_count(1)
     await tab(page, "Configs").click()
-    await expect(rows(page, "Keys").filter(has_text=re.compile(r"^node\.id"))).to_contain_text(f"{home}")
+    await expect(rows(page, "Settings").filter(has_text=re.compile(r"^node\.id"))).to_contain_text(f"{home}")
 
 
 async def check_moves(page: Page, target: Target, home: int, other: int) -> None:

@@ -76,10 +76,10 @@ async def test_configs_that_differ_are_shown_and_edited(page: Page, target: Targ
         ["broker 1", "broker 2", "broker 3"]
     )
     await page.get_by_label("Only differences between brokers").check()
-    await expect(page.get_by_text("No key matches")).to_be_visible()
+    await expect(page.get_by_text("No setting matches")).to_be_visible()
 
     await link(page.get_by_role("main"), "Topics").click()
-    await fill(page, {"Filter keys and values": unique})
+    await fill(page, {"Filter settings and values": unique})
     await expect(rows(page, "Differences")).to_have_text([re.compile(rf"flush\.ms.*differs.*{unique}")])
     await expect(rows(page, "Differences")).to_contain_text([" (the default)"])
     await link(page, name).click()
@@ -87,4 +87,6 @@ async def test_configs_that_differ_are_shown_and_edited(page: Page, target: Targ
     await dialog.get_by_label("Use the brokers' value").check()
     await preview(dialog)
     await confirm(dialog, "Apply")
-    await expect(rows(page, "Keys").filter(has=button(page, "Edit flush.ms"))).to_contain_text("(unlimited)")
+    await expect(rows(page, "Settings").filter(has=button(page, "Edit flush.ms"))).to_contain_text(
+        "(unlimited)"
+    )

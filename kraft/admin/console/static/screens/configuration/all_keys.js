@@ -16,7 +16,7 @@ import { openConfigChange } from "../topics/changes.js";
 
 /** @type {Column<Api.DescribedConfig>[]} */
 const COLUMNS = [
-  { title: "Key", class: "name", value: (row) => row.key, cell: documentedKey },
+  { title: "Setting", class: "name", value: (row) => row.key, cell: documentedKey },
   { title: "Value", class: "name", cell: (row) => configValue(row.key, row.value, row.sensitive) },
   {
     title: "Default",
@@ -51,10 +51,10 @@ export function allKeys(scope, name) {
       h(
         "div.toolbar",
         {},
-        filterBox("Filter keys and values"),
-        h("span.tally", { role: "status" }, plural(rows.length, "key")),
+        filterBox("Filter settings and values"),
+        h("span.tally", { role: "status" }, plural(rows.length, "setting")),
       ),
-      table(rows, { label: "Keys", columns, key: (row) => row.key, empty: empty("No key matches") }),
+      table(rows, { label: "Settings", columns, key: (row) => row.key, empty: empty("No setting matches") }),
     );
   });
 }

@@ -46,7 +46,7 @@ function comparisonView(comparison) {
   /** @type {Column<Api.ConfigDifference>[]} */
   const columns = [
     {
-      title: "Key",
+      title: "Setting",
       class: "name",
       value: (row) => row.key,
       cell: (row) =>
@@ -72,13 +72,13 @@ function comparisonView(comparison) {
   const toolbar = h(
     "div.toolbar",
     {},
-    filterBox("Filter keys and values"),
+    filterBox("Filter settings and values"),
     toggle("unequal", `Only differences between ${scope}s`),
-    h("span.tally", { role: "status" }, `${plural(rows.length, "key")} of ${plural(names.length, scope)}`),
+    h("span.tally", { role: "status" }, `${plural(rows.length, "setting")} of ${plural(names.length, scope)}`),
   );
   const none = differences.length
-    ? empty("No key matches", "This table omits keys that have their default everywhere.")
-    : empty("No differences", `Every ${scope} has the default of every key.`);
+    ? empty("No setting matches", "This table omits settings that have their default everywhere.")
+    : empty("No differences", `Every ${scope} has the default of every setting.`);
   return [
     gapNotice(gaps),
     h(

@@ -31,7 +31,7 @@ export function openCreation() {
       field(
         "Configs",
         textarea("configs", { placeholder: "min.insync.replicas=2" }),
-        "One key=value a line.",
+        "One name=value on each line.",
       ),
     ],
     async send(values) {
@@ -64,7 +64,7 @@ export function openAlteration({ summary: { name, partitions }, configs }) {
       field(
         "Configs",
         textarea("configs", { rows: 5, value: lines.join("") }),
-        "One key=value a line. A removed key gets the brokers' value.",
+        "One name=value on each line. A removed setting gets the brokers' value.",
       ),
     ],
     preview(values) {
@@ -143,7 +143,7 @@ async function previewAlteration(topic, change) {
       prefix: "preview_",
       key: (row) => row.key,
       columns: [
-        { title: "Key", class: "name", cell: (row) => h("code", {}, row.key) },
+        { title: "Setting", class: "name", cell: (row) => h("code", {}, row.key) },
         { title: "Before", cell: (row) => configValue(row.key, row.before) },
         { title: "After", cell: (row) => configValue(row.key, row.after) },
       ],

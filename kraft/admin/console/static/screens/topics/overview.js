@@ -147,13 +147,13 @@ function configsPanel(topic, { configs, gaps }) {
   const own = Object.entries(configs);
   return panel(
     "Own configs",
-    h("a", { href: topicHref(topic, "configs") }, "All keys"),
+    h("a", { href: topicHref(topic, "configs") }, "All settings"),
     h(
       "div.padded",
       {},
       own.length
         ? facts(own.map(([key, value]) => [h("code", {}, key), configValue(key, value)]))
-        : muted("The topic inherits every key from the brokers."),
+        : muted("The topic inherits every setting from the brokers."),
     ),
   );
 }
