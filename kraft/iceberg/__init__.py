@@ -18,6 +18,7 @@
     scratch     temporary folders, and the removal of those that killed processes have left
     writer      the rounds of one table
     gathering   a topic's rows for a query: the table, and the records behind it
+    defaults    the defaults of the latest schemas, for a query
     views       the SQL that shows each field as one column
     moments     the records that a query sees: whole transactions
     statements  splits a script, and finds the topics that a query names

@@ -138,7 +138,7 @@ class Columns:
         return dict(found)
 
     def advice(self) -> list[str]:
-        """Tells other query engines about each field that is not simply in the column of its name."""
+        """Tells other query engines about each field whose values are not all in the column of its name."""
         lines = []
         for path, columns in _structs((), pa.struct(self.of_values())):
             for field, family in self.by_field(columns).items():
@@ -155,6 +155,12 @@ class Columns:
                     lines.append(f"the field {full_name} {verb} stored in the column {listed}")
         if len(lines) > _MOST_ADVICE:
             lines[_MOST_ADVICE:] = [f"the table property {_ORIGINS} names the columns of further such fields"]
+        incomplete = (origin for origin in self.origins.values() if not origin.is_in_all_schemas)
+        if defaulted := sorted({origin.field for origin in incomplete if origin.has_default}):
+            lines.append(
+                "outside `kraft sql`, the rows of older schemas may have null instead of the default of: "
+                + ", ".join(defaulted)
+            )
         return [line[:_ADVICE_CHARACTERS] for line in lines]
 
     def place(
@@ -310,6 +316,8 @@ class _Struct:
             origin.has_default = origin.has_default or hints.has_default or hints.default is not None
         if origin.required_by != hints.required_by:
             origin.required_by, origin.default = "", None
+        if hints.has_default and origin.default != hints.default:  # the registry knows which is newer
+            origin.default = None
         if self._is_plain_json and fitted.column.type == pa.string() and not origin.has_times:
             origin.has_times = has_any_time(fitted.values)
         if origin.time_type:

@@ -25,10 +25,13 @@ from kafkawire.private.iceberg import (
     TableFileRange,
 )
 from kraft.client.cluster import CachedTopic, ClusterClient
+from kraft.iceberg.defaults import take_latest_defaults
 from kraft.iceberg.draft import Draft
 from kraft.iceberg.files import MissingFileError, RangeFile, size_of
 from kraft.iceberg.reading import TableError, TopicReader, ask
 from kraft.iceberg.table import load_table, new_table
+from kraft.sdk.schemas.api import RegistryApi
+from kraft.sdk.schemas.errors import RegistryError
 
 _SCHEME: Final = "kraft"
 _NO_TABLES: Final = (ErrorCode.UNSUPPORTED_VERSION, ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
@@ -133,6 +136,20 @@ class TopicRows:
             # Such a field hides DuckDB's column with the positions, which `select` needs for deleted rows.
             for path in list(self.draft.deletes):
                 await asyncio.to_thread(self.draft.stored.rewrite, [path], self.draft.columns)
+
+    async def look_up_defaults(self, registry: RegistryApi) -> list[str]:
+        """After `read`, take the defaults from the registry if some row may need one. Returns warnings."""
+        columns = self.draft.columns
+        origins = columns.origins.values()
+        is_schemaless = not self.draft.base.snapshots and all(it.has_default is None for it in origins)
+        # A database gives its older rows the default of that time, which `Source` reports.
+        if self.settings.opens_envelopes or is_schemaless or all(it.is_in_all_schemas for it in origins):
+            return []
+        try:
+            await take_latest_defaults(columns, self.topic, registry)
+        except RegistryError as error:
+            return [f"{self.topic}: defaults may be missing or outdated. {error}"]
+        return []
 
     def select(self, database: duckdb.DuckDBPyConnection, file_system: TableFileSystem) -> str:
         """A query for the live rows, with the columns of `draft.columns.schema`."""

@@ -44,7 +44,10 @@ class Origin(msgspec.Struct, omit_defaults=True):
     required_by: str = ""
     """The type of record that has written all values of the column, and never leaves the field null."""
     default: Any = None
-    """The value for the records of that type whose version of the schema lacks the field."""
+    """The value for the records of that type whose version of the schema lacks the field.
+
+    None if the records' schemas disagree. A query replaces the value with that of the latest schema.
+    """
     has_default: bool | None = None
     """Some schema gives the field a default other than null, even if `default` cannot hold that value.
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from kafkawire.private.iceberg import OpenedTable
 from kraft.iceberg.gathering import TopicRows
 from kraft.iceberg.sql import Query
+from kraft.sdk.schemas.api import RegistryApi
 from tests.iceberg.test_hard_columns import Topic
 
 
@@ -17,22 +18,37 @@ class QueriedTopic(Topic):
         super().__init__(**settings)
         self.files.failure, self.files.unverified = None, set()
         self.schemas, self.warnings = [], []
+        self.subjects = {}
+        """The id of each subject's latest version. The registry fails for a subject with None."""
 
-    def register(self, kind, schema):
+    def register(self, kind, schema, subject=None):
         """Returns the prefix of the schema's values."""
+        self.subjects[subject] = len(self.schemas) + 1
         self.schemas.append(
             {"schemaType": kind, "schema": schema if kind == "PROTOBUF" else json.dumps(schema)}
         )
         return len(self.schemas).to_bytes(5) + (b"\0" if kind == "PROTOBUF" else b"")
 
     async def exchange(self, method, path, body):
-        number = int(path.partition("?")[0].rpartition("/")[2])
+        _, route, subject, *_, last = path.partition("?")[0].split("/")
+        number = self.subjects.get(subject, 0) if route == "subjects" else int(last)
+        if not number:
+            return (500, b"") if number is None else (404, b'{"error_code": 40401}')
         return 200, json.dumps(self.schemas[number - 1] | {"id": number}).encode()
 
-    def arrow(self, text):
+    def topic_rows(self):
+        return TopicRows("t", OpenedTable(self.settings), self.files, self.draft())
+
+    async def answer(self, aggregate):
+        """The value of an aggregate and the warnings, after a look at the registry's latest schemas."""
+        rows = self.topic_rows()
+        warnings = await rows.look_up_defaults(RegistryApi(self))
+        return self.arrow(f"select {aggregate} from t", rows)[0][0].as_py(), warnings + self.warnings
+
+    def arrow(self, text, rows=None):
         with tempfile.TemporaryDirectory() as scratch:
             query = Query(text, Path(scratch))
-            query.add(("t",), TopicRows("t", OpenedTable(self.settings), self.files, self.draft()))
+            query.add(("t",), rows or self.topic_rows())
             result = query.run()
         self.warnings = query.warnings
         return result

@@ -165,3 +165,15 @@ def test_the_prompt_goes_on_after_an_error_and_recalls_whole_queries(lake):
         keyboard.expect("-1111")
         keyboard.type("help\n")
         keyboard.expect("describe TOPIC")
+
+
+def test_a_query_takes_a_default_from_the_latest_schema(lake):
+    topic, fields = lake.topic(), [{"name": "n", "type": "int"}]
+
+    def register(*added):
+        return lake.register(topic, "avsc", {"type": "record", "name": "Row", "fields": [*fields, *added]})
+
+    lake.produce(topic, register() + b"\2", register({"name": "v", "type": "int", "default": 7}) + b"\2\2")
+    lake.flush(topic)
+    register({"name": "v", "type": "int", "default": 9})
+    assert lake.sql(f"select v from {topic} order by _offset") == [{"v": 9}, {"v": 1}]

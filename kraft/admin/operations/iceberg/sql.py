@@ -134,6 +134,7 @@ async def _read_topics(
         ends = {key.partition: end for key, end in moment.ends.items() if key.topic == topic.name}
         with _needing_read(topic.name):
             await rows[topic.name].read(reader, ends)
+        warnings += await rows[topic.name].look_up_defaults(target.registry)
         progress = rows[topic.name].draft.progress
         if progress.gaps:
             warnings.append(gap_line(topic.name, progress.gaps))

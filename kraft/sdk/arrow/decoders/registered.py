@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from typing import Final
 
 import pyarrow as pa
@@ -52,20 +52,27 @@ class MessageChooser:
             for part in self._decode(chosen, pa.array(list(group.values()), pa.binary()), is_careful):
                 yield part._replace(rows=rows.take(part.rows))
 
-    def _decode(self, indexes: tuple[int, ...], bodies: pa.Array, is_careful: bool) -> Iterator[DecodedRows]:
+    def decoders_of(self, names: Container[str]) -> list[Decoder]:
+        """The decoders of the messages with these full names, or else of the first. Raises ValueError."""
+        chosen = [indexes for indexes, name in self._names.items() if name in names]
+        return list(map(self._decoder, chosen or [(0,)]))
+
+    def _decoder(self, indexes: tuple[int, ...]) -> Decoder:
         from kraft.sdk.arrow.decoders.protobuf import ProtobufDecoder
 
+        if indexes not in self._names:
+            raise ValueError("the message indexes match no message of the schema")
+        if indexes not in self._decoders:
+            self._decoders[indexes] = ProtobufDecoder(self._pool.FindMessageTypeByName(self._names[indexes]))
+        return self._decoders[indexes]
+
+    def _decode(self, indexes: tuple[int, ...], bodies: pa.Array, is_careful: bool) -> Iterator[DecodedRows]:
         try:
-            if indexes not in self._names:
-                raise ValueError("the message indexes match no message of the schema")  # noqa: TRY301
-            if indexes not in self._decoders:
-                self._decoders[indexes] = ProtobufDecoder(
-                    self._pool.FindMessageTypeByName(self._names[indexes])
-                )
+            decoder = self._decoder(indexes)
         except ValueError as error:
             yield bad_row(0, error)._replace(rows=pa.array(range(len(bodies)), pa.int64()))
         else:
-            yield from self._decoders[indexes].decode(bodies, is_careful=is_careful)
+            yield from decoder.decode(bodies, is_careful=is_careful)
 
 
 async def registered_decoder(registry: RegistryApi, stored: StoredSchema) -> Decoder | MessageChooser:
