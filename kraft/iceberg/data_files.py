@@ -24,7 +24,7 @@ ROW_GROUP_BYTES: Final = 16 << 20
 """Bytes of rows in memory at which they are encoded."""
 LARGE_FILE: Final = 32 << 20
 """Bytes at which a draft begins another file. Files of this size are not merged."""
-_COMPACT: Final = {"compression": "zstd"}
+_COMPACT: Final = {"compression": "zstd", "write_page_checksum": True}
 _FAST: Final = {"compression": "none", "dictionary_pagesize_limit": 64 << 10}
 """The encoding of a query's temporary files, which takes a third of the time."""
 _CELLS_AT_ONCE: Final = 2_000_000
@@ -46,12 +46,7 @@ class NewFile:
         self._nans: Counter[int] = Counter()
         self._sink = pa.BufferOutputStream()
         self._writer = pq.ParquetWriter(
-            self._sink,
-            schema,
-            store_decimal_as_integer=True,
-            store_schema=False,
-            write_page_checksum=True,
-            **encoding,
+            self._sink, schema, store_decimal_as_integer=True, store_schema=False, **encoding
         )
 
     @property
@@ -130,7 +125,7 @@ class DataFiles:
         elif len(positions) > len(deleted):
             rows = pa.table([pa.repeat(path, len(positions)), positions], schema=_DELETES)
             sink = pa.BufferOutputStream()
-            pq.write_table(rows, sink, compression="zstd", store_schema=False, write_page_checksum=True)
+            pq.write_table(rows, sink, store_schema=False, **self._encoding)
             data = sink.getvalue()
             statistics = statistics_of(pq.read_metadata(pa.BufferReader(data)), _DELETES, {})
             statistics["lower_bounds"][PATH_ID] = statistics["upper_bounds"][PATH_ID] = path.encode()
