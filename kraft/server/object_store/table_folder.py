@@ -67,6 +67,13 @@ class TableFolder:
             raise DamagedObjectError(f"{object_name} is damaged: the checksum is wrong")
         return bytes(memoryview(data)[position - start : end - start])
 
+    async def get_if_verified(self, name: str, position: int, size: int) -> bytes | None:
+        """As `get`, with None for a file without checksums."""
+        if self._cache.get(self.object_name(name)) == b"":  # an operator may have put the checksums back
+            del self._cache[self.object_name(name)]
+        data = await self.get(name, position, size)
+        return data if await self.checksums(name) else None
+
     async def checksums(self, name: str) -> bytes:
         """The stored checksums of a file. Empty if the file has none."""
         key = self.object_name(name)
@@ -81,11 +88,6 @@ class TableFolder:
         if len(self._cache) > MAX_CACHED_FILES:
             del self._cache[next(iter(self._cache))]
         return found
-
-    def forget_missing_checksums(self, name: str) -> None:
-        """Let the next read look again for a file's checksums, which an operator may have put back."""
-        if self._cache.get(self.object_name(name)) == b"":
-            del self._cache[self.object_name(name)]
 
     async def complete_files(self) -> set[str]:
         """The files that a listing shows with their full size."""

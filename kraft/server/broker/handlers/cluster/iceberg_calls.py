@@ -51,13 +51,12 @@ async def answer_iceberg_call(
     assert isinstance(asked, TableFileRange)
     try:
         folder = await service.folder(record)
-        if asked.needs_checksums:
-            folder.forget_missing_checksums(asked.name)
-        data = await folder.get(asked.name, asked.position, min(asked.size, MAX_READ_BYTES))
-        if asked.needs_checksums and not await folder.checksums(asked.name):
-            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"{asked.name} has no checksums")
+        get = folder.get_if_verified if asked.needs_checksums else folder.get
+        data = await get(asked.name, asked.position, min(asked.size, MAX_READ_BYTES))
     except BucketError as error:
         raise KafkaError(ErrorCode.INVALID_REQUEST, str(error)) from None
+    if data is None:
+        raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"{asked.name} has no checksums")
     return data
 
 
