@@ -146,9 +146,21 @@ OPEN_TABLE: Final = PrivateCall(
 READ_TABLE_FILE: Final = PrivateCall(
     "iceberg.read", TableFileRange, bytes, _READ, changes=False, is_checked_by_handler=True
 )
+READ_VERIFIED_FILE: Final = PrivateCall(
+    "iceberg.read_verified", TableFileRange, bytes, _READ, changes=False, is_checked_by_handler=True
+)
+"""READ_TABLE_FILE for `needs_checksums`. A broker that would ignore that field does not know this call."""
 DESCRIBE_PURGES: Final = PrivateCall(
     "iceberg.purges", str, dict[int, int], _READ, changes=False, is_checked_by_handler=True
 )
 """For each partition that the broker leads, the offset below which tombstones may have been removed."""
 
-ICEBERG_CALLS: Final = (LIST_TABLES, FLUSH_TABLE, DROP_TABLE, OPEN_TABLE, READ_TABLE_FILE, DESCRIBE_PURGES)
+ICEBERG_CALLS: Final = (
+    LIST_TABLES,
+    FLUSH_TABLE,
+    DROP_TABLE,
+    OPEN_TABLE,
+    READ_TABLE_FILE,
+    READ_VERIFIED_FILE,
+    DESCRIBE_PURGES,
+)

@@ -21,6 +21,7 @@ from kafkawire.private.iceberg import (
     MAX_READ_BYTES,
     OPEN_TABLE,
     READ_TABLE_FILE,
+    READ_VERIFIED_FILE,
     OpenedTable,
     TableFileRange,
 )
@@ -34,8 +35,14 @@ from kraft.sdk.schemas.api import RegistryApi
 from kraft.sdk.schemas.errors import RegistryError
 
 _SCHEME: Final = "kraft"
-_NO_TABLES: Final = (ErrorCode.UNSUPPORTED_VERSION, ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
+_UNKNOWN_CALL: Final = (ErrorCode.UNSUPPORTED_VERSION, ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
 """The answers of Apache Kafka, and of older nodes."""
+_WHY_UNVERIFIED: Final = {
+    ErrorCode.CORRUPT_MESSAGE: "Their checksums are lost, or a release before 0.14.0 wrote them",
+    **dict.fromkeys(
+        _UNKNOWN_CALL, "A broker before 0.18.0 served them, and does not say whether they have checksums"
+    ),
+}
 
 
 class _OverlaidFiles:
@@ -47,8 +54,8 @@ class _OverlaidFiles:
         self._folder = folder
         self._loop = asyncio.get_running_loop()
         self.failure: MissingFileError | None = None
-        self.unverified: set[str] = set()
-        """The files that were read although they have no checksums."""
+        self.unverified: dict[str, str] = {}
+        """The reason for each file that was read although no broker has vouched for its checksums."""
 
     def put(self, name: str, data: bytes) -> None:
         (self._folder / Path(name).name).write_bytes(data)
@@ -74,11 +81,11 @@ class _OverlaidFiles:
         if name not in self.unverified:
             verified = TableFileRange(self._topic, name, position, size, needs_checksums=True)
             try:
-                return await ask(self._cluster, READ_TABLE_FILE, verified)
+                return await ask(self._cluster, READ_VERIFIED_FILE, verified)
             except KafkaError as error:
-                if error.code is not ErrorCode.CORRUPT_MESSAGE:
+                if error.code not in _WHY_UNVERIFIED:
                     raise
-            self.unverified.add(name)
+                self.unverified[name] = _WHY_UNVERIFIED[error.code]
         return await ask(self._cluster, READ_TABLE_FILE, TableFileRange(self._topic, name, position, size))
 
 
@@ -118,7 +125,7 @@ class TopicRows:
         try:
             opened = await ask(cluster, OPEN_TABLE, topic.name)
         except KafkaError as error:
-            if error.code not in _NO_TABLES:
+            if error.code not in _UNKNOWN_CALL:
                 raise
             opened = OpenedTable()
         files, table = _OverlaidFiles(cluster, topic.name, scratch), new_table(topic.topic_id.hex())

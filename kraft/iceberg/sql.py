@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
@@ -94,11 +95,10 @@ class Query:
         result = self._database.execute(self._text).to_arrow_table()
         self.warnings += self._raised_warnings()
         for rows in dict.fromkeys(rows for rows, _ in self._topics.values()):
-            if count := len(rows.files.unverified):
-                self.warnings.append(
-                    f"{rows.topic}: {count:,} of the table's files could not be verified. "
-                    "Their checksums are lost, or a release before 0.14.0 wrote them"
-                )
+            self.warnings += (
+                f"{rows.topic}: {count:,} of the table's files could not be verified. {reason}"
+                for reason, count in Counter(rows.files.unverified.values()).items()
+            )
         return result
 
     def _warning_call(self, topic: str, warning: str) -> str:

@@ -21,6 +21,10 @@ WITHOUT_CHECKSUMS = (
     "warning: some of the table's files could not be verified. "
     "Their checksums are lost, or a release before 0.14.0 wrote them"
 )
+THROUGH_OLD_BROKER = (
+    "warning: some of the table's files could not be verified. "
+    "A broker before 0.18.0 served them, and does not say whether they have checksums"
+)
 
 
 async def test_rows_that_only_the_tables_have_survive_an_upgrade_a_rollback_and_a_restore(
@@ -58,6 +62,7 @@ async def test_rows_that_only_the_tables_have_survive_an_upgrade_a_rollback_and_
                 f"topics create {topic} -p 1 -r 1 -c iceberg.enable=true -c cleanup.policy={policy}"
             )
         await write_and_compare(*"abcdefgha")
+        assert warnings == {THROUGH_OLD_BROKER}
         for release, key in ((new, "b"), (old, "c"), (new, "d")):
             await mixed.stop(1)
             await mixed.start(release, 1)
@@ -73,4 +78,4 @@ async def test_rows_that_only_the_tables_have_survive_an_upgrade_a_rollback_and_
             await mixed.command(f"backups restore {topic} --execute")
         await write_and_compare("e")
         assert mixed.observed.tracebacks() == []
-    assert warnings == {WITHOUT_CHECKSUMS}
+    assert warnings == {THROUGH_OLD_BROKER, WITHOUT_CHECKSUMS}
