@@ -78,6 +78,7 @@ _MOVED = {
         ("kraft.broker.network", "kraft.server.stepping", "turns"),
         ("kraft.launch.secure", "kraft.credentials", "certificate_folder client_forms"),
         ("kraft.console", "kraft.server", "gateway"),
+        ("kraft.admin.operations.doctor", "kraft.admin.operations.iceberg", "connector_settings"),
         ("kraft.console.gateway", "kraft.admin.console", "handover"),
         ("kraft.client", "kraft.client.producing", "batches lanes outbox partitioning transaction_requests"),
         ("kraft.client", "kraft.client.consuming", "assignor decoding fetcher membership offset_lookup"),

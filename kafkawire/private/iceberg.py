@@ -16,6 +16,13 @@ CONNECTOR_SETTINGS: Final = (
     "and the default unavailable.value.placeholder. The table cannot check these. Without them, truncated "
     "rows stay, NULL becomes the column's default, and placeholders are stored as data"
 )
+UNSENT_VALUES: Final = (
+    "Debezium sends no events for the values that ALTER TABLE ... USING changes, so take a new snapshot "
+    "afterwards. It sends a NUMERIC's NaN as null, and approximates an INTERVAL's months unless "
+    "interval.handling.mode=string"
+)
+DEBEZIUM_REMINDERS: Final = (CONNECTOR_SETTINGS, UNSENT_VALUES)
+"""The ways in which a table can differ from its source although no event shows it."""
 TABLES_FOLDER: Final = "iceberg"
 """The folder of the bucket that has a folder for each table."""
 METADATA_SUFFIX: Final = "metadata.json"

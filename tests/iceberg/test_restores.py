@@ -192,10 +192,12 @@ def test_the_commands_name_the_settings_that_debezium_needs(lake):
         "iceberg status",
         "doctor",
     ):
-        assert "skipped.operations=none" in said(lake.kraft(command, status=None)), command
+        output = said(lake.kraft(command, status=None))
+        assert "skipped.operations=none" in output, command
+        assert "interval.handling.mode=string" in output, command
 
 
-def test_the_doctor_checks_the_stored_settings_of_connectors(lake):
+def test_the_doctor_and_a_query_check_the_stored_settings_of_connectors(lake):
     lake.flush(lake.topic("iceberg.debezium.enable=true", name="shop.public.orders"))
     plain = {"connector.class": "io.debezium.connector.mysql.MySqlConnector", "topic.prefix": "shop"}
     wrong = plain | {"value.converter": "JsonConverter", "unavailable.value.placeholder": "hunter2"}
@@ -209,6 +211,9 @@ def test_the_doctor_checks_the_stored_settings_of_connectors(lake):
     report = json.dumps(lake.json("doctor", status=None))
     assert report.count("the connector ") == report.count("the connector wrong ") == 3
     assert "hunter2" not in report
+    output = said(lake.kraft("sql 'select count(*) from shop.public.orders'"))
+    assert output.count("the connector ") == output.count("the connector wrong ") == 3
+    assert "hunter2" not in output
 
 
 async def test_a_preview_says_that_it_could_not_count_the_rows(tmp_path):

@@ -38,13 +38,13 @@ from kraft.admin.operations.doctor import (
     queue_rules,
     topic_rules,
 )
-from kraft.admin.operations.doctor.connector_settings import connector_mistakes
 from kraft.admin.operations.doctor.coverage import UNKNOWN_AGES, UNKNOWN_REPLICAS, Coverage, Source
 from kraft.admin.operations.doctor.findings import DoctorLimits, Evidence, Finding, Severity
 from kraft.admin.operations.groups.listing import GroupList, list_groups
 from kraft.admin.operations.groups.members import SHARE, Roster, fetch_rosters
 from kraft.admin.operations.groups.observation import observe_groups
 from kraft.admin.operations.groups.stalls import StallTracker
+from kraft.admin.operations.iceberg.connector_settings import connector_mistakes
 from kraft.admin.operations.iceberg.tables import visible_tables
 from kraft.admin.operations.mirrors.status import MirrorList, list_mirrors, with_late_changes
 from kraft.admin.operations.queues.depths import count_records, count_unopened

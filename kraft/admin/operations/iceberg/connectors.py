@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kafkawire.private.iceberg import CONNECTOR_SETTINGS
+from kafkawire.private.iceberg import DEBEZIUM_REMINDERS
 
 
 def connector_warnings(configs: Mapping[str, str | None]) -> list[str]:
-    """The warning for new configs of a topic, if they enable Debezium's events."""
+    """The warnings for new configs of a topic, if they enable Debezium's events."""
     is_enabled = (configs.get("iceberg.debezium.enable") or "").strip().lower() == "true"
-    return [CONNECTOR_SETTINGS] if is_enabled else []
+    return list(DEBEZIUM_REMINDERS) if is_enabled else []

@@ -34,8 +34,15 @@ class _Connector(msgspec.Struct):
 async def connector_mistakes(
     target: Target, topics: Sequence[CachedTopic], tables: Sequence[TableStatus]
 ) -> list[str]:
-    """A line for each wrong setting. Connect's config topic is known by its name and single partition."""
+    """A line for each wrong setting of the connectors that feed these tables."""
     captured = [table.topic for table in tables if CONNECTOR_SETTINGS in table.warnings]
+    return await mistakes_in_capture(target, topics, captured)
+
+
+async def mistakes_in_capture(
+    target: Target, topics: Sequence[CachedTopic], captured: Sequence[str]
+) -> list[str]:
+    """A line for each wrong setting. Connect's config topic is known by its name and single partition."""
     if not captured:
         return []
     candidates = [topic for topic in topics if "config" in topic.name.lower() and len(topic.partitions) == 1]
