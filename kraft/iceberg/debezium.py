@@ -6,7 +6,7 @@ A value that is no envelope is taken as the row itself, which is the output of `
 from __future__ import annotations
 
 import base64
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from decimal import MAX_PREC, Context, Decimal
 from functools import partial
@@ -16,7 +16,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from kraft.iceberg.connect_json import Payloads
-from kraft.iceberg.upserts.source import NO_KEY, NO_SCHEMA, Layout
+from kraft.iceberg.upserts.source import NO_KEY, NO_SCHEMA, UNWRAPPED, Layout
 from kraft.sdk.arrow.decoders.avro import decimal_shape
 from kraft.sdk.arrow.decoders.decoder import DecodedRows
 from kraft.sdk.arrow.decoders.misfits import leniently
@@ -51,7 +51,7 @@ def open_events(
     `json` is the origin of the values, unless their schema is from the registry.
     """
     fields, numbers = fields_of(values), row_numbers(len(values))
-    is_envelope = "op" in fields and bool(fields.keys() & {"before", "after"})
+    is_envelope = _is_envelope(fields)
 
     def field(name: str, kind: pa.DataType) -> pa.Array:
         return fields[name] if name in fields and fields[name].type == kind else pa.nulls(len(values), kind)
@@ -82,8 +82,9 @@ def open_events(
         events = Events(captured.take(rows), is_truncation=effect == "truncation")
         if effect == "row":
             layout = _layout(after.type, json, is_envelope=is_envelope)
-            may_repeat_rows = not is_envelope and keys.take(rows).null_count
-            warning = NO_SCHEMA if layout is None else NO_KEY if may_repeat_rows else None
+            warning = NO_SCHEMA if layout is None else None
+            if layout is not None and not is_envelope:
+                warning = NO_KEY if keys.take(rows).null_count else UNWRAPPED
             yield (
                 DecodedRows(rows, _row(after.take(rows), events.captured)),
                 events._replace(layout=layout, warning=warning),
@@ -97,6 +98,26 @@ def open_events(
             yield DecodedRows(rows, error="the value is not an insert, update, deletion or TRUNCATE"), events
         else:
             yield DecodedRows(rows), events
+
+
+def _is_envelope(names: Collection[str]) -> bool:
+    return "op" in names and ("before" in names or "after" in names)
+
+
+def has_unopened_events(column_names: Collection[str]) -> bool:
+    """Whether a table has the columns of change events that were stored as ordinary records."""
+    has_own_schemas = "schema" in column_names and "payload" in column_names
+    return has_own_schemas or _is_envelope(column_names) or _DELETED in column_names
+
+
+def may_be_one_source_type(kinds: Iterable[pa.DataType]) -> bool:
+    """Whether a database column can give all these types without ALTER TABLE.
+
+    NUMERIC has two decimal types, and MySQL's BOOLEAN arrives both as a boolean and as a number.
+    """
+    found = {kind.value_type if pa.types.is_list(kind) else kind for kind in kinds} - {pa.null()}
+    is_boolean = pa.bool_() in found and all(map(pa.types.is_integer, found - {pa.bool_()}))
+    return len(found) <= 1 or found == {_NUMERIC, _QUOTIENT} or is_boolean
 
 
 def _layout(row: pa.DataType, json: Payloads | None, *, is_envelope: bool) -> Layout | None:

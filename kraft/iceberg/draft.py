@@ -9,14 +9,14 @@ import pyarrow.compute as pc
 from msgspec.structs import replace
 
 from kraft.iceberg.data_files import ROW_GROUP_BYTES, DataFiles, NewFile
-from kraft.iceberg.debezium import CAPTURED, Events, event_times
+from kraft.iceberg.debezium import CAPTURED, Events, event_times, has_unopened_events
 from kraft.iceberg.files import Files
 from kraft.iceberg.fitting import Fitting
 from kraft.iceberg.rows import Rows
 from kraft.iceberg.table import Change, Table
 from kraft.iceberg.upserts.applying import Upserts, remove_truncated, without_settled_warnings
 from kraft.iceberg.upserts.identity import KeyDecoder
-from kraft.iceberg.upserts.source import OLD_TYPES, Source, Truncation
+from kraft.iceberg.upserts.source import OLD_TYPES, SWITCHED, Source, Truncation
 from kraft.iceberg.upserts.unchanged import with_placeholders_named
 
 _GROWTH: Final = 7
@@ -62,6 +62,13 @@ class Draft:
             return False
         return not self.progress.has_upserts or self._taken_records >= _GROWTH * self._earlier_rows
 
+    def note_decoding(self, *, opens_envelopes: bool) -> None:
+        """Before reading, record a warning if the stored rows were decoded with the other setting."""
+        if self.data and opens_envelopes != self.source.has_decoded_keys:
+            if not opens_envelopes or has_unopened_events(self.columns.schema.names):
+                self._doubt_earlier_rows(SWITCHED)
+            self.source = replace(self.source, has_decoded_keys=False)
+
     def append(self, rows: Rows, keys: KeyDecoder | None = None) -> None:
         """Add rows, with `keys` if they are Debezium's. `finish` removes the rows that upserts replace."""
         self._taken_records += len(rows.stored)
@@ -106,11 +113,12 @@ class Draft:
         """Older releases stored some of Debezium's types undecoded. Such a field now gets a second column."""
         families = self.columns.by_field(self.columns.of_values()).values()
         if self._earlier_rows and any(len(columns) > 1 for columns in families):
-            column = self.columns.schema.field("_timestamp")
-            bounds = filter(
-                None, (self.stored.bounds(entry.data_file, column) for entry in self.base.entries())
-            )
-            self.source = self.source.with_doubt(OLD_TYPES, max((last for _, last in bounds), default=0))
+            self._doubt_earlier_rows(OLD_TYPES)
+
+    def _doubt_earlier_rows(self, warning: str) -> None:
+        column = self.columns.schema.field("_timestamp")
+        bounds = filter(None, (self.stored.bounds(entry.data_file, column) for entry in self.base.entries()))
+        self.source = self.source.with_doubt(warning, max((last for _, last in bounds), default=0))
 
     def _add(self, batch: pa.RecordBatch) -> None:
         if self._file is not None and (self._file.is_large or not self._file.schema.equals(batch.schema)):

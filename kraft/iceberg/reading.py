@@ -145,6 +145,7 @@ class TopicReader:
                 position = Position(starts[partition])
             draft.progress = draft.progress.at(partition, position._replace(purged_to=purged_to))
         draft.progress = msgspec.structs.replace(draft.progress, has_upserts=settings.has_upserts)
+        draft.note_decoding(opens_envelopes=settings.opens_envelopes)
 
     async def read(self, draft: Draft, settings: TableSettings, ends: Mapping[int, int], limit: int) -> bool:
         """Read up to the ends, or until `draft.is_full(limit)`. Returns whether the ends are reached."""

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 import pyarrow as pa
 
 from kraft.iceberg.columns import OWN_COLUMNS, Columns, placeholders_meaning
+from kraft.iceberg.debezium import may_be_one_source_type
 from kraft.iceberg.field_usage import FieldUsage
 from kraft.sdk.arrow.decoders.shapes import MOMENT, same
 
@@ -23,6 +24,13 @@ _DIGITS_OF_LONG: Final = 19
 _MOST_DIGITS: Final = 38
 _WITNESSES: Final = 3
 _LACKS_DEFAULT: Final = "{} may be null instead of its default in the rows of older schemas"
+_CHANGED_TYPE: Final = (
+    "the source has changed the type of {}, and older rows lack any conversion that ALTER TABLE has made. "
+    "Take a new snapshot of the source table"
+)
+_NO_TIMESTAMP: Final = (
+    "_timestamp is null for records without a timestamp, or with one after the year 294,000"
+)
 _DURATION: Final = r"-?\d+:\d\d:\d\d(\.\d+)?"
 _UNSORTABLE_DURATION: Final = r"-.*|\d{3}.*"
 """A negative duration, or one of 100 hours or more."""
@@ -96,6 +104,8 @@ class View:
         for column in row.kind:
             if self._columns.origin(column).is_rest:
                 own[column.name] = f"{row.part(column.name)}::JSON"
+        times = _Value(own["_timestamp"], MOMENT, "_timestamp")
+        self._warn_if_any(times, f"{times.sql} IS NULL", _NO_TIMESTAMP)
         shown = self._fields(row, list(own)) | own
         return ", ".join(f"{sql} AS {quoted(name)}" for name, sql in shown.items())
 
@@ -166,9 +176,10 @@ class View:
     def _field(self, struct: _Value, family: Sequence[pa.Field]) -> str:
         values = [self._stored(struct, column) for column in family]
         if len(family) > 1 and self._follows_database:  # a former type ends with the last row that has it
-            values = [
-                value for value in values if self._has_value(value, f"{value.sql} IS NOT NULL")
-            ] or values
+            live = [value for value in values if self._has_value(value, f"{value.sql} IS NOT NULL")]
+            if not may_be_one_source_type(value.kind for value in live):
+                self._warn(live[0].field, _CHANGED_TYPE.format(live[0].field))
+            values = live or values
         origins = list(map(self._columns.origin, family))
         has_only_times = len(family) == 1 and origins[0].time_type
         if not has_only_times and any(origin.has_times for origin in origins):

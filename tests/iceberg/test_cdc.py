@@ -348,6 +348,18 @@ async def test_unwrapped_records_are_rows():
         table.send({"id": key}, {"schema": schema, "payload": {"price": encoded(key), "__deleted": deleted}})
     table.send({"id": 3}, None)
     assert await table.rows("price") == [(Decimal("0.01"),)]
+    assert ["TRUNCATE" in line for line in table.warnings] == [True]
+
+
+@pytest.mark.parametrize(("before", "after"), [(False, True), (True, False), (True, True), (False, False)])
+async def test_a_table_says_that_it_mixes_events_with_rows(before, after):
+    table = Captured()
+    table.settings = TableSettings(has_upserts=True, opens_envelopes=before)
+    table.change("c", id=1)
+    await table.commit()
+    draft = Draft(table.files, table.table)
+    await QueriedTopic().reader.align(draft, replace(table.settings, opens_envelopes=after), [0])
+    assert ["was changed" in line for line in draft.source.warnings()] == [True] * (before != after)
 
 
 async def test_a_compacted_topic_reports_a_key_in_two_partitions():

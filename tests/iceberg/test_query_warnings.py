@@ -1,10 +1,11 @@
 """A query whose answer may differ from what the records mean gets a warning, and other queries get none."""
 
 import pytest
+from msgspec.structs import replace
 
 from kraft.iceberg.field_usage import FieldUsage
 from tests.iceberg.queries import QueriedTopic
-from tests.iceberg.test_cdc import Captured, decimal, encoded, named
+from tests.iceberg.test_cdc import NUMERIC, Captured, decimal, encoded, named
 from tests.iceberg.test_hard_columns import record
 from tests.iceberg.test_whole_fields import AS_TEXT, committed, write_avro
 
@@ -41,6 +42,47 @@ async def test_a_type_that_iceberg_lacks_is_sorted_with_a_warning(kind, values, 
     topic = await captured(kind, *values)
     assert warnings_of(topic, "select max(v) from t") == list(map(SORTED_AS_TEXT.format, warnings))
     assert warnings_of(topic, "select count(v) from t") == []
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_warned"),
+    [
+        ((decimal(5, 2), encoded(1250)), ("int64", 1250), True),
+        (("boolean", True), ("int16", 1), False),
+        ((NUMERIC, {"scale": 1, "value": encoded(1)}), (NUMERIC, {"scale": 20, "value": encoded(1)}), False),
+    ],
+)
+async def test_rows_from_before_a_change_of_the_sources_type_are_reported(old, new, is_warned):
+    table, topic = Captured(), QueriedTopic(has_upserts=True, opens_envelopes=True)
+
+    async def warnings_after(key, kind, value):
+        table.columns["v"] = kind
+        table.change("r", id=key, v=value)
+        await table.commit()
+        topic.files.update(table.files)
+        topic.writer.table = table.table
+        return ["changed the type of v" in line for line in warnings_of(topic, "select sum(v::int) from t")]
+
+    assert await warnings_after(1, *old) == []
+    assert await warnings_after(2, *new) == [True] * is_warned
+    assert await warnings_after(1, *new) == []
+
+
+async def test_a_timestamp_that_is_out_of_range_is_reported():
+    topic, recent = await committed({"n": 1}), "select count(*) from t where _timestamp > '2026-01-01'"
+    assert warnings_of(topic, recent) == []
+    await topic.write({"n": 2}, time=1_800_000_000 * 10**9)  # nanoseconds
+    assert ["_timestamp is null" in line for line in warnings_of(topic, recent)] == [True]
+    assert warnings_of(topic, "select sum(n) from t") == []
+
+
+async def test_the_status_tells_other_engines_of_split_transactions():
+    table = (topic := await committed({"n": 1})).writer.table
+    assert table.warnings() == []
+    draft = topic.draft()
+    draft.progress = replace(draft.progress, has_transactions=True)
+    await topic.writer.commit(draft.finish())
+    assert ["part of a" in line for line in topic.writer.table.warnings()] == [True]
 
 
 async def test_integers_beyond_64_bits_are_sorted_with_a_warning_and_words_without():

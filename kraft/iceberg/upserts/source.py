@@ -38,6 +38,14 @@ OLD_TYPES: Final = (
     "rows that were written before kraft-node 0.14 may have bytes as base64 text, and intervals, maps and "
     f"plain NUMERIC in Debezium's encoding, unlike newer rows. {_RESEND}"
 )
+UNWRAPPED: Final = (
+    "some records are plain rows instead of change events, so the table misses each TRUNCATE, and deletions "
+    "that the connector drops. Remove ExtractNewRecordState from the connector, and use a new topic"
+)
+SWITCHED: Final = (
+    "iceberg.debezium.enable was changed, and the older rows were not decoded again, so they have other "
+    "columns and may be outdated. `kraft iceberg drop` rebuilds the table from the topic's remaining records"
+)
 _NOT_OPENED: Final = (
     "the columns `schema` and `payload` look like Kafka Connect's JSON. "
     "If the records are from Debezium, set iceberg.debezium.enable=true on the topic"
