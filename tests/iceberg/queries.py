@@ -1,7 +1,9 @@
 """Runs the queries of `kraft sql` on a table in memory."""
 
+import asyncio
 import json
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from kafkawire.private.iceberg import OpenedTable
@@ -36,22 +38,20 @@ class QueriedTopic(Topic):
             return (500, b"") if number is None else (404, b'{"error_code": 40401}')
         return 200, json.dumps(self.schemas[number - 1] | {"id": number}).encode()
 
-    def topic_rows(self):
-        return TopicRows("t", OpenedTable(self.settings), self.files, self.draft())
-
-    async def answer(self, aggregate):
-        """The value of an aggregate and the warnings, after a look at the registry's latest schemas."""
-        rows = self.topic_rows()
-        warnings = await rows.look_up_defaults(RegistryApi(self))
-        return self.arrow(f"select {aggregate} from t", rows)[0][0].as_py(), warnings + self.warnings
-
-    def arrow(self, text, rows=None):
+    def arrow(self, text):
+        rows = TopicRows("t", OpenedTable(self.settings), self.files, self.draft())
+        with ThreadPoolExecutor(1) as thread:  # the test's own event loop is running
+            of_defaults = thread.submit(asyncio.run, rows.look_up_defaults(RegistryApi(self))).result()
         with tempfile.TemporaryDirectory() as scratch:
             query = Query(text, Path(scratch))
-            query.add(("t",), rows or self.topic_rows())
+            query.add(("t",), rows)
             result = query.run()
-        self.warnings = query.warnings
+        self.warnings = of_defaults + query.warnings
         return result
+
+    def answer(self, aggregate):
+        """The value of an aggregate, and the warnings."""
+        return self.arrow(f"select {aggregate} from t")[0][0].as_py(), self.warnings
 
     def select(self, expression):
         """The value of an expression in each row."""

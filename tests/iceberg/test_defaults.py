@@ -39,25 +39,25 @@ def keep_only(topic, *keys):
 async def test_the_latest_schema_decides_between_defaults(subject, defaults):
     topic = await evolved(*((with_default("int", default), 1) for default in defaults))
     topic.register("AVRO", with_default("int", 9), subject)
-    assert await topic.answer("sum(v)") == (9 + len(defaults), [])
+    assert topic.answer("sum(v)") == (9 + len(defaults), [])
 
 
 async def test_defaults_that_differ_are_not_shown_without_a_latest_schema():
     topic = await evolved(*((with_default("int", default), 1) for default in (7, 9, 7)))
-    assert await topic.answer("sum(v)") == (3, SUSPECT)
+    assert topic.answer("sum(v)") == (3, SUSPECT)
 
 
 @pytest.mark.parametrize(("kind", "default"), [("double", 1.5), (["int", "null"], 9)])
 async def test_a_latest_default_that_cannot_be_shown_is_reported(kind, default):
     topic = await evolved((with_default("int", 7), 1))
     topic.register("AVRO", with_default(kind, default), "t-value")
-    assert await topic.answer("sum(v)") == (1, SUSPECT)
+    assert topic.answer("sum(v)") == (1, SUSPECT)
 
 
 async def test_another_type_of_record_does_not_lend_its_default():
     topic = await evolved((with_default("int", 7), 1))
     topic.register("AVRO", with_default("int", 9) | {"name": "Other"}, "t-value")
-    assert await topic.answer("sum(v)") == (8, [])
+    assert topic.answer("sum(v)") == (8, [])
 
 
 async def test_the_latest_default_of_a_renamed_field_in_a_list():
@@ -66,7 +66,7 @@ async def test_the_latest_default_of_a_renamed_field_in_a_list():
     for schema, value in [(record(n="int"), {"n": 1}), (with_default("int", 7), {"n": 2, "v": 1})]:
         await write_avro(topic, record("Top", p={"type": "array", "items": schema}), {"p": [value]})
     topic.register("AVRO", record("Top", p={"type": "array", "items": latest}), "t-value")
-    assert await topic.answer("sum(p[1].v)") == (10, [])
+    assert topic.answer("sum(p[1].v)") == (10, [])
 
 
 @pytest.mark.parametrize(
@@ -83,7 +83,7 @@ async def test_a_table_of_an_older_release_needs_no_new_record(schema, subject, 
     topic = await evolved((schema, "b"))
     keep_only(topic, *known)
     topic.register("AVRO", schema, subject)
-    assert await topic.answer("count(v)") == (1, warnings)
+    assert topic.answer("count(v)") == (1, warnings)
 
 
 @pytest.mark.cluster  # protoc is a process
@@ -93,18 +93,18 @@ async def test_a_table_of_an_older_release_with_protobuf():
         text = f'syntax = "proto3"; message M {{ {fields} }}'
         await topic.write(topic.register("PROTOBUF", text, "t-value") + b"\x08\x07")
     keep_only(topic)
-    assert await topic.answer("count(v)") == (1, SUSPECT)
+    assert topic.answer("count(v)") == (1, SUSPECT)
 
 
 async def test_plain_json_has_no_defaults():
     topic = await committed({"n": 1}, {"v": 1})
-    assert await topic.answer("count(v)") == (1, [])
+    assert topic.answer("count(v)") == (1, [])
 
 
 async def test_a_registry_that_fails_is_reported():
     topic = await evolved((with_default("int", 7), 1))
     topic.subjects["t-value"] = None
-    total, (warning,) = await topic.answer("sum(v)")
+    total, (warning,) = topic.answer("sum(v)")
     assert total == 8
     assert warning.startswith("t: defaults may be missing or outdated")
 
