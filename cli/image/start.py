@@ -76,7 +76,7 @@ def _replace_zookeeper(
     from cli.image.zookeeper import claim_only_broker
 
     is_new = not os.path.exists(f"{config.metadata_dir}/meta.properties")
-    if claim_only_broker(node.zookeeper, stop, node_id=config.node_id, is_new=is_new):
+    if claim_only_broker(node.zookeeper, stop, is_new=is_new):
         return []
     return [
         f"zookeeper.connect: {node.zookeeper} does not respond, so the node assumes that it is the only "

@@ -8,10 +8,12 @@ in ZooKeeper, and needs it only to found its cluster.
 from __future__ import annotations
 
 import errno
+import os
 import socket
 import struct
 import threading
 import time
+import zlib
 from collections.abc import Callable
 from contextlib import closing, suppress
 from enum import Enum, auto
@@ -19,6 +21,7 @@ from typing import Final
 
 from cli.image.membership import SEPARATE_CLUSTERS
 from kraft.server.config import Address, ConfigError
+from kraft.system import IS_LINUX, posix
 
 _DEFAULT_PORT: Final = 2181
 _START_SECONDS: Final = 18.0
@@ -44,30 +47,41 @@ class _Silence(Enum):
     """The host exists, so other brokers may use it."""
 
 
-def claim_only_broker(
-    connect: str, on_lost: Callable[[ConfigError], None], *, node_id: int, is_new: bool
-) -> bool:
+def claim_only_broker(connect: str, on_lost: Callable[[ConfigError], None], *, is_new: bool) -> bool:
     """Hold the claim until the process ends. False if the node may start without it. Raises ConfigError.
 
     A thread keeps trying, and calls `on_lost` if it later finds that another broker has the claim.
     """
     session = _claiming_session(connect, awaits_host=is_new)
-    if is_new and isinstance(session, _Silence) and not _may_found_cluster(session, node_id):
+    if is_new and session in {_Silence.NO_HOST, _Silence.NO_RESPONSE}:
+        cause = " (its host name is unknown)" if session is _Silence.NO_HOST else ""
         raise ConfigError(
-            f"the ZooKeeper at {connect} does not respond, so this new node cannot tell whether there are "
-            f"further brokers. {SEPARATE_CLUSTERS}"
+            f"the ZooKeeper at {connect} does not respond{cause}, so this new node cannot tell whether there "
+            f"are further brokers. {SEPARATE_CLUSTERS}"
         )
+    _claim_on_loopback(connect)
     threading.Thread(target=_hold, args=(session, connect, on_lost), name="zookeeper", daemon=True).start()
     return isinstance(session, _Session)
 
 
-def _may_found_cluster(silence: _Silence, node_id: int) -> bool:
-    """Whether a new node may do without the claim.
+def _claim_on_loopback(connect: str) -> None:
+    """Claim a ZooKeeper on loopback, even one that never starts. Raises ConfigError.
 
-    A file without a ZooKeeper service should work for one broker. Ids above 1 are refused earlier, so two
-    brokers with ids are 0 and 1. Refusing broker 0 therefore leaves one cluster.
+    All its brokers share a network namespace, and with it the names of abstract sockets.
     """
-    return silence is _Silence.NOT_IN_CONTAINER or (silence is _Silence.NO_HOST and node_id != 0)
+    servers, chroot = parse_connect(connect)
+    if not IS_LINUX or not all(each.is_loopback for each in servers):
+        return
+    cluster = f"{min(each.port for each in servers)}{chroot}"
+    with posix.socket.socket(posix.socket.AF_UNIX) as claim:
+        try:
+            claim.bind(f"\0kraft-node-zookeeper-{zlib.crc32(os.fsencode(cluster))}")
+        except OSError:
+            raise ConfigError(
+                f"another broker on this machine names the ZooKeeper at {connect}, and kraft-node does not "
+                f"use ZooKeeper. {SEPARATE_CLUSTERS}"
+            ) from None
+        claim.detach()  # stays bound until the process ends
 
 
 def parse_connect(connect: str) -> tuple[list[Address], str]:

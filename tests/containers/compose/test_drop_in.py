@@ -8,6 +8,8 @@ Each file in `files/` has the settings of a public file, and tells the test in `
     job                     a service that must end with status 0
     topics                  the partitions of the topics that the file creates
     data                    for a file without a volume: the data directory of the original image
+
+A service with an image of ZooKeeper runs `zookeeper_stand_in.py` instead.
 """
 
 from __future__ import annotations
@@ -26,14 +28,28 @@ from tests.sdk.servers.certificates import write_certificates
 pytestmark = pytest.mark.containers
 
 FILES = Path(__file__).with_name("files")
+ZOOKEEPER = {
+    "image": "${IMAGE}",
+    "command": ["python3", "-c", Path(__file__).with_name("zookeeper_stand_in.py").read_text()],
+    "stop_signal": "SIGKILL",
+}
+
+
+def zookeepers_of(document: dict[str, Any]) -> list[str]:
+    return [name for name, service in document["services"].items() if "zookeeper" in service["image"]]
+
+
+def nodes_of(document: dict[str, Any]) -> list[str]:
+    others = (document["x-test"].get("job"), *zookeepers_of(document))
+    return [name for name in document["services"] if name not in others]
 
 
 def start(project: Project, document: dict[str, Any]) -> None:
-    job = document["x-test"].get("job")
-    nodes = [name for name in document["services"] if name != job]
-    project.write(document)
+    job, services = document["x-test"].get("job"), document["services"]
+    stand_ins = {name: services[name] | ZOOKEEPER for name in zookeepers_of(document)}
+    project.write(document | {"services": services | stand_ins})
     project.compose("up", "--detach", *(() if job else ("--wait",)))
-    project.until_started(*nodes)
+    project.until_started(*nodes_of(document))
     if job:
         assert project.exit_status(job) == 0, project.log(job)
 
@@ -75,7 +91,7 @@ def test_a_file_for_kafka_works_and_keeps_its_records(path: Path, project: Proje
         records(project, test, "put")
         assert records(project, test, "get") == NUMBERS
         project.compose("down", "--volumes", "--timeout=0")
-        document["volumes"] = {name: {} for name in document["services"] if name != test.get("job")}
+        document["volumes"] = {name: {} for name in nodes_of(document)}
         for name in document["volumes"]:
             document["services"][name].setdefault("volumes", []).append(f"{name}:{test['data']}")
     start(project, document)

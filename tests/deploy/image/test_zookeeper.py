@@ -46,7 +46,7 @@ def broker(connect: str, broker_id: int) -> dict[str, str]:
     }
 
 
-def check_refused(image: Image, variables: dict[str, str]) -> None:
+def check_refused(image: Image, variables: dict[str, str]) -> str:
     ran = image.run(*IMPATIENT_NODE, variables=variables)
     (line,) = ran.stderr.splitlines()
     assert line.startswith(f"error: the ZooKeeper at {variables['KAFKA_ZOOKEEPER_CONNECT']} does not respond")
@@ -54,6 +54,7 @@ def check_refused(image: Image, variables: dict[str, str]) -> None:
     assert "KAFKA_CONTROLLER_QUORUM_STANDALONE=true" in line
     assert ran.returncode == 2
     assert not list(image.root.rglob("meta.properties"))  # or a restart would pass the check
+    return line
 
 
 @pytest.mark.parametrize("broker_id", [-1, 0, 1])
@@ -67,18 +68,24 @@ def test_the_remedy_starts_a_single_broker_and_its_data_then_suffice(image: Imag
     variables = broker(silent, 0)
     with image.serving(*IMPATIENT_NODE, variables=variables | {"KAFKA_CONTROLLER_QUORUM_STANDALONE": "true"}):
         pass
-    with image.serving(*IMPATIENT_NODE, variables=variables) as log:
+    for connect in (silent, NO_SUCH_HOST):
+        with image.serving(*IMPATIENT_NODE, variables=broker(connect, 0)) as log:
+            assert "does not respond" in log
+
+
+@pytest.mark.parametrize("broker_id", [-1, 0, 1])
+def test_a_new_node_founds_no_cluster_without_the_zookeeper_service(broker_id: int, image: Image) -> None:
+    assert "its host name is unknown" in check_refused(image, broker(NO_SUCH_HOST, broker_id))
+
+
+def test_only_one_broker_does_without_a_zookeeper_on_loopback(tmp_path: Path) -> None:
+    """Testcontainers names such a ZooKeeper. So do several brokers in the host's network."""
+    connect = f"127.0.0.1:{reserve_port()}"
+    first, second = Image(tmp_path / "first"), Image(tmp_path / "second")
+    with first.serving(*IMPATIENT_NODE, variables=broker(connect, -1)) as log:
         assert "does not respond" in log
-
-
-def test_without_a_zookeeper_service_only_one_of_brokers_0_and_1_starts(image: Image) -> None:
-    check_refused(image, broker(NO_SUCH_HOST, 0))
-    with image.serving(*IMPATIENT_NODE, variables=broker(NO_SUCH_HOST, 1)) as log:
-        assert "does not respond" in log
-
-
-@pytest.mark.parametrize(("connect", "broker_id"), [(NO_SUCH_HOST, -1), ("127.0.0.1:CLOSED", 0)])
-def test_a_single_broker_needs_no_zookeeper_service(connect: str, broker_id: int, image: Image) -> None:
-    variables = broker(connect.replace("CLOSED", str(reserve_port())), broker_id)
-    with image.serving(*IMPATIENT_NODE, variables=variables) as log:
-        assert "does not respond" in log
+        (line,) = second.run(*IMPATIENT_NODE, variables=broker(connect, -1)).stderr.splitlines()
+        assert line.startswith(f"error: another broker on this machine names the ZooKeeper at {connect}")
+        assert not list(second.root.rglob("meta.properties"))
+        with second.serving(*IMPATIENT_NODE, variables=broker(f"{connect}/other", -1)):
+            pass

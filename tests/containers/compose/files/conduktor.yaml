@@ -1,8 +1,10 @@
 # The broker's settings in conduktor/kafka-stack-docker-compose, with ZooKeeper and without listeners.
 x-test: {from_host: 127.0.0.1:9092, data: /var/lib/kafka/data}
 services:
+  zoo1: {image: confluentinc/cp-zookeeper}
   kafka1:
     image: ${IMAGE}
+    depends_on: [zoo1]
     hostname: kafka1
     ports: ["9092:9092"]
     environment:

@@ -1,6 +1,7 @@
 # The broker's settings in segmentio/kafka-go, for wurstmeister/kafka with KAFKA_CREATE_TOPICS.
 x-test: {from_host: localhost:9092, data: /kafka, topics: {test-writer-0: 3, test-writer-1: 3}}
 services:
+  zookeeper: {image: wurstmeister/zookeeper}
   kafka:
     image: ${IMAGE}
     ports: ["9092:9092"]

@@ -1,8 +1,10 @@
 # The broker's settings in getsentry/self-hosted, in a version with ZooKeeper and without a broker id.
 x-test: {in_network: kafka:9092}
 services:
+  zookeeper: {image: confluentinc/cp-zookeeper}
   kafka:
     image: ${IMAGE}
+    depends_on: [zookeeper]
     restart: unless-stopped
     ulimits: {nofile: {soft: 4096, hard: 4096}}
     volumes: ["data:/var/lib/kafka/data", "log:/var/lib/kafka/log", "secrets:/etc/kafka/secrets"]
