@@ -63,7 +63,7 @@ def client_users(variables: Mapping[str, str]) -> dict[str, str]:
 
 
 def voter_defaults(variables: Mapping[str, str]) -> dict[str, Setting]:
-    """The first controllers of a dynamic quorum, `id@host:port:directory`, as fixed voters."""
+    """The first controllers of a dynamic quorum, `id@host:port:directory`, as static voters."""
     name = "KAFKA_INITIAL_CONTROLLERS"
     voters = [each.rpartition(":")[0] for each in parse_items(variables.get(name, ""))]
     return {"controller.quorum.voters": default(",".join(voters), name)} if voters else {}

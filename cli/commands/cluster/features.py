@@ -26,7 +26,7 @@ _Unsafe = Annotated[bool, typer.Option("--unsafe", help="Even if metadata is los
 _MAX_LEVEL: Final = 2**15 - 1
 _FINAL_UPGRADES: Final = {
     "cluster.version": "Afterwards no node can go back to a release that lacks this level.",
-    "kraft.version": "Afterwards the quorum is dynamic, and cannot become fixed again.",
+    "kraft.version": "Afterwards the quorum is dynamic, and cannot become static again.",
 }
 """Warnings of the upgrades that cannot be undone."""
 

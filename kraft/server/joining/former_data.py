@@ -49,7 +49,7 @@ def check_may_found(config: NodeConfig, *, has_secret: bool, is_secure: bool) ->
         return
     if identity.seat is None and set(identity.voters) - {config.node_id}:
         raise JoinError(
-            f"{config.metadata_dir}: belongs to a fixed quorum of the controllers "
+            f"{config.metadata_dir}: belongs to a static quorum of the controllers "
             f"{', '.join(map(str, identity.voters))}. {_MAKE_DYNAMIC}"
         )
     if identity.seat is not None and not identity.seat.is_only_voter and (is_secure or not has_secret):
