@@ -25,7 +25,6 @@ from kraft.server.config import ConfigError, ProcessConfig, Setting
 from kraft.server.config.files import read_file, read_text
 from kraft.server.config.sources import IMAGE_ROOT
 from kraft.server.config.start import Start, StartFlags
-from metadata.configs.join_keys import JOIN_SECRET
 
 _GENERATED: Final = (
     "opt/kafka/config/server.properties",
@@ -130,7 +129,7 @@ def _start_of(sources: Sources, defaults: Settings, environment: Mapping[str, st
 
 
 def _is_member(start: Start) -> bool:
-    return start.has_membership or start.has_token or bool(start.text(JOIN_SECRET))
+    return start.has_membership or start.has_identity
 
 
 def _unless_given(defaults: Settings, given: Settings) -> dict[str, Setting]:

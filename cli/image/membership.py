@@ -7,9 +7,12 @@ from contextlib import suppress
 from itertools import count
 from typing import Final
 
+from msgspec.structs import replace
+
 from cli.image.settings import Settings, default, is_written_for_kafka, listeners_in, text_of
 from kraft.server.config import ConfigError, Setting
 from kraft.server.config.network import DEFAULT_NODE_PORT
+from kraft.server.config.start import Start
 from kraft.server.config.values import parse_items, parse_servers
 
 _VOTERS: Final = "controller.quorum.voters"
@@ -30,6 +33,13 @@ def founds_cluster(given: Settings) -> bool:
     has_one_role = len(parse_items(text_of(given, "process.roles"))) == 1
     has_other_voters = len(parse_items(text_of(given, _VOTERS))) > 1 or bool(text_of(given, _BOOTSTRAP))
     return not (is_written_for_kafka(given) or has_one_role or has_other_voters)
+
+
+def single_by_default(start: Start) -> Start:
+    """A container that starts as with `--init`, and has no token, expects no other node."""
+    if not start.flags.init or start.has_identity:
+        return start
+    return replace(start, given={_STANDALONE: default("true"), **start.given})
 
 
 def is_alone_by_default(given: Settings) -> bool:

@@ -15,6 +15,7 @@ from cli.image import bitnami
 from cli.image.announcement import announcing
 from cli.image.container import ContainerNode, StartRequest, read_container
 from cli.image.first_topics import parse_topics
+from cli.image.membership import single_by_default
 from cli.image.published_port import with_published_port
 from cli.image.start_scripts import start_environment
 from cli.run import node_config, run_configured
@@ -57,7 +58,7 @@ def _configure(
     """Raises ConfigError, JoinError, FormatError."""
     topics = parse_topics(environment)
     node = read_container(request, environment)
-    config = node_config(node.start)
+    config = node_config(single_by_default(node.start))
     warnings = (*node.warnings, *_replace_zookeeper(node, config, stop), *_changed_users(node, config))
     config = replace(config, warnings=(*config.warnings, *warnings))
     store_first_users(node, config)

@@ -133,6 +133,40 @@ def test_a_member_that_is_no_copy_keeps_its_secret(stored, line: str) -> None:
     assert enter(line).cluster.secret.reveal().decode() == stored.secrets.link_secret
 
 
+@pytest.mark.parametrize(
+    ("stored", "line", "events"),
+    [
+        (replace(NAMED, host="10.0.0.4"), named("10.0.0.5"), ["join.host_changed"]),
+        (replace(NAMED, others=()), named("b"), ["join.host_changed", "join.alone"]),
+        (NAMED, named("b") + " --set node.moved.from=kraft-2.shop", []),
+        (NAMED, named("KRAFT-2.shop"), []),
+    ],
+)
+def test_a_member_that_may_be_a_copy_warns(
+    stored, line: str, events: list[str], caplog: pytest.LogCaptureFixture
+) -> None:
+    write_membership("data", replace(stored, has_served=True))
+    enter(line)
+    assert caplog.messages == events
+
+
+def test_a_copy_under_the_name_of_its_original_warns() -> None:
+    write_membership("data", NAMED)
+    *_, warning = enter(named("kraft-2.shop") + " --set node.copied.from=kraft-2.shop").warnings
+    assert warning.startswith("node.copied.from has no effect")
+
+
+def test_a_copy_that_chooses_its_own_address_stays_out_of_the_original_cluster() -> None:
+    """The machine has neither former host, and reaches the other node on loopback."""
+    original = replace(NAMED, others=(Address("127.0.0.1", 9093),), has_served=True)
+    write_membership("data", replace(original, host="192.0.2.4"))
+    copy = entry.enter(start_of("--set node.copied.from=192.0.2.4"))
+    assert copy.cluster.secret.reveal().decode() != original.secrets.link_secret
+    write_membership("data", replace(original, host="no..name"))
+    with pytest.raises(JoinError, match=r"node.copied.from=no..name"):
+        entry.enter(start_of(""))
+
+
 def test_copies_share_a_secret_that_the_original_lacks() -> None:
     found = set()
     for host in ("kraft-1", "kraft-2"):

@@ -111,7 +111,8 @@ def test_a_member_that_has_lost_its_address_waits_for_the_network(
     write_membership("data", replace(MEMBER, host="192.0.2.4", others=(), has_served=True))
     assert entry.stored_config(start_of("")).network.advertised_node_listener.host == "192.0.2.4"
     assert entry.enter(start_of("--host b")).network.advertised_node_listener.host == "b"
-    config = entry.enter(start_of(""))
+    caplog.clear()
+    config = entry.enter(start_of("--set controller.quorum.standalone=true"))
     assert config.network.advertised_node_listener.host == "127.0.0.1"
     assert config.former_address == Address("192.0.2.4", 9093)
     waits, changed = map(HumanFormatter().format, caplog.records)
@@ -126,7 +127,33 @@ def test_a_first_node_without_a_default_route_says_that_it_guesses(
     Path("routes").write_text("Iface")
     monkeypatch.setattr(own_host, "_ROUTES", Path("routes"))
     entry.enter(start_of(f"--init --listeners CLIENTS://127.0.0.1:0 --node-listener :{reserve_port()}"))
-    assert caplog.messages == ["join.host_guessed"]
+    assert caplog.messages == ["join.host_guessed", "join.alone"]
+
+
+def test_a_first_node_warns_that_it_may_be_a_second_cluster(caplog: pytest.LogCaptureFixture) -> None:
+    """A lost disk looks like a first start, and an early snapshot like a node that nobody has joined."""
+    enter("--init")
+    write_membership("data", replace(read_membership("data"), has_served=True))
+    enter("--init")
+    enter("")
+    new, *restarts = map(HumanFormatter().format, caplog.records)
+    assert caplog.messages == ["join.alone"] * 3
+    assert "lost its disk" in new
+    assert all("restored" in each for each in restarts)
+    caplog.clear()
+    write_membership("data", replace(read_membership("data"), others=MEMBER.others))
+    enter("--init")
+    assert caplog.messages == []
+
+
+def test_a_single_node_warns_only_once_it_has_others(caplog: pytest.LogCaptureFixture) -> None:
+    line = "--init --set controller.quorum.standalone=true"
+    line += " --set listener.security.protocol.map=CLIENTS:PLAINTEXT"
+    assert enter(line).warnings == enter(line).warnings == ()
+    assert caplog.messages == []
+    write_membership("data", replace(read_membership("data"), others=MEMBER.others))
+    (warning,) = enter(line).warnings
+    assert "second cluster" in warning
 
 
 def test_a_token_always_names_its_own_node() -> None:

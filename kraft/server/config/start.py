@@ -13,6 +13,7 @@ from kraft.server.config.machine import MachineDefaults
 from kraft.server.config.model import ProcessConfig
 from kraft.server.config.setting import ConfigError, Setting
 from kraft.server.config.values import parse_address, parse_node_id
+from metadata.configs.join_keys import JOIN_SECRET
 
 MEMBERSHIP_FILE: Final = "membership.json"
 """In the metadata directory of each node that has founded or joined a cluster."""
@@ -48,6 +49,11 @@ class Start(msgspec.Struct, frozen=True):
     @property
     def has_token(self) -> bool:
         return self.flags.join is not None or bool(self.join_variable)
+
+    @property
+    def has_identity(self) -> bool:
+        """Whether a token or `join.secret` names the node's cluster."""
+        return self.has_token or bool(self.text(JOIN_SECRET))
 
     @property
     def has_membership(self) -> bool:

@@ -29,9 +29,9 @@ from kraft.server.joining.former_cluster import check_nobody_calls
 from kraft.server.joining.former_data import check_may_found, owner_of
 from kraft.server.joining.membership import ClusterSecrets, MembershipFile, read_membership, write_membership
 from kraft.server.joining.own_host import choose_host, is_guess, present_host
-from kraft.server.joining.renaming import check_consent, is_copy, separated
+from kraft.server.joining.renaming import check_consent, has_changed_unasked, is_copy, is_same_host, separated
 from kraft.server.joining.secure_layout import SecureLayout
-from kraft.server.joining.settings import SECRET_KEYS, member_config
+from kraft.server.joining.settings import SECRET_KEYS, STANDALONE, member_config
 from kraft.server.joining.tokens import (
     PREFIX,
     SECRET_BYTES,
@@ -45,6 +45,7 @@ from kraft.system import loops
 from kraft.system.files import has_mode
 from logstore.checkpoints import MetaProperties
 from metadata.configs.join_keys import ADMIN_PASSWORD, AUTHORITY_FILES, COPIED_FROM, JOIN_NODES, JOIN_SECRET
+from metadata.configs.restore_keys import RESTORE_URL
 
 if TYPE_CHECKING:
     from kraft.server.joining.secure_files import SecureFiles
@@ -78,15 +79,51 @@ def enter(start: Start, check: Callable[[NodeConfig], object] | None = None) -> 
         return None
     configure_logging(start.process.log_format)
     try:
-        stored = _first_start(start, declared, check) if stored is None else _restart(start, declared, stored)
+        if stored is None:
+            stored = _first_start(start, declared, check)
+            host = start.host or _awaited_host(stored)
+        else:
+            host = start.host or _awaited_host(stored)
+            stored = _restart(start, declared, stored, host)
     except OSError as error:
         raise JoinError(
             f"cannot write to {start.directory}: {error.strerror}. Check its permissions and its disk."
         ) from None
-    config = _config_of(start, stored, start.host or _awaited_host(stored))
+    config = _config_of(start, stored, host)
     if stored.is_secure:
         _secure_files(start).provide(config)
-    return replace(config, warnings=(*config.warnings, *_warnings(start, declared, stored)))
+    warnings = (*_warnings(start, declared, stored), *_identity_warnings(start, declared, stored, config))
+    return replace(config, warnings=(*config.warnings, *warnings))
+
+
+def _identity_warnings(
+    start: Start, declared: Declaration, stored: MembershipFile, config: NodeConfig
+) -> Iterator[str]:
+    """Name each setting that does not keep the node from the wrong cluster."""
+    if is_same_host(declared.copied_from, config.network.advertised_node_listener.host):
+        yield (
+            f"{COPIED_FROM} has no effect, because this node still advertises {declared.copied_from}. "
+            "If the data is a copy, it connects to the original's nodes. Give the copy another --host."
+        )
+    if _is_declared_single(start) and stored.is_founder and stored.others and not start.has_identity:
+        yield (
+            "this node is set up as a single node, and other nodes have joined it. On an empty disk, it "
+            f"would create a second cluster. Give it the join token, with --join or in {JOIN_VARIABLE}."
+        )
+
+
+def _is_declared_single(start: Start) -> bool:
+    return start.text(STANDALONE).lower() == "true"
+
+
+def _warn_of_being_alone(start: Start, reason: str) -> None:
+    """The node cannot tell whether its cluster runs elsewhere, unless the user has said that it is single."""
+    if not _is_declared_single(start):
+        advice = (
+            "In that case, stop the node, move its directories away, and start it with --join. "
+            f"For a cluster that stays a single node, set {STANDALONE}=true."
+        )
+        Events("join").warning("join.alone", reason=reason, advice=advice)
 
 
 def _warnings(start: Start, declared: Declaration, stored: MembershipFile) -> Iterator[str]:
@@ -158,8 +195,6 @@ def _awaited_host(stored: MembershipFile) -> str:
     while host is None:
         time.sleep(ADDRESS_POLL)
         host = present_host(stored.host, stored.others)
-    if host != stored.host:
-        events.warning("join.host_changed", previous=stored.host, host=host, advice=_GIVE_HOST)
     return host
 
 
@@ -199,7 +234,7 @@ def _other_cluster(directory: str, cluster_id: str, token: JoinToken) -> JoinErr
     )
 
 
-def _restart(start: Start, declared: Declaration, stored: MembershipFile) -> MembershipFile:
+def _restart(start: Start, declared: Declaration, stored: MembershipFile, own_host: str) -> MembershipFile:
     """A member needs no token. A token that can be read must fit the data, and adds its addresses."""
     flags, directory = start.flags, start.directory
     if flags.init and not stored.is_founder and not (start.has_token or declared.secret):
@@ -213,7 +248,7 @@ def _restart(start: Start, declared: Declaration, stored: MembershipFile) -> Mem
             "docs/security.md shows how to secure a running cluster."
         )
     _check_secure_keys(start, declared, is_secure=stored.is_secure)
-    host = _config_of(start, stored, start.host or stored.host).network.advertised_node_listener.host
+    host = _config_of(start, stored, own_host).network.advertised_node_listener.host
     check_consent(stored, host, declared, directory)
     if is_copy(stored, host, declared):
         stored = _as_copy(start, stored)
@@ -221,11 +256,13 @@ def _restart(start: Start, declared: Declaration, stored: MembershipFile) -> Mem
         token = _token_of(start, declared)
     except JoinError:
         token = None
+    if token is not None and stored.cluster_id not in {token.cluster_id, declared.cluster_id}:
+        raise _other_cluster(directory, stored.cluster_id, token)
+    if stored.has_served:
+        _warn_of_restored_data(start, declared, stored, host, token)
     if token is None:
         return stored
     if token.cluster_id != stored.cluster_id:
-        if declared.cluster_id != stored.cluster_id:
-            raise _other_cluster(directory, stored.cluster_id, token)
         Events("join").warning(
             "join.token_ignored",
             reason=(
@@ -237,6 +274,26 @@ def _restart(start: Start, declared: Declaration, stored: MembershipFile) -> Mem
     # All nodes that this node knows may have been replaced while it was down.
     others = tuple(dict.fromkeys((*stored.others, *token.addresses))) if stored.others else ()
     return replace(stored, others=others)
+
+
+def _warn_of_restored_data(
+    start: Start, declared: Declaration, stored: MembershipFile, host: str, token: JoinToken | None
+) -> None:
+    """Warn of each start that looks the same with a copy or an early snapshot of the data."""
+    if has_changed_unasked(stored, host, declared):
+        advice = (
+            "If the data is a copy, stop the node, because it takes its original's place in the cluster and "
+            f"in the bucket. Start a fresh copy with {COPIED_FROM}={stored.host}."
+        )
+        advice = advice if start.host else f"{_GIVE_HOST} {advice}"
+        Events("join").warning("join.host_changed", previous=stored.host, host=host, advice=advice)
+    is_deployed_alone = token is not None and token.may_found and len(token.addresses) == 1
+    if not stored.others and not is_deployed_alone:
+        _warn_of_being_alone(
+            start,
+            "this node knows no other node, and serves as the whole cluster. If it was restored from a "
+            "snapshot from before other nodes joined, their cluster never gets the records that it now takes",
+        )
 
 
 def _as_copy(start: Start, original: MembershipFile) -> MembershipFile:
@@ -297,6 +354,12 @@ def _first_start(
         founded = _found(start, declared, config, draft, owner)
         if start.host is None and is_guess(founded.host):
             Events("join").warning("join.host_guessed", host=founded.host, advice=_GIVE_HOST)
+        if owner is None and not start.text(RESTORE_URL):
+            _warn_of_being_alone(
+                start,
+                "--init creates a new, empty cluster. If this node has lost its disk, and its cluster's "
+                "other nodes are down, this is a second cluster",
+            )
         return founded
     wanted = None if given_id is None and owner is None else config.node_id
     application = Application(

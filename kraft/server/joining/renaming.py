@@ -22,15 +22,19 @@ from metadata.configs.join_keys import COPIED_FROM, MOVED_FROM
 
 def is_copy(stored: MembershipFile, host: str, declared: Declaration) -> bool:
     """Whether this is the first start of a declared copy."""
-    return not _is_same(host, stored.host) and _is_same(declared.copied_from, stored.host)
+    return not is_same_host(host, stored.host) and is_same_host(declared.copied_from, stored.host)
+
+
+def has_changed_unasked(stored: MembershipFile, host: str, declared: Declaration) -> bool:
+    """Whether the advertised `host` is new, and the settings do not say why."""
+    return not is_same_host(host, stored.host) and not any(
+        is_same_host(each, stored.host) for each in (declared.moved_from, declared.copied_from)
+    )
 
 
 def check_consent(stored: MembershipFile, host: str, declared: Declaration, directory: str) -> None:
     """Raise JoinError if the advertised `host` renames the node, and the settings do not say why."""
-    is_renamed = not _is_same(host, stored.host) and bool(stored.others) and not _is_address(stored.host)
-    if is_renamed and not any(
-        _is_same(each, stored.host) for each in (declared.moved_from, declared.copied_from)
-    ):
+    if has_changed_unasked(stored, host, declared) and stored.others and not _is_address(stored.host):
         raise JoinError(
             f"{directory}: belongs to the node {stored.host}, and this node is {host}. If the data is a "
             f"copy, set {COPIED_FROM}={stored.host} to run it as a separate cluster. If the node has "
@@ -47,7 +51,8 @@ def separated(stored: MembershipFile) -> MembershipFile:
     return replace(stored, secrets=replace(stored.secrets, link_secret=link_secret))
 
 
-def _is_same(host: str, other: str) -> bool:
+def is_same_host(host: str, other: str) -> bool:
+    """Whether two spellings stand for one host."""
     return host.lower().rstrip(".") == other.lower().rstrip(".")
 
 

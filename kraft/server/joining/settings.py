@@ -20,10 +20,10 @@ from kraft.server.joining.membership import MembershipFile
 from kraft.server.joining.secure_layout import ADMIN, MECHANISMS, SecureLayout
 
 VOTERS: Final = "controller.quorum.voters"
+STANDALONE: Final = "controller.quorum.standalone"
 SECRET_KEYS: Final = frozenset({"cluster.secret", "cluster.secret.file"})
 
 _BOOTSTRAP: Final = "controller.quorum.bootstrap.servers"
-_STANDALONE: Final = "controller.quorum.standalone"
 _PROTOCOLS: Final = "listener.security.protocol.map"
 _CONTROLLER_NAMES: Final = "controller.listener.names"
 _KEEP: Final = "secure.defaults.keep"
@@ -55,7 +55,7 @@ def member_config(start: Start, membership: MembershipFile) -> NodeConfig:
         if key in added and key in own:
             items = _items(added[key].join((own[key], setting.text)), added[key])
             settings[key] = msgspec.structs.replace(setting, text=added[key].join(items))
-        elif key not in {VOTERS, _STANDALONE}:
+        elif key not in {VOTERS, STANDALONE}:
             settings[key] = setting
     machine = start.machine._replace(host_name=lambda: membership.host, node_host=membership.host)
     config = build_config(settings, start.process, machine)
@@ -94,7 +94,7 @@ def _identity(start: Start, membership: MembershipFile) -> dict[str, str]:
     if membership.others:  # then a founder that has lost its metadata log must not begin another log
         own[_BOOTSTRAP] = ",".join(map(str, membership.others))
     else:
-        own[_STANDALONE] = "true"
+        own[STANDALONE] = "true"
     return own
 
 

@@ -101,11 +101,14 @@ def test_without_settings_a_client_of_the_host_gets_localhost(image: Image) -> N
     """The node needs port 9092, so it gets a network of its own."""
     ask = "kafka-broker-api-versions --bootstrap-server :9092"
     wait = "cub kafka-ready -b :9092 1 100"
-    script = f"ip link set lo up; {ENTRY_POINT} > /dev/null 2>&1 & {wait} && {ask}; kill $!; wait"
+    log = image.root / "node.log"
+    script = f"ip link set lo up; {ENTRY_POINT} > {log} 2>&1 & {wait} && {ask}; kill $!; wait"
     if image.run("unshare", "-rn", "ip", "link", "set", "lo", "up").returncode:
         pytest.skip("needs network namespaces and iproute2")
     assert image.run("unshare", "-rn", "sh", "-c", script).stdout.startswith("localhost:9092 (id: 1 ")
     assert (image.root / "var/lib/kraft/join-token").exists()
+    assert "cluster.founded" in log.read_text()
+    assert "join.alone" not in log.read_text()
 
 
 def test_the_volume_of_apache_kafka_stops_the_node_with_one_line_and_stays_unchanged(image: Image) -> None:
