@@ -2,6 +2,8 @@
 
 - Each child runs in a job object. The job ends the child and its descendants when the parent's handle closes,
   so also when the parent is killed.
+- Ctrl-Break reaches each process of a console, in whichever process group. So a child that writes to a log
+  gets a hidden console of its own, which its descendants share.
 - Windows has no SIGTERM between processes. A process that handles SIGTERM waits for an event that is named
   after its id, and then raises the signal itself.
 """
@@ -68,14 +70,16 @@ def _own_job() -> int:
 class _Child(subprocess.Popen[bytes]):
     """A child in a job of its own."""
 
-    def __init__(self, command: Sequence[str], environment: Mapping[str, str], **options: Any) -> None:
+    def __init__(
+        self, command: Sequence[str], environment: Mapping[str, str], flags: int = 0, **options: Any
+    ) -> None:
         interpreter = getattr(sys, "_base_executable", sys.executable)
         if command[0] == sys.executable and sys.executable != interpreter:
             # A virtual environment's python.exe only starts the interpreter, which would have another id.
             # `multiprocessing` passes that launcher in the same way.
             command = [interpreter, *command[1:]]
             environment = {**environment, "__PYVENV_LAUNCHER__": sys.executable}
-        flags = subprocess.CREATE_NEW_PROCESS_GROUP
+        flags |= subprocess.CREATE_NEW_PROCESS_GROUP
         super().__init__(command, env=environment, creationflags=flags, **options)
         self._job = _job_with(self.pid)
         self.is_paused = False
@@ -93,7 +97,13 @@ def start_with_pipe(
     os.set_handle_inheritable(handle, True)
     inherited = subprocess.STARTUPINFO(lpAttributeList={"handle_list": [handle]})
     return _Child(
-        command(handle), environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, startupinfo=inherited
+        command(handle),
+        environment,
+        subprocess.CREATE_NO_WINDOW,
+        stdin=subprocess.DEVNULL,
+        stdout=log,
+        stderr=log,
+        startupinfo=inherited,
     )
 
 

@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import psutil
+import pytest
 
 from tests.waiting import PATIENCE
 from tests.windows.programs import running
@@ -28,12 +29,34 @@ sys.exit(ctypes.c_int32(dev.wait()).value)
 """
 """Runs a program, and sends Ctrl-C to the whole console after its first line. Wine 8 sends no Ctrl-Break."""
 
+BREAK_KEY = """\
+import ctypes, signal, subprocess, sys
+from ctypes import wintypes
+import win32api, win32con, win32process
+
+signal.signal(signal.SIGBREAK, lambda *_: None)
+dev = subprocess.Popen(sys.argv[1:], stdin=sys.stdin, stdout=subprocess.PIPE, stderr=sys.stderr, text=True)
+print(dev.stdout.readline(), end="", flush=True)
+attached = (wintypes.DWORD * 64)()
+count = ctypes.WinDLL("kernel32").GetConsoleProcessList(attached, len(attached))
+assert dev.pid in attached[:count]
+raise_signal = ctypes.cast(ctypes.CDLL("ucrtbase")["raise"], ctypes.c_void_p).value
+for pid in attached[:count]:
+    process = win32api.OpenProcess(win32con.PROCESS_ALL_ACCESS, False, pid)
+    if win32process.GetModuleFileNameEx(process, 0) == sys._base_executable:  # launchers ignore the key
+        win32process.CreateRemoteThread(process, None, 0, raise_signal, signal.SIGBREAK, 0)
+print(dev.stdout.read(), end="")
+sys.exit(ctypes.c_int32(dev.wait()).value)
+"""
+"""As `KEYBOARD`, for Ctrl-Break: like Windows, it raises SIGBREAK in each interpreter of its own console."""
+
 INTERRUPTED = """\
 import queue, signal, sys
 import kraft
 
 received = queue.SimpleQueue()
-signal.signal(signal.SIGINT, lambda number, _: received.put(signal.Signals(number).name))
+for each in (signal.SIGINT, signal.SIGBREAK):
+    signal.signal(each, lambda number, _: received.put(signal.Signals(number).name))
 print("read", input(), flush=True)
 for _ in range(1200):  # Windows runs no handler during a wait
     try:
@@ -69,9 +92,11 @@ def test_dev_runs_a_batch_file_in_a_cluster_and_returns_its_status(tmp_path: Pat
     assert not Path(re.findall(r"data in (.*), removed", ran.stderr)[0]).exists()
 
 
-def test_ctrl_c_reaches_the_command_once_and_the_cluster_outlasts_the_command() -> None:
-    ran = interrupt(INTERRUPTED)
-    assert ran.stdout == "read tea\nreceived SIGINT\nused the cluster; further signals: 0\n", ran.stderr
+@pytest.mark.parametrize(("key", "name"), [(KEYBOARD, "SIGINT"), (BREAK_KEY, "SIGBREAK")], ids=["c", "break"])
+def test_a_key_reaches_the_command_once_and_the_cluster_outlasts_the_command(key: str, name: str) -> None:
+    ran = interrupt(INTERRUPTED, key)
+    assert "exited" not in ran.stderr
+    assert ran.stdout == f"read tea\nreceived {name}\nused the cluster; further signals: 0\n", ran.stderr
     assert ran.returncode == 7, ran.stderr
 
 
@@ -80,12 +105,12 @@ def test_dev_returns_the_status_of_a_command_that_ctrl_c_ends() -> None:
     assert ran.returncode == 0xC000013A, ran.stderr  # STATUS_CONTROL_C_EXIT
 
 
-def interrupt(program: str) -> subprocess.CompletedProcess[str]:
-    """Run a Python program under `dev` in a console of its own, press Ctrl-C, and check the cleanup."""
+def interrupt(program: str, key: str = KEYBOARD) -> subprocess.CompletedProcess[str]:
+    """Run a Python program under `dev` in a console of its own, press a key, and check the cleanup."""
     assert sys.platform == "win32"
     dev = ["kraft-node", "dev", "--port", "0", "--", sys.executable, "-c", program]
     ran = subprocess.run(
-        [sys.executable, "-c", KEYBOARD, *dev],
+        [sys.executable, "-c", key, *dev],
         input="tea\n",
         capture_output=True,
         encoding="utf-8",
