@@ -72,7 +72,7 @@ async def test_scheduled_tasks_are_listed_and_cancelled(cli, busy):
     assert await ids() == IDS
     done = await cli.run(cancel, "new", RANDOM_KEY.hex(), "typo", "--execute")
     assert (done.rows[-1], "'typo'" in done.stderr) == ("cancelled 3 scheduled tasks", True)
-    await cli.run(cancel, "--task", "mail.*", "--execute")
+    assert "stores no result" in (await cli.run(cancel, "--task", "mail.*", "--execute")).stderr
     assert await ids() == ["late", "django"]
     for words, reason in {
         f"{cancel} new": "no scheduled task has the id 'new'",

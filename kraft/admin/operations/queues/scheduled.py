@@ -164,6 +164,11 @@ async def plan_cancellation(
     if notes and not chosen:
         advice = "The task may be delivered or cancelled already. See `kraft queues scheduled`."
         raise OperationError(FailureKind.NOT_FOUND, notes[0], advice)
+    if any(record.name is not None for record, _, _ in chosen):
+        notes.append(
+            "a cancellation stores no result: a Celery task stays PENDING, and a Django task stays READY "
+            "until it is due; use Celery's `revoke` or the Django backend's `cancel` to store one"
+        )
     return TaskCancellation(tuple(_task(*each) for each in chosen), tuple(notes))
 
 
