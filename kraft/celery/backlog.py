@@ -103,11 +103,28 @@ async def count(runtime: ClientRuntime, group: str, topic: str) -> int:
     return sum(counts.values())
 
 
+async def _count_records(runtime: ClientRuntime, group: str, topic: str) -> int:
+    """`count` without the transactions' markers. This reads the unfinished part of the topic."""
+    spans, total = await _spans(runtime, topic), 0
+    progress = {each.partition_index: each for each in await _progress(runtime, group, topic)}
+    async with span_feed(runtime, topic) as feed:
+        feed.handout.seek({TopicPartition(topic, index): span.stop for index, span in spans.items()})
+        for index, span in spans.items():
+            known, found = progress.get(index), 0
+            start = span.start if known is None else max(span.start, known.start_offset)
+            async for records in read_span(feed, TopicPartition(topic, index), start, span.stop):
+                found += sum(each.partition == index for each in records)
+            total += found if known is None or known.lag < 0 else min(found, known.lag)
+    return total
+
+
 async def purge(runtime: ClientRuntime, group: str, topic: str) -> int:
     """Delete the topic's records and its delayed records, and return the number of unfinished tasks."""
     with explained():
-        purged = await _purge_delayed(runtime, topic) if await with_delay_topics(runtime, [topic]) else 0
-        purged += await count(runtime, group, topic)
+        if await with_delay_topics(runtime, [topic]):  # each move of due tasks has left a marker
+            purged = await _purge_delayed(runtime, topic) + await _count_records(runtime, group, topic)
+        else:
+            purged = await count(runtime, group, topic)
         await _delete(runtime, topic, await _offsets(runtime, topic, LATEST, committed_only=True))
     return purged
 

@@ -394,6 +394,18 @@ def test_counts_and_purges_cover_all_priorities(space: Namespace) -> None:
     assert (channel.queue_purge("celery"), channel.queue_purge("celery")) == (6, 0)
 
 
+def test_a_purge_counts_no_transaction_marker(space: Namespace) -> None:
+    topic = space.k.topic(f"{space.name}.celery")
+    topic.create(partitions=2)
+    space.app().send_task("t", countdown=WEEK)
+    with space.k.transaction() as transaction:  # as when a worker moves a due task
+        for partition in (0, 1):
+            transaction.send(topic, b"task", partition=partition)
+    channel = space.connect().default_channel
+    eventually(lambda: len(topic.values()) == 2)
+    assert channel.queue_purge("celery") == 3
+
+
 def test_a_private_queue_hands_out_urgent_messages_first(space: Namespace) -> None:
     with space.connect().SimpleBuffer("buffer") as queue:
         for number, priority in enumerate((9, 3, None, 4)):
