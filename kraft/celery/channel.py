@@ -45,6 +45,23 @@ def _warn_once(text: str) -> None:
     _log.warning("%s", text)
 
 
+def _warn_of_arguments(queue: str, arguments: dict[str, Any]) -> None:
+    for argument in sorted(arguments.keys() - _NEEDLESS_ARGUMENTS - {"x-expires"}):
+        _warn_once(f"the argument {argument} of queue {queue!r} has no effect on this transport")
+
+
+def _expires_in_worker(message: Envelope) -> bool:
+    """Celery adds `expiration` to a task with `expires`. Protocol 1 has `expires` only in the body."""
+    return bool(message.headers.get("expires")) if "task" in message.headers else message.task is not None
+
+
+def _warn_of_delivery(message: Envelope, *, is_immediate: bool) -> None:
+    if "expiration" in message.properties and not _expires_in_worker(message):
+        _warn_once("the argument expiration has no effect on this transport: expired messages are delivered")
+    if is_immediate:
+        _warn_once("the argument immediate has no effect on this transport: messages wait for a consumer")
+
+
 class _Declared(Sequence[object]):
     """AMQP's reply to a shared queue's declaration. Counts only on demand, because senders never look."""
 
@@ -103,6 +120,8 @@ class Channel(ConsumingChannel):
             size = counted or 0
         elif is_temporary and not is_task_queue(queue):
             client.loop.apply(client.mailboxes.declare, queue)
+            if not (queue.endswith(".pidbox") or queue.startswith("celeryev.")):  # Celery sets a TTL there
+                _warn_of_arguments(queue, options.get("arguments") or {})
         else:
             self._take_arguments(queue, options.get("arguments") or {})
             if is_generated(queue):  # only its topic tells senders that this queue is not private
@@ -120,8 +139,7 @@ class Channel(ConsumingChannel):
             client.expiries.pop(queue, None)
         elif queue not in client.expiries or client.expiries[queue].ms != ms:
             client.expiries[queue] = Expiry(client.runtime, client.options, client.stored, queue, ms)
-        for argument in sorted(arguments.keys() - _NEEDLESS_ARGUMENTS - {"x-expires"}):
-            _warn_once(f"the argument {argument} of queue {queue!r} has no effect on this transport")
+        _warn_of_arguments(queue, arguments)
 
     def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", **_: object) -> None:
         """Bind a queue, for the senders of all processes."""
@@ -253,6 +271,7 @@ class Channel(ConsumingChannel):
         if isinstance(message, str):  # from `celery amqp basic.publish`
             message = self.prepare_message(message, content_type="text/plain", content_encoding="utf-8")
         exchange, key, is_mandatory = exchange or "", routing_key or "", bool(options.get("mandatory"))
+        _warn_of_delivery(message, is_immediate=bool(options.get("immediate")))
         reply_to = str(message.properties.get("reply_to"))
         is_untold = self._mailbox(reply_to) is not None and is_generated(reply_to)
         value = message.encode(exchange, key, replies_privately=is_untold and not is_result_queue(reply_to))

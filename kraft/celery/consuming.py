@@ -96,6 +96,7 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
         self._worker: Worker | None = None
         self._letters: LetterFeed | None = None
         self._prefetch = 0
+        self._has_warned = False
         self._tags = count(1)
         self._unacknowledged: dict[int, _Task | tuple[Mailbox, bytes]] = {}
         self._waiting: set[int] = set()
@@ -277,7 +278,19 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
             source.settle(delivery, Outcome.ACCEPT)
         else:
             self._unacknowledged[tag] = task
+            if attempt >= source.attempts and source.subscriptions.group.dead_letter is None:
+                self._warn_of_last_attempt(message, attempt)
         return message
+
+    def _warn_of_last_attempt(self, message: Any, attempt: int) -> None:
+        """Nobody can report the loss afterwards. With `attempts=1`, one warning stands for all tasks."""
+        if attempt > 1 or not self._has_warned:
+            self._has_warned = True
+            _log.warning(
+                "task %s has its last attempt, and there is no dead letter topic: "
+                "if this process dies, such a task is dropped, and its result stays PENDING",
+                message.headers.get("id") or message.properties.get("correlation_id") or "without an id",
+            )
 
     def _moves(self, message: Any, delivery: Delivery) -> bool:
         """Move a task that the worker would hold until its ETA to the delay topic."""

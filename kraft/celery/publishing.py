@@ -149,7 +149,17 @@ class Publisher:
         route, is_wanted = _match(message, await self._stored.entries())
         if not is_wanted and not is_optional:
             route, is_wanted = _match(message, await self._stored.entries(fresh=True))
+        if is_wanted and message.is_mandatory and not route.queues and not self._has_private_queue(message):
+            problem = (
+                f"No shared queue is bound to exchange {message.exchange!r} with the key {message.key!r}"
+            )
+            doubt = "mandatory cannot check the private queues of other processes"
+            self._warn(message.exchange, message.key, f"{problem}, and {doubt}, so its messages may be lost.")
         return route if is_wanted or is_optional else await self._route_unwanted(message, route)
+
+    def _has_private_queue(self, message: Publication) -> bool:
+        bindings = (binding for each in self._mailboxes.by_name.values() for binding in each.bindings)
+        return any(each.exchange == message.exchange and each.matches(message.key) for each in bindings)
 
     async def _route_unwanted(self, message: Publication, route: Route) -> Route:
         """Route a message for which no queue is known. Processes of version 0.5.0 announce no queues."""

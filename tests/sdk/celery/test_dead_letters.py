@@ -28,13 +28,14 @@ def test_a_dead_letter_fails_its_result_and_its_chain(
             error = "" if options else r".*\(Reject: not now\)"
             errback = site.app.signature("note", ["errback"], immutable=True)
             result = site.send("refuse", link_error=errback)
-            site.worker("-Pthreads", "-E")
+            worker = site.worker("-Pthreads", "-E")
             with pytest.raises(DeadLetterError, match=r"has used all its attempts" + error):
                 result.get(PATIENCE)
             while not events:
                 listening.drain_events(timeout=PATIENCE)
         assert [each["uuid"] for each in events] == [result.id]
         site.await_journal("errback")
+        assert site.log(worker).count(f"{result.id} has its last attempt") == len(options)
         with pytest.raises(DeadLetterError, match="refused the message"):
             site.send("note", "forbidden", serializer="pickle").get(PATIENCE)
         assert site.journal == {"refuse": 2, "errback": 1}

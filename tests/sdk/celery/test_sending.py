@@ -229,6 +229,32 @@ def test_a_passive_exchange_needs_no_earlier_declaration(space: Namespace) -> No
     assert len(space.stored("videos")) == 1
 
 
+def test_an_argument_without_effect_warns(space: Namespace, caplog: pytest.LogCaptureFixture) -> None:
+    connection = space.connect()
+    for protocol in (1, 2):
+        space.app(task_protocol=protocol).send_task("t", expires=60)
+    with space.app().events.Receiver(connection).consumer_context(wakeup=False):
+        assert not messages_of(caplog, "has no effect")
+    for _ in range(2):
+        connection.Producer().publish("m", "plain", expiration=60, immediate=True)
+    Queue(f"{space.name}-own", exclusive=True, message_ttl=1)(connection.default_channel).declare()
+    named = [each.split()[2] for each in messages_of(caplog, "has no effect")]
+    assert named == ["expiration", "immediate", "x-message-ttl"]
+
+
+def test_a_mandatory_message_that_only_private_queues_may_want_warns(
+    space: Namespace, caplog: pytest.LogCaptureFixture
+) -> None:
+    connection = space.connect()
+    queue = Queue("own", Exchange("media"), "video", exclusive=True)(connection.default_channel)
+    queue.declare()
+    connection.Producer().publish("m", "video", exchange="media", mandatory=True)
+    assert not messages_of(caplog, "may be lost")
+    queue.delete()
+    space.connect().Producer().publish("m", "video", exchange="media", mandatory=True)
+    assert len(messages_of(caplog, "may be lost")) == 1
+
+
 def test_no_message_misses_all_queues_in_silence(space: Namespace, caplog: pytest.LogCaptureFixture) -> None:
     app, producer = space.app(), space.connect().Producer()
     with pytest.raises(kraft.UsageError, match="No queue is bound"):
