@@ -58,7 +58,9 @@ async def mark_for_resending(
         elif sending.sent_to != present:
             changes = {"status": READY, "send_at": timezone.now(), "sent_to": None}
             if count := await in_database(partial(_rows_of(sending).update, **changes)):
-                _log.warning("tasks to send again, because %s is a new topic: %d", " or ".join(topics), count)
+                text = "tasks to send again, because %s is a new topic: %d"
+                text += ", with any that only `kraft queues cancel` has cancelled" * has_delay_topic
+                _log.warning(text, " or ".join(topics), count)
 
 
 def _sent_tasks() -> Any:
