@@ -181,15 +181,20 @@ class KraftBackend(BaseTaskBackend):  # type: ignore[misc]
         """
         from kraft.django.models import FAILED, READY, stored_tasks
         from kraft.django.results import stored_error
-        from kraft.django.sessions import unfinished_attempt_warning
+        from kraft.django.sessions import end_sessions
 
         row, rows = self._row(result_id), stored_tasks()
-        warning = unfinished_attempt_warning(row.attempts)  # a task is READY again when it is sent again
-        error = TaskCancelledError(f"The task was cancelled before its start.{warning}")
-        row.status, row.finished_at, row.errors = FAILED, timezone.now(), [*row.errors, stored_error(error)]
-        ready = rows.filter(pk=row.pk, status=READY)
-        if not ready.update(status=FAILED, finished_at=row.finished_at, errors=row.errors, send_at=None):
-            return False
+        row.status, row.finished_at, stored = FAILED, timezone.now(), rows.filter(pk=row.pk)
+        with transaction.atomic(using=rows.db):  # no attempt starts, and nobody sees the failure too early
+            if not stored.filter(status=READY).update(
+                status=FAILED, finished_at=row.finished_at, send_at=None
+            ):
+                return False
+            # A task that has started is READY again when it is sent again.
+            warning = end_sessions(row.id, *stored.values_list("attempts", "worker_ids").get())
+            error = TaskCancelledError(f"The task was cancelled before its start.{warning}")
+            row.errors = [*row.errors, stored_error(error)]
+            stored.update(errors=row.errors, is_lost=False)
         transaction.on_commit(lambda: self._withdraw(row, error), using=rows.db, robust=True)
         return True
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+import sys
 import threading
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
@@ -16,7 +18,10 @@ from kraft.django.database import has_open_atomic, patiently, reset_connections
 from kraft.django.framework import TaskContext, signals, task_backends
 from kraft.django.models import FAILED, READY, RUNNING, SUCCESSFUL, StoredTask, change_row
 from kraft.django.results import result_of, stored_error, stored_value
+from kraft.django.sessions import Attempt, marking_sessions
 from kraft.sdk.forks import ending_forked_children
+
+_log = logging.getLogger(__name__)
 
 TaskCall = Callable[[StoredTask], None]
 """Runs a task that is marked as running, and stores its outcome."""
@@ -53,28 +58,31 @@ class TaskCaller:
     def _finish(self, row: StoredTask, **outcome: object) -> None:
         """Store the outcome, unless another attempt has stored its outcome first."""
         unfinished, now = Q(status__in=(READY, RUNNING)) | Q(is_lost=True), timezone.now()
-        if self._store(lambda: change_row(row, unfinished, finished_at=now, is_lost=False, **outcome)):
+        if self._store(row, unfinished, finished_at=now, is_lost=False, **outcome):
             self._announce(signals.task_finished, result_of(row))
 
     def _announce(self, signal: Any, result: Any) -> None:
         signal.send_robust(type(task_backends[result.backend]), task_result=result)
 
-    def _store(self, change: Callable[[], bool]) -> bool:
-        return change()
+    def _store(self, row: StoredTask, condition: Any, **fields: object) -> bool:
+        return change_row(row, condition, **fields)
 
 
 class WorkerTaskCaller(TaskCaller):
-    """A worker's caller: ends what a task has left open, and outlasts an outage of the database.
+    """A worker's caller of one attempt: ends what the task has left open, and outlasts a database's outage.
 
     `timed` applies the time limit to the project's code: to the task, and separately to each signal.
     """
 
-    def __init__(self, timed: Callable[[], AbstractContextManager[None]] = nullcontext) -> None:
+    def __init__(
+        self, row: StoredTask, timed: Callable[[], AbstractContextManager[None]] = nullcontext
+    ) -> None:
+        self._attempt = Attempt(row.id, row.attempts)
         self._timed = timed
 
     def _invoke(self, result: Any) -> object:
         try:
-            with self._timed(), ending_forked_children():
+            with marking_sessions(self._attempt), self._timed(), ending_forked_children():
                 value = super()._invoke(result)
         except BaseException as error:
             has_open_atomic(error)
@@ -86,14 +94,24 @@ class WorkerTaskCaller(TaskCaller):
         return value
 
     def _announce(self, signal: Any, result: Any) -> None:
-        with self._timed():
+        with marking_sessions(self._attempt), self._timed():
             super()._announce(signal, result)
 
-    def _store(self, change: Callable[[], bool]) -> bool:
+    def _store(self, row: StoredTask, condition: Any, **fields: object) -> bool:
+        """Whoever has taken the task away may have ended a session, and so have caused the outcome."""
         reset_connections()
-        return patiently(change, _NEVER)
+        attempt = self._attempt
+        if not attempt.is_intact:
+            if attempt.is_abandoned:
+                return False
+            condition = Q(status=RUNNING, attempts=attempt.number, is_lost=False)
+        is_stored = patiently(lambda: change_row(row, condition, **fields), _NEVER)
+        if not is_stored and not attempt.is_intact:
+            text = "attempt %d has lost task %s, so its outcome is dropped"
+            _log.warning(text, attempt.number, row, exc_info=sys.exception())
+        return is_stored
 
 
 def in_this_thread(_task_path: str) -> AbstractContextManager[TaskCall]:
     """Prepare the call of a task that the worker has imported, without a time limit."""
-    return nullcontext(WorkerTaskCaller().call)
+    return nullcontext(lambda row: WorkerTaskCaller(row).call(row))

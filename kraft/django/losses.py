@@ -30,7 +30,7 @@ from kraft.django.options import BackendOptions
 from kraft.django.resending import mark_for_resending
 from kraft.django.results import announce_failure, stored_error
 from kraft.django.sending import ensure_topic
-from kraft.django.sessions import unfinished_attempt_warning
+from kraft.django.sessions import end_sessions
 from kraft.sdk.flows.delay_format import delay_topic, with_delay_topics
 from kraft.sdk.flows.side_feeds import next_records, side_feed
 from kraft.sdk.runtime import ClientRuntime
@@ -101,13 +101,14 @@ class LossCheck:
             unchanged = due_tasks(alias).filter(
                 pk=each.id, attempts=each.attempts, ticket=each.ticket, sent_to=each.sent_to
             )
-            if (row := unchanged.first()) is None:
+            # The flag comes first, so that a living attempt does not store the end of its session.
+            if not unchanged.update(is_lost=True) or (row := unchanged.first()) is None:
                 continue
-            warning = unfinished_attempt_warning(row.attempts)
+            warning = end_sessions(row.id, row.attempts, row.worker_ids)
             error = TaskLostError(_LOST + warning)
             row.status, row.finished_at = FAILED, timezone.now()
             row.errors = [*row.errors, stored_error(error)]
-            if unchanged.update(status=FAILED, finished_at=row.finished_at, errors=row.errors, is_lost=True):
+            if unchanged.update(status=FAILED, finished_at=row.finished_at, errors=row.errors):
                 _log.warning(
                     "task %s has left its queue without an outcome, and is marked as failed.%s", row, warning
                 )

@@ -25,7 +25,7 @@ from kraft.django.calling import TaskCall, WorkerTaskCaller
 from kraft.django.database import reset_connections
 from kraft.django.errors import TaskProcessError, TaskTimeoutError
 from kraft.django.models import StoredTask
-from kraft.django.sessions import DatabaseSession, end_sessions
+from kraft.django.sessions import end_sessions
 from kraft.django.task_process import ProcessLaunch, Report
 from kraft.system import children
 
@@ -39,8 +39,6 @@ _LONGEST_LIMIT = 2_000_000.0
 """Seconds. The system call takes milliseconds in 31 bits."""
 _LONGEST_STACKS = 40_000
 """Characters of the threads' stacks in an error, and of the coroutines' stacks."""
-_MOST_SESSIONS = 1000
-"""The newest database sessions of a process that are remembered."""
 
 
 def _seconds_until(moment: float) -> float | None:
@@ -77,8 +75,8 @@ class _TaskProcess:
 
     def __init__(self, launch: ProcessLaunch) -> None:
         self._time_limit = launch.time_limit
-        self._sessions: dict[tuple[int, str], DatabaseSession] = {}
-        """The latest session of each thread in each database."""
+        self._row: StoredTask | None = None
+        """The task that the process runs."""
         self._pipe, far_end = multiprocessing.Pipe()
         self._stacks = _StacksFile()
         arguments = (far_end, os.getpid(), launch, multiprocessing.get_start_method(), self._stacks.path)
@@ -108,10 +106,12 @@ class _TaskProcess:
     def call(self, row: StoredTask) -> None:
         """Run a task that is marked as running. Raises TaskProcessError if the process dies."""
         reset_connections()
+        self._row = row
         try:
             self._ask(row)
         except TaskTimeoutError as error:
-            WorkerTaskCaller().fail(row, error)
+            WorkerTaskCaller(row).fail(row, error)
+        self._row = None
 
     def _ask(self, request: object) -> Any:
         """Return the answer. Raises TaskTimeoutError or TaskProcessError when the process is gone."""
@@ -122,8 +122,6 @@ class _TaskProcess:
                 match self._pipe.recv():
                     case Report.DEADLINE, moment:
                         deadline = moment
-                    case Report.SESSION, (thread, session):
-                        self._remember(thread, session)
                     case Report.AWAITING, text:
                         coroutines = text[:_LONGEST_STACKS]
                     case _, answer:
@@ -137,19 +135,13 @@ class _TaskProcess:
         warning = self.end()
         raise TaskProcessError(f"The task's process has ended with status {self._process.exitcode}.{warning}")
 
-    def _remember(self, thread: int, session: DatabaseSession) -> None:
-        self._sessions.pop((thread, session.alias), None)
-        self._sessions[thread, session.alias] = session
-        if len(self._sessions) > _MOST_SESSIONS:
-            del self._sessions[next(iter(self._sessions))]
-
     def end(self) -> str:
-        """End the process and its database sessions. Returns a warning if a session may remain."""
+        """End the process and its task's database sessions. Returns a warning if a session may remain."""
         self.kill()
-        if not (remaining := ", ".join(map(repr, end_sessions(self._sessions.values())))):
+        if (row := self._row) is None or not (warning := end_sessions(row.id, row.attempts)):
             return ""
-        _log.warning("the worker cannot end a dead task's session in database %s", remaining)
-        return f" A statement that the task has begun in database {remaining} may still commit."
+        _log.warning("the worker cannot end the sessions of task %s.%s", row, warning)
+        return warning
 
     def kill(self) -> None:
         """End the process with its children."""

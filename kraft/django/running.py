@@ -23,7 +23,7 @@ from kraft.django.models import READY, RUNNING, StoredTask, change_row, stored_t
 from kraft.django.options import BackendOptions
 from kraft.django.results import result_of
 from kraft.django.sending import Ticket
-from kraft.django.sessions import unfinished_attempt_warning
+from kraft.django.sessions import end_sessions
 from kraft.sdk.queues.handling import TaskNotBegunError
 from kraft.sdk.queues.tasks import QueueTask
 
@@ -71,8 +71,6 @@ class TaskRunner:
         self._counting = threading.Lock()
         self.is_stopping = threading.Event()
         """Ends the waits for the database before a task's start."""
-        self.running: set[object] = set()
-        """A member for each task between its start and the storing of its result."""
 
     def run(self, record: QueueTask[Any, Ticket]) -> None:
         """Run the record's task, unless the task has finished. The result is stored before the acceptance."""
@@ -80,8 +78,6 @@ class TaskRunner:
         try:
             with ExitStack() as held:
                 if (call := self._start_within_limit(record, held)) is not None:
-                    self.running.add(call)
-                    held.callback(self.running.discard, call)
                     call()
                 elif record.is_lost:
                     record.release()
@@ -122,7 +118,7 @@ class TaskRunner:
                 continue
             if record.is_lost:  # during the preparation, or a wait for the database
                 return None
-            now, warning = timezone.now(), unfinished_attempt_warning(row.attempts)
+            now = timezone.now()
             if change_row(
                 row,
                 _as_read(row),
@@ -138,9 +134,7 @@ class TaskRunner:
                 postponed_at=None,
                 is_lost=False,
             ):
-                if warning:
-                    _log.warning("task %s starts again.%s", row, warning)
-                return partial(call, row)
+                return partial(_call_alone, call, row)
         _log.warning("task %s %s is not in the database of backend %r", ticket.task, ticket.id, self._alias)
         record.reject(f"The task is not in the database of backend {self._alias!r}.")
         return None
@@ -159,6 +153,13 @@ class TaskRunner:
         return change_row(
             row, _as_read(row), status=READY, postponed_at=since, send_at=send_at, ticket=uuid.uuid4()
         )
+
+
+def _call_alone(call: TaskCall, row: StoredTask) -> None:
+    """End the sessions of the earlier attempts first. The row already tells them that they have lost."""
+    if warning := end_sessions(row.id, row.attempts - 1, row.worker_ids):
+        _log.warning("task %s starts again.%s", row, warning)
+    call(row)
 
 
 def _as_read(row: StoredTask) -> Any:

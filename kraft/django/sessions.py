@@ -1,162 +1,280 @@
-"""Ends the database sessions of a task whose process is gone.
+"""Ends the database sessions of an attempt that is over, so that none of its statements commits later.
 
 A database notices a lost client only when it sends a result. Until then the statement goes on, holds its
-locks, and, outside `atomic()`, commits. There are two remedies on PostgreSQL. Each session watches its own
-client, which also works when the worker itself is killed. And a worker that ends a task's process ends that
-process's sessions, before it stores the failure or lets the task run again. MySQL and MariaDB have only the
-second remedy.
+locks, and, outside `atomic()`, commits. So each session holds a lock that names the attempt which uses the
+session. Whoever ends an attempt, starts its task again or fails its task looks up the holders of that lock,
+and ends them. The attempt may still be alive, and `Attempt.is_intact` then tells whether it was disturbed.
 
-Nothing like that works through a pooler. The server's session serves other clients too, and a cancel request
-is valid only while the task's own connection is open.
+Nothing like that works through a pooler, where the server's session serves other clients too, or on Galera,
+where only one server knows a lock. The caller then gets a warning.
 
-Neither remedy covers a worker on MySQL that is killed, or a worker whose machine leaves the network. So
-whoever restarts or fails a task whose attempt has left no outcome warns; see `unfinished_attempt_warning`.
-Another worker must not end that attempt's sessions, because the attempt may have lost only its record's lock.
-The attempt would then store the broken connection as the task's failure.
+Each session on PostgreSQL also watches its own client. That frees its locks without waiting for a retry.
 """
 
 from __future__ import annotations
 
+import hashlib
+import logging
 import time
-import uuid
-from collections.abc import Callable, Iterable
-from contextlib import closing, suppress
-from datetime import datetime
-from typing import Any, NamedTuple
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+from weakref import WeakKeyDictionary
 
 from django.core.exceptions import ImproperlyConfigured
 from django.db import Error, connections
 from django.db.backends.signals import connection_created
 
-_END_TIMEOUT, _END_POLL = 10.0, 0.01
-"""Seconds in which a session must end, and between the checks."""
+_log = logging.getLogger(__name__)
+
+_END_TIMEOUT, _END_POLL = 60.0, 0.05
+"""Seconds in which a session must roll back and end, and between the checks."""
+_REFUSED_TIMEOUT = 1.0
+"""Seconds in which a session that this user may not end can end by itself."""
+WORKER_ID_SUFFIX = 8
+"""Random characters after the last hyphen of a worker's id. Before 0.18.0, workers had 6, and no marks."""
 _WATCH_CLIENT = (
     "select set_config('client_connection_check_interval', '250ms', false) "
     "where current_setting('client_connection_check_interval', true) = '0'"
 )
-_SESSION = "set_config('role', 'none', true) role, pg_stat_get_activity(case role when 'none' then {} end)"
-"""The session with a process id, as the user who has logged in sees it.
-
-The role of Django's `assume_role` may neither see nor end a session. So `set_config` drops the role for this
-transaction. The process id depends on that call, which therefore runs first.
-"""
-_IDENTIFY = f"select pid, backend_start from {_SESSION.format('pg_backend_pid()')}"
-_TERMINATE = f"select pg_terminate_backend(pid) from {_SESSION.format('%s')} where backend_start = %s"
 
 
-class DatabaseSession(NamedTuple):
-    """A session in the database `alias`."""
+def _rows(connection: Any, query: str, *parameters: object) -> list[Any]:
+    """Query an open connection, unseen by the project's wrappers and counters. Raises Django's Error.
 
-    alias: str
-    backend: tuple[int, datetime] | str | None
-    """The session's identity, or None if it is unknown. A server's ids for sessions may be reused.
-
-    On PostgreSQL, it is a process id and that process's start. On MySQL, it is the name of a lock that the
-    session holds for life.
+    On PostgreSQL, the connection must have no transaction. It has none afterwards, so that a task can still
+    begin with SET TRANSACTION.
     """
+    driver = connection.connection
+    with connection.wrap_database_errors:
+        try:
+            with driver.cursor() as cursor:
+                cursor.execute(query, parameters or None)
+                return list(cursor.fetchall())
+        finally:
+            if connection.vendor == "postgresql" and not driver.closed:
+                driver.commit()
 
 
-def database_servers() -> str:
-    """The quoted aliases of the databases in which a statement can outlive its process. May be empty."""
-    return ", ".join(repr(alias) for alias in connections if _is_server(alias))
+class _AdvisoryLocks:
+    """PostgreSQL's marks. All sessions of an attempt share one lock."""
+
+    _HOLDERS = "locktype = 'advisory' and objsubid = 1 and (classid::bigint << 32 | objid::bigint) = %s"
+
+    def are_usable(self, connection: Any) -> bool:
+        # A pooler tells the driver an id of its own.
+        query = "select pg_backend_pid(), has_function_privilege('pg_advisory_lock_shared(int8)', 'execute')"
+        return _rows(connection, query) == [(connection.connection.info.backend_pid, True)]
+
+    def can_change(self, connection: Any) -> bool:
+        return not connection.connection.info.transaction_status
+
+    def take(self, connection: Any, key: int) -> object:
+        _rows(connection, "select pg_advisory_lock_shared(%s)", key)
+        return key
+
+    def release(self, connection: Any, lock: object) -> bool:
+        return _rows(connection, "select pg_advisory_unlock_shared(%s)", lock) == [(True,)]
+
+    def holders(self, connection: Any, key: int) -> list[int]:
+        return [pid for (pid,) in _rows(connection, f"select pid from pg_locks where {self._HOLDERS}", key)]
+
+    def end(self, connection: Any, holder: int) -> None:
+        # The role of Django's `assume_role` may not end a session, so the statement first drops that role.
+        query = "select pg_terminate_backend(%s) from set_config('role', 'none', true) r where r = 'none'"
+        _rows(connection, query, holder)
 
 
-def _is_server(alias: str) -> bool:
-    if connections.settings[alias]["ENGINE"] == "django.db.backends.dummy":  # an empty entry of DATABASES
-        return False
-    try:
-        return bool(connections[alias].vendor != "sqlite")
-    except ImproperlyConfigured:  # another worker may have the driver that this process lacks
+class _NamedLocks:
+    """MySQL's marks. A lock has one holder, so each session of an attempt takes the first free number."""
+
+    _MOST_SESSIONS = 256
+
+    def _names(self, key: int) -> Iterator[str]:
+        return (f"kraft-task-{key:x}-{number}" for number in range(self._MOST_SESSIONS))
+
+    def are_usable(self, connection: Any) -> bool:
+        # A proxy tells the driver an id of its own.
+        thread_id = getattr(connection.connection, "thread_id", None)
+        if thread_id is None or _rows(connection, "select connection_id()") != [(thread_id(),)]:
+            return False
+        return ("wsrep_on", "ON") not in _rows(connection, "show variables like 'wsrep_on'")
+
+    def can_change(self, _connection: Any) -> bool:
         return True
 
+    def take(self, connection: Any, key: int) -> object:
+        for name in self._names(key):
+            if _rows(connection, "select get_lock(%s, 0)", name) == [(1,)]:
+                return name
+        raise Error(f"the task has more than {self._MOST_SESSIONS} connections")
 
-def unfinished_attempt_warning(attempts: int) -> str:
-    """A sentence, after a space, about a task that has no outcome after `attempts` starts.
+    def release(self, connection: Any, lock: object) -> bool:
+        return _rows(connection, "select release_lock(%s)", lock) == [(1,)]
 
-    The result is empty if no statement of the task can be running.
+    def holders(self, connection: Any, key: int) -> list[int]:
+        query = "select " + ", ".join(["is_used_lock(%s)"] * self._MOST_SESSIONS)
+        return [holder for holder in _rows(connection, query, *self._names(key))[0] if holder is not None]
+
+    def end(self, connection: Any, holder: int) -> None:
+        _rows(connection, "kill %s", holder)
+
+
+_LOCKS: dict[str, _AdvisoryLocks | _NamedLocks] = {"postgresql": _AdvisoryLocks(), "mysql": _NamedLocks()}
+
+
+def _key(task_id: object, attempt: int, alias: str) -> int:
+    """The number in a mark. Two aliases may name one server, with different users."""
+    return int.from_bytes(hashlib.sha256(f"{task_id} {attempt} {alias}".encode()).digest()[:8]) >> 1
+
+
+@dataclass(eq=False)
+class Attempt:
+    """One start of a task in this process."""
+
+    task_id: object
+    number: int
+    is_abandoned: bool = False
+    """Whether the stopping worker has given the task back."""
+    marked: set[_Session] = field(default_factory=set)
+
+    @property
+    def is_intact(self) -> bool:
+        """Whether each session has lived to give up the attempt's mark, so that nobody has ended one."""
+        return not self.marked
+
+
+@dataclass(eq=False)
+class _Session:
+    is_markable: bool
+    locks: dict[Attempt, object] = field(default_factory=dict)
+
+
+_RUNNING: set[Attempt] = set()
+_SESSIONS: WeakKeyDictionary[Any, _Session] = WeakKeyDictionary()
+"""By the driver's connection, which keeps its locks while it passes through Django's pool."""
+_current: ContextVar[set[Attempt]] = ContextVar("attempts", default=_RUNNING)
+"""The attempts for which the code works. A thread without a context may work for any running attempt."""
+
+
+def watch_sessions() -> None:
+    """Mark the sessions that this process opens. The caller's context is that of the worker's own queries."""
+    _current.set(set())
+    connection_created.connect(_watch)
+
+
+def _watch(connection: Any, **_: object) -> None:
+    if connection.vendor == "postgresql" and _LOCKS["postgresql"].can_change(connection):
+        with suppress(Error):
+            _rows(connection, _WATCH_CLIENT)
+    if connection.vendor in _LOCKS and "create_cursor" not in vars(connection):
+        # Django's `execute_wrappers` would miss `callproc` and `copy`.
+        connection.create_cursor = partial(_marked_cursor, connection, connection.create_cursor)
+
+
+def _marked_cursor(connection: Any, create: Callable[..., object], *args: object, **kwargs: object) -> object:
+    attempts = _current.get()
+    try:
+        # A thread may outlive the attempt from which it has its context.
+        _mark(connection, (attempts & _RUNNING or _RUNNING.copy()) if attempts else set())
+    except Error as error:
+        if connection.is_usable():  # otherwise the statement fails too
+            _log.warning(
+                "a session in database %r is not marked, so a killed task's statement may still commit: %s",
+                connection.alias,
+                error,
+            )
+    return create(*args, **kwargs)
+
+
+def _mark(connection: Any, attempts: set[Attempt]) -> None:
+    """Let an open connection hold the marks of exactly these attempts."""
+    locks, session = _LOCKS[connection.vendor], _SESSIONS.get(connection.connection)
+    if (session is None and not attempts) or not locks.can_change(connection):
+        return
+    if session is None:
+        session = _SESSIONS[connection.connection] = _Session(locks.are_usable(connection))
+    for each in session.locks.keys() - attempts:
+        if locks.release(connection, session.locks[each]):  # the driver may have reconnected
+            each.marked.discard(session)
+        del session.locks[each]
+    for each in attempts - session.locks.keys() if session.is_markable else ():
+        each.marked.add(session)
+        session.locks[each] = locks.take(connection, _key(each.task_id, each.number, connection.alias))
+
+
+@contextmanager
+def marking_sessions(attempt: Attempt) -> Iterator[None]:
+    """Surround the project's code. Each session that the code uses gets the attempt's mark."""
+    _RUNNING.add(attempt)
+    token = _current.set({attempt})
+    try:
+        yield
+    finally:
+        _current.reset(token)
+        _RUNNING.discard(attempt)
+        for connection in connections.all(initialized_only=True):
+            if connection.vendor in _LOCKS and connection.connection is not None:
+                with suppress(Error):  # Django then tests the connection before its next task
+                    _mark(connection, set())
+
+
+def abandon_attempts() -> None:
+    """End the sessions of the attempts that a stopping worker leaves on its threads."""
+    attempts = _RUNNING.copy()
+    for each in attempts:
+        each.is_abandoned = True
+    for each in attempts:
+        if warning := end_sessions(each.task_id, each.number):
+            _log.warning("the worker leaves task %s unfinished.%s", each.task_id, warning)
+
+
+def end_sessions(task_id: object, attempts: int, worker_ids: Sequence[str] = ()) -> str:
+    """End the sessions of a task's first `attempts` attempts, and wait until those sessions are gone.
+
+    Returns a warning, after a space, if a session may remain. Otherwise the result is empty.
     """
-    if not attempts or not (servers := database_servers()):
+    are_marked = all(len(each.rpartition("-")[2]) == WORKER_ID_SUFFIX for each in worker_ids)
+    aliases = [each for each in connections if attempts and not _end(task_id, attempts, each, are_marked)]
+    if not aliases:
         return ""
     return (
         f" Attempt {attempts} has left no outcome, "
-        f"and a statement that it has begun in database {servers} may still commit."
+        f"and a statement that it has begun in database {', '.join(map(repr, aliases))} may still commit."
     )
 
 
-def watch_sessions(report: Callable[[DatabaseSession], None] | None = None) -> None:
-    """Let each session that this process opens end with the process, and pass the session to `report`."""
-
-    def prepare(connection: Any, **_: object) -> None:
-        if connection.vendor == "postgresql":
-            _first_row(connection, _WATCH_CLIENT)
-        if report is not None and connection.vendor != "sqlite":  # SQLite runs inside the process
-            report(DatabaseSession(connection.alias, _backend_of(connection)))
-
-    connection_created.connect(prepare, weak=False)
-
-
-def _first_row(connection: Any, query: str) -> Any:
-    """Query a new connection, unseen by the project's wrappers and counters. None if the server refuses."""
-    row = None
-    with connection.wrap_database_errors:
-        with suppress(connection.Database.Error), connection.connection.cursor() as cursor:
-            cursor.execute(query)
-            row = cursor.fetchone()
-        connection.connection.commit()  # for AUTOCOMMIT = False
-    return row
-
-
-def _backend_of(connection: Any) -> tuple[int, datetime] | str | None:
-    if connection.vendor == "mysql":
-        return _take_lock(connection)
-    if connection.vendor != "postgresql":
-        return None
-    pid, start = _first_row(connection, _IDENTIFY) or (None, None)
-    # A pooler tells the driver an id of its own, and lends the server's process to other clients too.
-    is_exclusive = pid == connection.connection.info.backend_pid
-    return (pid, start) if is_exclusive and pid and start else None
-
-
-def _take_lock(connection: Any) -> str | None:
-    """Mark a MySQL session, unless a proxy has told the driver an id of its own."""
-    thread_id = getattr(connection.connection, "thread_id", None)
-    if thread_id is None or _first_row(connection, "select connection_id()") != (thread_id(),):
-        return None
-    name = f"kraft-task-{uuid.uuid4().hex}"
-    return name if _first_row(connection, f"select get_lock('{name}', 0)") == (1,) else None
-
-
-def end_sessions(sessions: Iterable[DatabaseSession]) -> list[str]:
-    """End the sessions, and return the aliases of the databases in which a session may remain."""
-    remaining: list[str] = []
-    for session in sessions:
-        if session.alias not in remaining and not _end(session):
-            remaining.append(session.alias)
-    return remaining
-
-
-def _end(session: DatabaseSession) -> bool:
-    if session.backend is None:
-        return False
-    deadline = time.monotonic() + _END_TIMEOUT
-    with suppress(Error), closing(connections.create_connection(session.alias)) as connection:
-        connection.set_autocommit(True)  # a transaction would see the same sessions each time
-        with connection.cursor() as cursor:
-            while time.monotonic() < deadline:
-                if not _terminate(cursor, session.backend):
-                    return True
-                time.sleep(_END_POLL)
+def _end(task_id: object, attempts: int, alias: str, are_marked: bool) -> bool:
+    """Whether the attempts have no session left in a database."""
+    if connections.settings[alias]["ENGINE"] == "django.db.backends.dummy":  # an empty entry of DATABASES
+        return True
+    # Another worker may have the driver that this process lacks.
+    with suppress(Error, ImproperlyConfigured), closing(connections.create_connection(alias)) as connection:
+        if connection.vendor not in _LOCKS:
+            return bool(connection.vendor == "sqlite")  # SQLite runs inside the process
+        connection.ensure_connection()
+        _mark(connection, set())  # a connection from Django's pool must not end itself
+        keys = [_key(task_id, number, alias) for number in range(1, attempts + 1)]
+        is_usable = _LOCKS[connection.vendor].are_usable(connection)
+        return is_usable and _end_holders(connection, keys) and are_marked
     return False
 
 
-def _terminate(cursor: Any, backend: tuple[int, datetime] | str) -> bool:
-    """Ask the server to end a session. Returns whether the session was still there."""
-    if not isinstance(backend, str):
-        cursor.execute(_TERMINATE, backend)
-        return cursor.fetchone() is not None
-    cursor.execute("select is_used_lock(%s)", [backend])
-    (holder,) = cursor.fetchone()
-    if holder is not None:
-        with suppress(Error):  # the session may have ended meanwhile; the next look tells
-            cursor.execute("kill %s", [holder])
-    return holder is not None
+def _end_holders(connection: Any, keys: Sequence[int]) -> bool:
+    locks, deadline = _LOCKS[connection.vendor], time.monotonic() + _END_TIMEOUT
+    asked: set[int] = set()
+    while holders := {holder for key in keys for holder in locks.holders(connection, key)}:
+        if time.monotonic() > deadline:
+            return False
+        for holder in holders - asked:
+            try:
+                locks.end(connection, holder)
+            except Error:
+                if any(holder in locks.holders(connection, key) for key in keys):  # it has not just ended
+                    deadline = min(deadline, time.monotonic() + _REFUSED_TIMEOUT)
+        asked |= holders
+        time.sleep(_END_POLL)
+    return True

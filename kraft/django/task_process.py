@@ -60,8 +60,6 @@ class Report(Enum):
     """Answers a task's path, with None or the reason why the task cannot be imported."""
     DEADLINE = auto()
     """The `time.monotonic` at which the time limit ends, or infinity."""
-    SESSION = auto()
-    """A thread's id, and the `DatabaseSession` that the thread has opened."""
     AWAITING = auto()
     """The stacks of the coroutines, shortly before the time limit."""
     DONE = auto()
@@ -81,7 +79,7 @@ class _TaskServer:
             checks.run_checks(databases=[])  # imports the URLs; the worker has printed the findings
         log_to_console(self._launch.log_level)
         separate_forked_children()
-        watch_sessions(lambda session: self._report(Report.SESSION, (threading.get_ident(), session)))
+        watch_sessions()
         with self._pipe, as_worker(), suppress(EOFError):
             asyncio.run(self._answer_requests())
         sys.exit()
@@ -112,7 +110,7 @@ class _TaskServer:
         if inspect.iscoroutinefunction(task_at(row.task_path).func):
             last_look.start()
         try:
-            WorkerTaskCaller(self._timed).call(row)
+            WorkerTaskCaller(row, self._timed).call(row)
         finally:
             last_look.cancel()
         reset_connections()

@@ -26,7 +26,7 @@ from kraft.django.options import BackendOptions
 from kraft.django.processes import TaskProcesses
 from kraft.django.running import TaskRunner
 from kraft.django.sending import Ticket, destination, ensure_topic
-from kraft.django.sessions import database_servers
+from kraft.django.sessions import WORKER_ID_SUFFIX, abandon_attempts
 from kraft.django.upkeep import Upkeep
 from kraft.sdk.client import Client
 from kraft.sdk.outages import OutageLog
@@ -44,7 +44,7 @@ class Worker:
     """One member of the backend's share group."""
 
     def __init__(self, backend: BackendOptions, options: WorkerOptions) -> None:
-        self.id = f"{socket.gethostname()[:40]}-{os.getpid()}-{get_random_string(6)}"
+        self.id = f"{socket.gethostname()[:40]}-{os.getpid()}-{get_random_string(WORKER_ID_SUFFIX)}"
         self._backend = backend
         self._options = options
         self._runtime = ClientRuntime(backend.settings)
@@ -70,7 +70,10 @@ class Worker:
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._obey_signal, main)
         async with AsyncExitStack() as opened:
-            opened.callback(self._warn_of_statements if self._processes is None else self._processes.close)
+            if self._processes is None:
+                opened.push_async_callback(in_database, abandon_attempts)
+            else:
+                opened.callback(self._processes.close)
             opened.push_async_callback(self._runtime.close, failing=True)
             self._starting = asyncio.create_task(self._start())
             opened.push_async_callback(cancel, self._starting)
@@ -83,16 +86,6 @@ class Worker:
             opened.push_async_callback(cancel, asyncio.create_task(self._upkeep.run()))
             await self._queue.handle(
                 self._runner.run, concurrency=self._options.concurrency, until_end=self._options.until_end
-            )
-
-    def _warn_of_statements(self) -> None:
-        """A thread cannot be killed. If its session were ended, its task would fail, and not run again."""
-        if (count := len(self._runner.running)) and (servers := database_servers()):
-            _log.warning(
-                "the worker leaves %d of its tasks unfinished; a statement that they have begun in database "
-                "%s may still commit",
-                count,
-                servers,
             )
 
     def stop_for_restart(self) -> None:

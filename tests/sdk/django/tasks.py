@@ -11,11 +11,12 @@ import re
 import signal
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
 
 import django
 from django.conf import settings
-from django.db import connection, connections, transaction
+from django.db import DatabaseError, connection, connections, transaction
 from django.dispatch import Signal, receiver
 from django.utils import timezone, translation
 
@@ -113,7 +114,31 @@ async def await_for_ever() -> None:
 
 @task
 def execute(statement: str, alias: str = "default") -> None:
-    connections[alias].cursor().execute(statement)
+    for each in statement.split("; "):
+        connections[alias].cursor().execute(each)
+
+
+@task
+def try_to_execute(statement: str, alias: str) -> bool:
+    try:
+        execute.func(statement, alias)
+    except DatabaseError:
+        return False
+    return True
+
+
+@task
+def execute_on_threads(statement: str, alias: str) -> None:
+    with ThreadPoolExecutor(2) as threads:
+        list(threads.map(execute.func, [statement] * 2, [alias] * 2))
+
+
+@task
+def isolate() -> tuple[str]:
+    with transaction.atomic(), connection.cursor() as cursor:
+        cursor.execute("set transaction isolation level serializable")
+        cursor.execute("show transaction_isolation")
+        return cursor.fetchone()
 
 
 @task

@@ -2,19 +2,26 @@
 
 from __future__ import annotations
 
+import os
+import shutil
+import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import psycopg
 import pytest
 
 from interop.postgres import postgres_server
+from kraft.launch.children import reserve_port
 from tests.sdk.django.projects import Project
 from tests.waiting import PATIENCE, eventually
 
 pytestmark = [pytest.mark.tools, pytest.mark.xdist_group("django")]
 
 SLOW_UPDATE = "update account set cents = 100 returning pg_sleep(3600)"
+UNWATCHED = "-c client_connection_check_interval=1h"
+"""The server does not notice the end of such a client, as if the client's machine had left the network."""
 
 
 class Site:
@@ -23,10 +30,10 @@ class Site:
     def __init__(self, project: Project, database: psycopg.Connection) -> None:
         self.project, self.database = project, database
 
-    def settings(self, login: str = "postgres", **options: str) -> dict[str, Any]:
+    def settings(self, login: str = "postgres", port: int = 0, **options: str) -> dict[str, Any]:
         server = {
             "HOST": "127.0.0.1",
-            "PORT": self.database.info.port,
+            "PORT": port or self.database.info.port,
             "USER": login,
             "NAME": "postgres",
         }
@@ -44,8 +51,15 @@ class Site:
     def rows(self, query: str) -> list[Any]:
         return self.database.execute(query).fetchall()
 
-    def is_updating(self) -> bool:
-        return bool(self.rows("select pid from pg_stat_activity where wait_event = 'PgSleep'"))
+    def updating(self) -> list[Any]:
+        return self.rows("select pid from pg_stat_activity where wait_event = 'PgSleep'")
+
+    def kill_during_update(self) -> list[Any]:
+        """Leave a statement behind, and return its session."""
+        worker = self.start_update(options=UNWATCHED)
+        session = eventually(self.updating)
+        worker.kill()
+        return session
 
     def error(self) -> str:
         query = "select errors from kraft_storedtask where status = 'FAILED'"
@@ -82,7 +96,7 @@ def _clean_up(site: Site) -> Iterator[None]:
 
 @pytest.mark.parametrize("role", [{}, {"assume_role": "humble"}], ids=["login", "assumed-role"])
 def test_a_statement_has_ended_when_its_task_has_timed_out(site: Site, role: dict[str, str]) -> None:
-    site.start_update("--time-limit=3", options="-c client_connection_check_interval=1h", **role)
+    site.start_update("--time-limit=3", options=UNWATCHED, **role)
     assert "time limit of 3 s, and was killed.\n" in site.error()
     assert site.rows("select cents from account for update nowait") == [(0,)]
 
@@ -95,45 +109,86 @@ def test_a_task_keeps_its_assumed_role(site: Site) -> None:
     assert eventually(lambda: site.rows(query)) == [("SUCCESSFUL",)]
 
 
+def test_a_task_can_choose_the_isolation_level_of_its_first_transaction(site: Site) -> None:
+    site.manage("shell", "-c", "import tests.sdk.django.tasks as t; t.isolate.enqueue()")
+    site.project.worker("--queue=default", **site.settings())
+    query = "select status, return_value from kraft_storedtask where finished_at is not null"
+    assert eventually(lambda: site.rows(query)) == [("SUCCESSFUL", ["serializable"])]
+
+
 def test_a_session_that_the_worker_cannot_end_is_reported(site: Site) -> None:
-    site.start_update("--time-limit=3", login="guest")
+    site.start_update("--time-limit=3", login="guest", options=UNWATCHED)
     assert "in database 'default' may still commit" in site.error()
-    eventually(lambda: not site.is_updating())
 
 
 @pytest.mark.usefixtures("mode")
 def test_a_statement_ends_with_its_killed_worker(site: Site) -> None:
     worker = site.start_update()
-    eventually(site.is_updating)
+    eventually(site.updating)
     worker.kill()
-    eventually(lambda: not site.is_updating())
+    eventually(lambda: not site.updating())
     assert site.rows("select cents from account") == [(0,)]
 
 
-def test_the_cancellation_of_a_task_that_has_started_before_warns(site: Site) -> None:
+@pytest.mark.usefixtures("mode")
+def test_a_retry_ends_the_statement_of_a_vanished_worker(site: Site) -> None:
+    first = site.kill_during_update()
+    worker = site.project.worker("--queue=default", **site.settings())
+    eventually(site.updating, lambda sessions: sessions not in ([], first))
+    assert "may still commit" not in site.project.log(worker)
+
+
+def test_a_cancellation_ends_the_statement_of_an_earlier_attempt(site: Site) -> None:
+    site.kill_during_update()
+    site.database.execute("update kraft_storedtask set status = 'READY'")  # as for a new topic
+    cancel = "assert t.divide.get_backend().cancel(t.StoredTask.objects.get().id)"
+    site.manage("shell", "-c", f"import tests.sdk.django.tasks as t; {cancel}")
+    assert site.rows("select cents from account for update nowait") == [(0,)]
+    assert "may still commit" not in site.error()
+
+
+def test_the_cancellation_of_a_task_that_an_older_worker_has_started_warns(site: Site) -> None:
     task = "from tests.sdk.django.tasks import StoredTask, divide; result = divide.enqueue(1, by=1)"
-    sent_again = "StoredTask.objects.update(attempts=1)"
+    sent_again = "StoredTask.objects.update(attempts=1, worker_ids=['host-7-Ab3dEf'])"
     site.manage("shell", "-c", f"{task}; {sent_again}; assert divide.get_backend().cancel(result.id)")
     assert "in database 'default' may still commit" in site.error()
 
 
-def stop_during_update(site: Site, *flags: str) -> str:
-    """Stop a worker whose statement does not notice its client's end, and return the worker's log."""
-    worker = site.start_update("--drain-timeout=1", *flags, options="-c client_connection_check_interval=1h")
-    eventually(site.is_updating)
+@pytest.mark.usefixtures("mode")
+def test_a_stopping_worker_ends_its_statements(site: Site) -> None:
+    worker = site.start_update("--drain-timeout=0.1", options=UNWATCHED)
+    eventually(site.updating)
     worker.terminate()
     worker.wait(PATIENCE)
-    return site.project.log(worker)
-
-
-def test_a_stopping_worker_ends_the_statements_of_its_processes(site: Site) -> None:
-    stop_during_update(site, "--time-limit=1h")
     assert site.rows("select cents from account for update nowait") == [(0,)]
+    assert site.rows("select status from kraft_storedtask") == [("RUNNING",)]
+    assert "may still commit" not in site.project.log(worker)
 
 
-def test_a_stopping_worker_warns_of_the_statements_of_its_threads(site: Site) -> None:
-    site.project.mode = ()  # `mode` has the scope of the module, so its time limit may still apply
-    assert "in database 'default' may still commit" in stop_during_update(site)
+@pytest.fixture
+def pooler(site: Site, tmp_path: Path) -> Iterator[int]:
+    """The port of a PgBouncer that lends its sessions for one transaction."""
+    program = shutil.which("pgbouncer", path=f"{os.environ['PATH']}{os.pathsep}/usr/sbin")
+    if program is None:
+        pytest.skip("needs Debian's pgbouncer")
+    port, file = reserve_port(), tmp_path / "pgbouncer.ini"
+    file.write_text(
+        f"[databases]\npostgres = host=127.0.0.1 port={site.database.info.port} user=postgres\n"
+        f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n"
+        "auth_type = any\npool_mode = transaction\n"
+    )
+    with subprocess.Popen([program, *([] if os.geteuid() else ["--user=nobody"]), file]) as process:
+        yield port
+        process.kill()
+
+
+def test_a_retry_through_a_pooler_warns_and_leaves_no_lock(site: Site, pooler: int) -> None:
+    task = f"import tests.sdk.django.tasks as t; t.execute.enqueue({SLOW_UPDATE!r})"
+    site.manage("shell", "-c", f"{task}; t.StoredTask.objects.update(attempts=1)")
+    worker = site.project.worker("--queue=default", **site.settings(port=pooler))
+    eventually(site.updating)
+    assert "in database 'default' may still commit" in site.project.log(worker)
+    assert site.rows("select pid from pg_locks where locktype = 'advisory'") == []
 
 
 def test_handlers_outlast_dropped_connections(site: Site) -> None:
