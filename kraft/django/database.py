@@ -8,6 +8,7 @@ import logging
 import threading
 import traceback
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, TypeVar
 
 from django.db import InterfaceError, InternalError, OperationalError, connections
@@ -95,7 +96,7 @@ def _is_in_atomic() -> bool:
 def reset_connections() -> None:
     """Leave this thread only healthy connections without a transaction. An open transaction rolls back."""
     for connection in connections.all(initialized_only=True):
-        if connection.in_atomic_block or _has_transaction(connection.connection):
+        if connection.in_atomic_block or _has_transaction(connection):
             _log.warning(
                 "a task has left a transaction open in database %r, which rolls back", connection.alias
             )
@@ -104,10 +105,21 @@ def reset_connections() -> None:
             connection.close_if_unusable_or_obsolete()
 
 
-def _has_transaction(driver_connection: Any) -> bool:
-    """Whether SQLite or PostgreSQL has a transaction. Django knows nothing of a BEGIN in raw SQL."""
-    status = getattr(getattr(driver_connection, "info", None), "transaction_status", None)
-    return status in _POSTGRESQL_IN_TRANSACTION or getattr(driver_connection, "in_transaction", False)
+def _has_transaction(connection: Any) -> bool:
+    """Whether the database has a transaction. Django knows nothing of a BEGIN in raw SQL."""
+    if (driver := connection.connection) is not None and connection.vendor == "mysql":
+        return bool(connection.settings_dict["AUTOCOMMIT"]) and _keeps_savepoints(connection)
+    status = getattr(getattr(driver, "info", None), "transaction_status", None)
+    return status in _POSTGRESQL_IN_TRANSACTION or getattr(driver, "in_transaction", False)
+
+
+def _keeps_savepoints(connection: Any) -> bool:
+    """Neither mysqlclient nor MySQL shows the state, but only a transaction keeps a savepoint."""
+    with suppress(connection.Database.Error), connection.connection.cursor() as cursor:
+        cursor.execute("savepoint kraft_probe")
+        cursor.execute("release savepoint kraft_probe")
+        return True
+    return False
 
 
 def _discard(connection: Any) -> None:

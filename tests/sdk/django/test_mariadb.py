@@ -175,3 +175,12 @@ def test_a_worker_that_may_not_end_a_statement_warns(project: Project, shop: Sho
     (error,) = project.reach(result).errors
     assert WARNING in error.traceback
     eventually(lambda: WARNING in project.log(last))
+
+
+@in_both_modes
+def test_a_transaction_of_raw_sql_ends_with_its_task(project: Project, shop: Shop) -> None:
+    shop.unlock()
+    shop.enqueue("begin", UPDATE)
+    later, worker = shop.enqueue(UPDATE, "commit"), shop.worker()
+    assert (project.reach(later).status, shop.unlock()) == ("SUCCESSFUL", 1)
+    assert project.log(worker).count("has left a transaction open in database 'shop'") == 1
