@@ -18,7 +18,7 @@ from metadata.records import SupportedFeature
 
 CLUSTER_VERSION: Final = "cluster.version"
 KRAFT_VERSION: Final = "kraft.version"
-"""Level 0 is a fixed quorum, level 1 a dynamic quorum (KIP-853)."""
+"""Level 0 is a static quorum, level 1 a dynamic quorum (KIP-853)."""
 ELR_VERSION: Final = "eligible.leader.replicas.version"
 GROUP_VERSION: Final = "group.version"
 SHARE_VERSION: Final = "share.version"

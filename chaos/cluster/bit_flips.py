@@ -44,7 +44,7 @@ def is_refusal_of(kind: str, error: BaseException) -> bool:
         return kind == META_PROPERTIES
     if isinstance(error, KafkaError):
         return kind == CLUSTER_PROPERTIES and error.code is ErrorCode.INCONSISTENT_CLUSTER_ID
-    if kind == LOG:  # a fixed voter cannot repair its journal
+    if kind == LOG:  # a static voter cannot repair its journal
         return isinstance(error, StorageError) and "the journal is damaged" in str(error)
     return isinstance(error, StorageError) and kind in IRREPLACEABLE and kind in str(error)
 

@@ -18,7 +18,7 @@ KIND = "revert-founder"
 class RevertedFounder(DamageFaults):
     """The founder elects itself again. It must stop when the other voters call, and then gets an empty disk.
 
-    The fault needs one fixed voter at the start, and `change-voters`.
+    The fault needs one static voter at the start, and `change-voters`.
     """
 
     def __init__(self, *args: Any) -> None:

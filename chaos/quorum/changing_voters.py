@@ -48,7 +48,7 @@ class ChangingVoters:
         return self.context.invariants.voters.committed is not None
 
     def is_left_out(self, node: SimulatedNode) -> bool:
-        """Whether a node is no voter and cannot find the quorum, since its configuration has fixed voters."""
+        """Whether a node is no voter and cannot find the quorum, since its settings list static voters."""
         committed = self.context.invariants.voters.committed
         if node.driver is None or committed is None or committed.get(node.node_id) is not None:
             return False
@@ -143,7 +143,7 @@ class ChangingVoters:
         self._restart_later(node)
 
     def _may_keep_voters(self, node: SimulatedNode) -> bool:
-        """An empty node with fixed voters is safe only while no other node has such voters."""
+        """An empty node with static voters is safe only while no other node has such voters."""
         return (
             node.node_id == 1
             and node.driver is not None

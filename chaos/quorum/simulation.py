@@ -102,7 +102,7 @@ def draw_rates(rng: random.Random) -> QuorumFaultRates:
     kind = rng.random()
     if kind < 0.05:
         return override(rates, SEESAW)
-    rng = random.Random(kind)  # the draws of a fixed quorum's history stay as they are
+    rng = random.Random(kind)  # the draws of a static quorum's history stay as they are
     return replace(
         rates,
         mistake=kind > 0.95,

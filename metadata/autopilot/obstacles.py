@@ -45,7 +45,7 @@ class ObstacleKind(Enum):
         "The disks of broker {broker} are nearly full, and no replica can move away. Add a broker or a disk."
     )
     FIXED_QUORUM = (
-        "Controller {broker} remains a voter, since the quorum is fixed. "
+        "Controller {broker} remains a voter, since the quorum is static. "
         "`kraft features upgrade` makes it dynamic."
     )
     NO_SUCCESSOR = "Controller {broker} remains a voter until another node is ready to replace it."

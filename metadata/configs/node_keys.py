@@ -99,8 +99,9 @@ IDENTITY: Final = (
         "controller.quorum.standalone",
         _BOOLEAN,
         False,
-        "Ours. Whether this controller creates a dynamic quorum as its only voter, or makes its fixed quorum "
-        "of one dynamic. Without effect in a dynamic quorum. Kafka: `kafka-storage format --standalone`.",
+        "Ours. Whether this controller creates a dynamic quorum as its only voter, or makes its static "
+        "quorum of one dynamic. Without effect in a dynamic quorum. Kafka: `kafka-storage format "
+        "--standalone`.",
     ),
     controller_setting(
         "controller.quorum.auto.join.enable",

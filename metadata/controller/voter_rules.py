@@ -121,5 +121,5 @@ def _check_dynamic(roster: Roster) -> None:
     if not roster.is_dynamic:
         raise KafkaError(
             ErrorCode.UNSUPPORTED_VERSION,
-            f"The voters are fixed while {KRAFT_VERSION} is 0. Run `kraft features upgrade {KRAFT_VERSION}`.",
+            f"The quorum is static while {KRAFT_VERSION} is 0. Run `kraft features upgrade {KRAFT_VERSION}`.",
         )

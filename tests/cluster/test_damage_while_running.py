@@ -96,7 +96,7 @@ async def test_a_coordinator_without_an_intact_replica_has_a_step(tmp_path: Path
         commit = f"groups reset accounting --topic {TOPIC} --to beginning --execute"
         await cluster.kraft(f"topics create {TOPIC} -p 1")
         await cluster.kraft(commit)
-        assert list(tmp_path.rglob(MARK_FILE)), "a fixed voter could not tell a damaged journal"
+        assert list(tmp_path.rglob(MARK_FILE)), "a static voter could not tell a damaged journal"
         (segment,) = segments(cluster, broker, "__consumer_offsets")
         segment.write_bytes(b"")
         assert "move the partition's directories away" in (await until_lost(cluster))["advice"]

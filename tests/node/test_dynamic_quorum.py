@@ -89,7 +89,7 @@ class Nodes:
     async def until_shown(self, expected: dict[int, str]) -> dict[int, Any]:
         """Wait until `kraft quorum` shows these controllers, and all but the dead have caught up.
 
-        A standalone controller begins as a fixed voter, which has no directory id yet.
+        A standalone controller begins as a static voter, which has no directory id yet.
         """
 
         async def shown() -> dict[int, Any]:
@@ -128,7 +128,7 @@ async def test_a_broker_outlives_the_replacement_of_its_only_controller(nodes: N
     await nodes.start(101)
     await nodes.start(BROKER)
     await nodes.cli.run("topics create orders")
-    assert "the voters are fixed" in (await nodes.cli.run("quorum add 102", status=1)).stderr
+    assert "the quorum is static" in (await nodes.cli.run("quorum add 102", status=1)).stderr
     await nodes.stop(101)
     await nodes.start(101, STANDALONE)
     await nodes.start(102)
@@ -178,7 +178,7 @@ async def test_a_fixed_voter_needs_its_list_of_voters(nodes: Nodes) -> None:
         "cluster.secret": "0" * 32,
     }
     config = build_config(from_assignments([f"{key}={value}" for key, value in keys.items()]))
-    with pytest.raises(NodeFailureError, match="the voters 101,102 are fixed"):
+    with pytest.raises(NodeFailureError, match="the voters 101,102 are static"):
         await Node(config, lambda _: None).run()
 
 
@@ -367,7 +367,7 @@ async def test_an_uncommitted_change_is_not_reported_as_done(
 
 
 @pytest.mark.parametrize(
-    ("first", "reason"), [(None, "127.0.0.1"), ({}, "the voters are fixed"), (STANDALONE, "cannot reach")]
+    ("first", "reason"), [(None, "127.0.0.1"), ({}, "the quorum is static"), (STANDALONE, "cannot reach")]
 )
 async def test_a_controller_that_cannot_join_says_why(
     nodes: Nodes, monkeypatch: pytest.MonkeyPatch, first: dict[str, str] | None, reason: str

@@ -21,7 +21,7 @@ def present_learners(status: QuorumStatus, image: MetadataImage) -> list[VoterSt
 
 
 class QuorumDescriber:
-    """`addresses` returns the voters' addresses, which a fixed quorum has only in its configuration."""
+    """`addresses` returns the voters' addresses, which a static quorum has only in its configuration."""
 
     def __init__(
         self,

@@ -88,7 +88,7 @@ class QuorumEntry:
         self._events = Events("quorum")
 
     def voters_changed(self) -> None:
-        """Begin the work once the controller is no voter of a fixed quorum."""
+        """Begin the work once the controller is no voter of a static quorum."""
         if self._driver.voters.is_dynamic or not self._driver.is_voter:
             self._is_needed.set()
 
@@ -168,7 +168,7 @@ class QuorumEntry:
             )
         elif not any(each.is_dynamic for each in known):
             reason, advice = (
-                "the voters are fixed",
+                "the quorum is static",
                 f"Run `kraft features upgrade {KRAFT_VERSION}`.",
             )
         elif all(each.leader_id is None for each in known):

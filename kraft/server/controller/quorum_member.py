@@ -277,11 +277,11 @@ class QuorumMember:
 
 
 def _check_addresses(setup: VoterSetup, voters: VoterSet) -> None:
-    """Raise VotersChangedError if the stored quorum is fixed, and its voters are not configured."""
+    """Raise VotersChangedError if the stored quorum is static, and its voters are not configured."""
     if not voters.is_dynamic and len(voters.ids) > 1 and not setup.voters:
         raise VotersChangedError(
-            f"{setup.directory}: the voters {listed(voters.ids)} are fixed, so controller.quorum.voters must "
-            "list them. Remove that setting only after the quorum has become dynamic."
+            f"{setup.directory}: the voters {listed(voters.ids)} are static, so controller.quorum.voters "
+            "must list them. Remove that setting only after the quorum has become dynamic."
         )
 
 

@@ -52,7 +52,7 @@ _Step = Callable[[], Awaitable[None]]
 
 
 class VoterManager:
-    """Adds and removes voters. With `is_standalone`, a fixed quorum of one becomes dynamic."""
+    """Adds and removes voters. With `is_standalone`, a static quorum of one becomes dynamic."""
 
     def __init__(
         self,
@@ -216,7 +216,7 @@ class VoterManager:
     # -- changes that are due ---------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Make the changes that are due, until cancelled. A fixed quorum and a standby cost nothing."""
+        """Make the changes that are due, until cancelled. A static quorum and a standby cost nothing."""
         while True:
             await self._has_work.wait()
             pause = CHECK_INTERVAL

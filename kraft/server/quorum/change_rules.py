@@ -67,7 +67,7 @@ def removing(situation: LeaderView, node_id: int, directory_id: UUID) -> VoterSe
 
 
 def made_dynamic(situation: LeaderView) -> VoterSet:
-    """The fixed voters, with their directory ids and addresses."""
+    """The static voters, with their directory ids and addresses."""
     if situation.voters.is_dynamic:
         return situation.voters
     ids = situation.voters.ids
@@ -81,9 +81,7 @@ def made_dynamic(situation: LeaderView) -> VoterSet:
 
 def _dynamic(situation: LeaderView) -> VoterSet:
     if not situation.voters.is_dynamic:
-        raise KafkaError(
-            ErrorCode.UNSUPPORTED_VERSION, "The voters of this quorum are fixed. Raise kraft.version to 1."
-        )
+        raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, "This quorum is static. Raise kraft.version to 1.")
     return situation.voters
 
 

@@ -26,7 +26,7 @@ class QuorumConfig(msgspec.Struct, frozen=True):
 
     node_id: int
     voters: tuple[int, ...]
-    """The fixed voters. Empty for a node that learns its voters. Ignored once the quorum is dynamic."""
+    """The static voters. Empty for a node that learns its voters. Ignored once the quorum is dynamic."""
     directory_id: UUID = NO_DIRECTORY
     """The id in `meta.properties`. A directory id in `quorum-state` takes precedence."""
     host: str = ""
@@ -140,10 +140,10 @@ class QuorumConfig(msgspec.Struct, frozen=True):
 
     @property
     def peers(self) -> tuple[int, ...]:
-        """The other fixed voters."""
+        """The other static voters."""
         return tuple(voter for voter in self.voters if voter != self.node_id)
 
     @property
     def majority(self) -> int:
-        """The number of fixed voters that form a majority."""
+        """The number of static voters that form a majority."""
         return len(self.voters) // 2 + 1

@@ -243,7 +243,7 @@ class QuorumDriver:
         self._change(lambda situation: change_rules.removing(situation, node_id, directory_id), done)
 
     def make_dynamic(self, done: ChangeDone) -> None:
-        """Store the fixed voters in the log. No voter may run an earlier release.
+        """Store the static voters in the log. No voter may run an earlier release.
 
         The first call asks the other voters for their directory ids, and is refused for the moment.
         """

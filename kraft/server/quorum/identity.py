@@ -3,12 +3,12 @@
 Raft is safe only among nodes that count the same majority, and whose logs have a common beginning. Logs that
 began separately reuse the same indexes and terms, so Raft's own checks take them for equal.
 
-A voter therefore stores the ids of the fixed voters, and the origin of its log, which the first record names.
-Every message carries both as its stamp: `[voters, origin, whether the origin is committed]`.
+A voter therefore stores the ids of the static voters, and the origin of its log, which the first record
+names. Every message carries both as its stamp: `[voters, origin, whether the origin is committed]`.
 
 In a dynamic quorum the log has the voters, and the stamp has None in their place. Each message then also
-introduces its sender: `[generation, directory id, host, port]`, and has a `CommittedEntry`. A fixed voter
-introduces itself only to peers that have done so, which keeps the messages of a fixed quorum as earlier
+introduces its sender: `[generation, directory id, host, port]`, and has a `CommittedEntry`. A static voter
+introduces itself only to peers that have done so, which keeps the messages of a static quorum as earlier
 releases know them.
 """
 

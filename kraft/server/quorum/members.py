@@ -39,7 +39,7 @@ class Members:
         self.contacts: dict[int, Contact] = {}
         self._hints: Mapping[int, Address] = {}
         self.asks_for_directories = False
-        """Whether this node introduces itself to its fixed voters, so that they do the same."""
+        """Whether this node introduces itself to its static voters, so that they do the same."""
         self.voters = voters
         self.is_fixed = self.is_voter = self.is_alone = False
         self.other_voters: tuple[int, ...] = ()

@@ -32,7 +32,7 @@ class RecoveryPlan(msgspec.Struct, frozen=True):
     findings: IntactContents
     survivor: Voter
     voters: VoterSet
-    """The newest voters that the survivor knows. Fixed voters have their configured addresses."""
+    """The newest voters that the survivor knows. Static voters have their configured addresses."""
     next_offset: int
     """The number of metadata records that the recovered quorum begins with."""
 
@@ -74,7 +74,7 @@ def plan_recovery(
     plan = RecoveryPlan(findings, survivor, known, next_offset)
     if stored is None and not all(voter.port for voter in plan.dropped):
         raise RecoveryError(
-            f"{directory}: belongs to a fixed quorum, and the addresses of its voters are needed. "
+            f"{directory}: belongs to a static quorum, and the addresses of its voters are needed. "
             "Pass the node's file with --config."
         )
     if not plan.dropped and guard.is_voter(known, survivor) and findings.damage is None:

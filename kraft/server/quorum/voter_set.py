@@ -9,7 +9,7 @@ from uuid import UUID
 import msgspec
 
 NO_DIRECTORY: Final = UUID(int=0)
-"""The directory id of a voter in a fixed quorum, which knows its voters by node id alone."""
+"""The directory id of a voter in a static quorum, which knows its voters by node id alone."""
 
 
 class Voter(msgspec.Struct, frozen=True):

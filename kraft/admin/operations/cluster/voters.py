@@ -35,7 +35,7 @@ async def plan_addition(target: Target, node_id: int, address: str | None = None
 
     def is_decided(quorum: Quorum) -> bool:
         is_ready = _learner(quorum, node_id, given) is not None
-        return is_ready or _is_fixed(quorum) or _voter(quorum, node_id) is not None
+        return is_ready or _is_static(quorum) or _voter(quorum, node_id) is not None
 
     timeout = min(LEARNER_TIMEOUT, target.timeout)
     quorum = await repeat_until(lambda: fetch_quorum(target), is_decided, timeout)
@@ -127,15 +127,15 @@ def _learner(quorum: Quorum, node_id: int, address: tuple[str, int] | None) -> V
     return max(found, key=lambda each: each.last_fetch_ms, default=None)
 
 
-def _is_fixed(quorum: Quorum) -> bool:
+def _is_static(quorum: Quorum) -> bool:
     return all(each.directory_id is None for each in quorum.voters)
 
 
 def _check_dynamic(quorum: Quorum) -> None:
-    if _is_fixed(quorum):
+    if _is_static(quorum):
         raise OperationError(
             FailureKind.CONFLICT,
-            "the voters are fixed",
+            "the quorum is static",
             "Make the quorum dynamic with `kraft features upgrade kraft.version --execute`.",
         )
 

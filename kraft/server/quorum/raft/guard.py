@@ -219,7 +219,7 @@ def is_same_disk(known: Voter, member: Voter) -> bool:
 
 
 def admits_fixed_voter(own_fixed_voters: Sequence[int], kind: str) -> bool:
-    """Whether a message of a node with fixed voters is handled.
+    """Whether a message of a node with static voters is handled.
 
     Such a candidate counts votes by node id. A new disk of a dynamic quorum would pass for its predecessor.
     """

@@ -2,7 +2,7 @@
 
 `append_entries`, `next_node_idx`, `request_vote`, `response_vote` and `timeout_now` use pysyncobj's names and
 fields, with a term added to every reply. `pre_vote`, `pre_vote_reply`, `stale_term` and `hello` are ours. A
-`hello` only introduces its sender, and no fixed quorum sends one.
+`hello` only introduces its sender, and no static quorum sends one.
 """
 
 from __future__ import annotations

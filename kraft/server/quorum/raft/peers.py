@@ -26,7 +26,7 @@ class SenderClaims(NamedTuple):
 
 
 PLAIN = SenderClaims()
-"""The envelope of a fixed voter that has not been asked for its directory id."""
+"""The envelope of a static voter that has not been asked for its directory id."""
 
 
 class RaftPeers:
@@ -71,7 +71,7 @@ class RaftPeers:
         """
         identity, introduction = self._identity, envelope.introduction
         if introduction is None and self._members.is_fixed and not self._members.contacts:
-            return True  # a fixed quorum at work
+            return True  # a static quorum at work
         generation, member = (0, None) if introduction is None else parse_introduction(peer, introduction)
         if generation is not None and guard.is_superseded(generation, identity.generation):
             if member is not None and peer not in self._members.other_voters:

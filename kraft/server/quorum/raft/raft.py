@@ -180,7 +180,7 @@ class Raft(SyncObj):  # type: ignore[misc]
             count = max(0, last - previous)
             entries = self._SyncObj__getEntries(previous + 1, count, self._config.max_append_bytes)
             at: RaftMessage = {"prevLogIdx": previous, "prevLogTerm": journal.term_at(previous)}
-            if journal.voters is not None:  # the messages of a fixed quorum stay as they are
+            if journal.voters is not None:  # the messages of a static quorum stay as they are
                 at[PREVIOUS_DIGEST] = journal.digest_at(previous)
             if not self._send(node, at | {"entries": entries}) or not entries:
                 return

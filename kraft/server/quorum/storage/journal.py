@@ -68,7 +68,7 @@ class Seat(msgspec.Struct, frozen=True):
 
 
 class QuorumIdentity(msgspec.Struct, frozen=True):
-    """The ids of the fixed voters, and the origin of the committed log. Each is empty or None if unknown."""
+    """The ids of the static voters, and the origin of the committed log. Each is empty or None if unknown."""
 
     voters: tuple[int, ...]
     origin: str | None

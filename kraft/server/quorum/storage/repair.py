@@ -78,7 +78,7 @@ def open_store(
 
 
 def _check_fixed_voter(directory: str, findings: IntactContents, config: QuorumConfig) -> None:
-    """Refuse a journal that has lost a synced entry. A fixed voter cannot return as a learner."""
+    """Refuse a journal that has lost a synced entry. A static voter cannot return as a learner."""
     if findings.is_complete:
         return
     if len(config.voters) > 1:

@@ -27,7 +27,7 @@ _BODY = Struct(">QQQQII")
 _VOTERS_SIZE = Struct(">I")
 """In version 2, the voters and their size precede the state."""
 _FIXED, _DYNAMIC = 1, 2
-"""The versions. A fixed quorum writes version 1, which earlier releases read."""
+"""The versions. A static quorum writes version 1, which earlier releases read."""
 _SUFFIX = ".checkpoint"
 _KEPT = 2
 """Snapshot files to keep: the newest, and its predecessor, which a follower may be reading."""

@@ -6,7 +6,7 @@ worker, one call at a time.
 
 A member of a dynamic quorum keeps two more files: the mark of `synced_mark`, and a copy of its identity
 outside the journal's directory. With these, `inspection` tells damage from a power loss and from a new disk.
-A voter of a fixed quorum keeps only the mark, and only from `cluster.version` 7 on.
+A voter of a static quorum keeps only the mark, and only from `cluster.version` 7 on.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class QuorumStore:
         self._log = log
         self._mark = SyncedMark(storage, directory)
         self.keeps_mark = storage.exists(f"{directory}/{MARK_FILE}")
-        """Whether a fixed voter keeps the mark too. Earlier releases would not. Any thread may set this."""
+        """Whether a static voter keeps the mark too. Earlier releases would not. Any thread may set this."""
         self.entries: list[Entry] = []
         self.vote = Vote(0, None)
         self.identity: QuorumIdentity | None = None
