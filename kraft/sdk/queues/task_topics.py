@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping
 from functools import partial
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.sdk.client import Client
 from kraft.sdk.runtime import ClientRuntime
+
+_log = logging.getLogger(__name__)
 
 _KEEPS_UNFINISHED = "retention.keep.unfinished.tasks"
 
@@ -28,3 +31,10 @@ async def create_task_topic(
         if error.code not in (ErrorCode.INVALID_CONFIG, ErrorCode.POLICY_VIOLATION):
             raise
         await create(config=config, exist_ok=True)
+        if "retention.ms" not in (config or {}):
+            _log.warning(
+                "topic %s cannot keep unfinished tasks on this cluster, so retention deletes a task that "
+                "waits longer than the cluster's retention time. To choose that time, set retention.ms on "
+                "the topic, and in topic_config for new topics",
+                name,
+            )

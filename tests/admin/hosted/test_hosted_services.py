@@ -15,6 +15,7 @@ import kraft
 from kafkawire.apis import ApiKey
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import ClusterPlan, NodePlan
+from kraft.sdk.queues.task_topics import create_task_topic
 from kraft.sdk.settings import security
 from tests.admin.hosted.stand_ins import ConfluentCloud, EventHubs, MskServerless, Redpanda
 from tests.admin.mirrors.sites import Site
@@ -136,6 +137,14 @@ async def test_a_dead_letter_topic_gets_the_largest_limit_that_is_allowed(topic,
     async with topic.read(group=name, dead_letter=f"{name}.failed") as records:
         await records.handle(lambda record: int(record.value), until_end=True)
     assert (await topic.runtime.admin.topic_configs(f"{name}.failed"))["max.message.bytes"] == "8388608"
+
+
+@pytest.mark.parametrize("service", [ConfluentCloud], indirect=True)
+async def test_a_task_topic_that_cannot_keep_unfinished_tasks_is_created_with_a_warning(topic, name, caplog):
+    await create_task_topic(topic.runtime, f"{name}.tasks")
+    assert f"topic {name}.tasks cannot keep unfinished tasks" in caplog.text
+    await create_task_topic(topic.runtime, f"{name}.kept", config={"retention.ms": -1})
+    assert f"{name}.kept cannot keep" not in caplog.text
 
 
 async def test_the_commands_work_and_the_doctor_is_content(service, settings, topic, offline_cli):
