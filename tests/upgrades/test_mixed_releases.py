@@ -256,4 +256,8 @@ async def test_a_release_with_queues_mixes_and_returns_under_a_running_queue(
         await work.check()
 
     await mixed.stop(1)
-    assert f"has data of cluster.version {NEWEST_LEVEL}" in await refusal_of(old, 1)
+    if level < NEWEST_LEVEL:
+        assert f"has data of cluster.version {NEWEST_LEVEL}" in await refusal_of(old, 1)
+    else:  # finalizing has changed nothing, so the release can still return
+        await mixed.start(old, 1)
+        await mixed.until_whole()

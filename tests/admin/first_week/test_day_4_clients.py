@@ -55,7 +55,7 @@ async def test_23_give_a_greedy_client_a_quota(newcomer, target, name):
     assert "older brokers" not in limited.stderr
     (quotas,) = await list_quotas(target, QuotaHolder(client_id=name))
     assert quotas.limits == {"consumer_byte_rate": 2**20}
-    await newcomer.types("limit > lift", f"quotas delete --client-id {name}")
+    await newcomer.types("limit > remove", f"quotas delete --client-id {name}")
     assert not await list_quotas(target, QuotaHolder(client_id=name))
 
 
