@@ -114,6 +114,13 @@ def _schema_key(prefix: bytes) -> SchemaKey | None:
     return schema_key_of(HeaderFramed(prefix))
 
 
+def _without_schema(key: SchemaKey | None, subject: str) -> str:
+    """The error of a row whose schema is unknown. A small binary integer seems to have the id 0."""
+    if key == 0:
+        return "the value is not JSON, and has no schema id"
+    return f"the registry has no schema {key or subject}"
+
+
 def chunks_of(partition: int, spans: Sequence[Span]) -> Iterator[Chunk | Rows]:
     """One chunk, unless a batch is malformed. Such a batch becomes a row with the batch's bytes."""
     try:
@@ -202,8 +209,8 @@ class RowDecoder:
         if unknown:
             chosen = numbers.filter(pc.is_in(chunk.prefixes, pa.array(unknown, pa.binary())))
             rows = chunk.select(chosen)
-            names = (_schema_key(it) or self._subject for it in chunk.prefixes.take(chosen).to_pylist())
-            rows.own["_error"] = pa.array([f"the registry has no schema {name}" for name in names])
+            keys = map(_schema_key, chunk.prefixes.take(chosen).to_pylist())
+            rows.own["_error"] = pa.array([_without_schema(key, self._subject) for key in keys])
             yield rows
         for prefix in prefixes:
             if prefix in self._decoders:

@@ -204,3 +204,11 @@ def test_only_an_order_counts_as_sorting():
     sorting = ["a < b", "a >= b", "a BETWEEN b AND c", "arg_max(a, b)", "list_sort(a)", "ORDER\nBY a"]
     others = ["a <> b", "a ->> 'b'", "a -> 'b'", "minute(a)", "sum(a)"]
     assert [text for text in sorting + others if FieldUsage(text).sorts] == sorting
+
+
+async def test_a_binary_integer_is_not_taken_for_a_missing_schema():
+    table = Captured()
+    table.settings = replace(table.settings, opens_envelopes=False)
+    table.exchange = QueriedTopic().exchange
+    table.send(b"tea", (250).to_bytes(8))
+    assert await table.rows("_error") == [("the value is not JSON, and has no schema id",)]
