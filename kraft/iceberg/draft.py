@@ -16,6 +16,7 @@ from kraft.iceberg.rows import Rows
 from kraft.iceberg.table import Change, Table
 from kraft.iceberg.upserts.applying import Upserts, remove_truncated, without_settled_warnings
 from kraft.iceberg.upserts.identity import KeyDecoder
+from kraft.iceberg.upserts.placement import Placement
 from kraft.iceberg.upserts.source import OLD_TYPES, SWITCHED, Source, Truncation
 from kraft.iceberg.upserts.unchanged import with_placeholders_named
 
@@ -41,6 +42,7 @@ class Draft:
         self._waiting_bytes = 0
         self._upserts: Upserts | None = None
         self._has_events = False
+        self._placement = Placement()
 
     @property
     def source(self) -> Source:
@@ -78,6 +80,8 @@ class Draft:
         if rows.events is not None and keys is not None:
             self._note(rows.events, _records_of(rows), keys)
         if not rows.is_deletion:
+            if self._upserts is not None and keys is None and not self._earlier_rows:
+                self._placement.add(_records_of(rows))
             batch = self.fitting.as_batch(rows)
             self._add(with_placeholders_named(batch) if self._has_events else batch)
         elif self._upserts is not None:
@@ -91,6 +95,7 @@ class Draft:
         if upserts is not None:
             if self._has_events and not self.source.has_decoded_keys:
                 self._note_old_types()
+            self.source = self._placement.checked(self.source, max(self.progress.positions, default=0) + 1)
             source = upserts.apply(self.progress, self.columns.schema, self._add)
             self._store_file()
             self.source = without_settled_warnings(self.stored, remove_truncated(self.stored, source))

@@ -7,6 +7,7 @@ import json
 import random
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from functools import partial
 
 import fastavro
 import pyarrow as pa
@@ -18,6 +19,7 @@ from kafkawire.batches.header import BATCH_OVERHEAD, read_header
 from kafkawire.private.iceberg import TableSettings
 from kraft.client.consuming.lazy_records import FetchedBatch, LazyRecords
 from kraft.client.consuming.offset_lookup import Found
+from kraft.client.producing.partitioners import Partitioner
 from kraft.iceberg.copying import copy_to_folder
 from kraft.iceberg.draft import Draft
 from kraft.iceberg.files import MissingFileError
@@ -360,6 +362,26 @@ async def test_a_table_says_that_it_mixes_events_with_rows(before, after):
     draft = Draft(table.files, table.table)
     await QueriedTopic().reader.align(draft, replace(table.settings, opens_envelopes=after), [0])
     assert ["was changed" in line for line in draft.source.warnings()] == [True] * (before != after)
+
+
+@pytest.mark.parametrize(
+    ("choose", "is_warned"),
+    [
+        *(
+            (partial(each.partition_of, partitions=count), count < 3)
+            for each in Partitioner
+            for count in (1, 2, 3)
+        ),
+        (lambda key: int(key) % 3, False),
+    ],
+)
+async def test_a_compacted_topic_reports_added_partitions_after_its_tombstones_are_gone(choose, is_warned):
+    table = Captured(3)
+    table.settings = TableSettings(has_upserts=True)
+    for key in (b"%d" % number for number in range(30)):
+        table.send(key, {"n": 1}, choose(key))
+    assert len(await table.rows("n")) == 30
+    assert table.warnings == [source.MISPLACED_KEYS] * is_warned
 
 
 async def test_a_compacted_topic_reports_a_key_in_two_partitions():

@@ -54,6 +54,10 @@ SPREAD_KEYS: Final = (
     "some keys occur in several partitions, for example because partitions were added. "
     "Like compaction, the table keeps the latest row of such a key in each partition"
 )
+MISPLACED_KEYS: Final = (
+    "some keys are not in the partitions that producers choose now, as after partitions were added. A key "
+    "that was deleted in its new partition keeps its old row until the old partition gets a tombstone too"
+)
 
 
 class Layout(NamedTuple):

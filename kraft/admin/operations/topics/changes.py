@@ -151,14 +151,14 @@ async def plan_topic_change(
         refuse_internal(topic)
         await _add_partitions(target, name, after, validate_only=True)
         warnings.append("with more partitions, new records of a key may go to another partition")
-        warnings += await _table_warnings(target, name, configs or {})
+        warnings += await _compaction_warnings(target, name, configs or {})
     return TopicChangePlan(
         name, topic_id_of(topic), before, after, planned.changes, tuple(warnings), bool(planned.warnings)
     )
 
 
-async def _table_warnings(target: Target, name: str, configs: Mapping[str, str]) -> list[str]:
-    """The effect of more partitions on an Iceberg table. Only Debezium's keys span partitions."""
+async def _compaction_warnings(target: Target, name: str, configs: Mapping[str, str]) -> list[str]:
+    """The effect of more partitions on a compacted topic. Only Debezium's keys span partitions."""
     keys = ["iceberg.enable", "iceberg.debezium.enable", "cleanup.policy"]
     for described in (await topic_values(target, [name], keys)).resources:
         has_table, has_events, policy = (
@@ -168,6 +168,8 @@ async def _table_warnings(target: Target, name: str, configs: Mapping[str, str])
             return [
                 "the topic's table will keep the old row of such a key, even after an update or a tombstone"
             ]
+        if "compact" in policy:
+            return ["compaction will keep the old record of such a key, so a deleted key can return"]
     return []
 
 
