@@ -28,7 +28,7 @@ _MOVED_KEY = (
 )
 _MISPLACED_KEYS = (
     "the table of %s has keys outside the partitions that the usual partitioners choose, as after partitions "
-    "were added. A deleted key can return unless its tombstone is sent to `table.record(key).partition`"
+    "were added. A deleted key can then return unless each of its partitions has a tombstone"
 )
 
 

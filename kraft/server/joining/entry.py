@@ -121,6 +121,7 @@ def _warn_of_being_alone(start: Start, reason: str) -> None:
     if not _is_declared_single(start):
         advice = (
             "In that case, stop the node, move its directories away, and start it with --join. "
+            "Otherwise ignore this warning, which stops once another node has joined. "
             f"For a cluster that stays a single node, set {STANDALONE}=true."
         )
         Events("join").warning("join.alone", reason=reason, advice=advice)
