@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import subprocess
 import tempfile
@@ -12,6 +11,7 @@ from pathlib import Path
 
 from interop.targets import Unavailable
 from kraft.launch.children import reserve_port
+from kraft.system import posix
 
 
 def _programs() -> Path:
@@ -25,7 +25,7 @@ def _programs() -> Path:
 @contextmanager
 def postgres_server(**settings: object) -> Iterator[int]:
     """Run a server, and give its port. The user `postgres` needs no password for the database `postgres`."""
-    user, port = None if os.geteuid() else "nobody", reserve_port()  # the server refuses to run as root
+    user, port = None if posix.os.geteuid() else "nobody", reserve_port()  # the server refuses to run as root
     settings = {"port": port, "listen_addresses": "127.0.0.1", "unix_socket_directories": "", **settings}
     with tempfile.TemporaryDirectory(prefix="kraft-postgres-") as data:
 
