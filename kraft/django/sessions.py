@@ -34,6 +34,9 @@ _END_TIMEOUT, _END_POLL = 60.0, 0.05
 """Seconds in which a session must roll back and end, and between the checks."""
 _REFUSED_TIMEOUT = 1.0
 """Seconds in which a session that this user may not end can end by itself."""
+_CONNECT_TIMEOUT = 5
+"""Seconds in which each of the project's databases must answer, unless its settings name another time."""
+_TIMEOUT_OPTIONS = {"postgresql": ["connect_timeout"], "mysql": ["connect_timeout", "read_timeout"]}
 WORKER_ID_SUFFIX = 8
 """Random characters after the last hyphen of a worker's id. Before 0.18.0, workers had 6, and no marks."""
 _WATCH_CLIENT = (
@@ -126,9 +129,14 @@ class _NamedLocks:
 _LOCKS: dict[str, _AdvisoryLocks | _NamedLocks] = {"postgresql": _AdvisoryLocks(), "mysql": _NamedLocks()}
 
 
-def _key(task_id: object, attempt: int, alias: str) -> int:
-    """The number in a mark. Two aliases may name one server, with different users."""
-    return int.from_bytes(hashlib.sha256(f"{task_id} {attempt} {alias}".encode()).digest()[:8]) >> 1
+def _key(task_id: object, attempt: int, connection: Any) -> int:
+    """The number in a mark.
+
+    A server has one set of locks. Two aliases may name it with different users, and a copy of the database,
+    as for staging, may have the same tasks.
+    """
+    text = f"{task_id} {attempt} {connection.alias} {connection.settings_dict['NAME']}"
+    return int.from_bytes(hashlib.sha256(text.encode()).digest()[:8]) >> 1
 
 
 @dataclass(eq=False)
@@ -173,9 +181,17 @@ def _watch(connection: Any, **_: object) -> None:
     if connection.vendor in _LOCKS and "create_cursor" not in vars(connection):
         # Django's `execute_wrappers` would miss `callproc` and `copy`.
         connection.create_cursor = partial(_marked_cursor, connection, connection.create_cursor)
+    _mark_for_caller(connection)  # the project may use the driver's connection directly
 
 
 def _marked_cursor(connection: Any, create: Callable[..., object], *args: object, **kwargs: object) -> object:
+    _mark_for_caller(connection)
+    return create(*args, **kwargs)
+
+
+def _mark_for_caller(connection: Any) -> None:
+    if connection.vendor not in _LOCKS or connection.connection is None:
+        return
     attempts = _current.get()
     try:
         # A thread may outlive the attempt from which it has its context.
@@ -187,7 +203,6 @@ def _marked_cursor(connection: Any, create: Callable[..., object], *args: object
                 connection.alias,
                 error,
             )
-    return create(*args, **kwargs)
 
 
 def _mark(connection: Any, attempts: set[Attempt]) -> None:
@@ -203,15 +218,17 @@ def _mark(connection: Any, attempts: set[Attempt]) -> None:
         del session.locks[each]
     for each in attempts - session.locks.keys() if session.is_markable else ():
         each.marked.add(session)
-        session.locks[each] = locks.take(connection, _key(each.task_id, each.number, connection.alias))
+        session.locks[each] = locks.take(connection, _key(each.task_id, each.number, connection))
 
 
 @contextmanager
 def marking_sessions(attempt: Attempt) -> Iterator[None]:
-    """Surround the project's code. Each session that the code uses gets the attempt's mark."""
+    """Surround the project's code. Each session that the code may use gets the attempt's mark."""
     _RUNNING.add(attempt)
     token = _current.set({attempt})
     try:
+        for connection in connections.all(initialized_only=True):
+            _mark_for_caller(connection)
         yield
     finally:
         _current.reset(token)
@@ -255,12 +272,21 @@ def _end(task_id: object, attempts: int, alias: str, are_marked: bool) -> bool:
     with suppress(Error, ImproperlyConfigured), closing(connections.create_connection(alias)) as connection:
         if connection.vendor not in _LOCKS:
             return bool(connection.vendor == "sqlite")  # SQLite runs inside the process
-        connection.ensure_connection()
-        _mark(connection, set())  # a connection from Django's pool must not end itself
-        keys = [_key(task_id, number, alias) for number in range(1, attempts + 1)]
+        _connect_directly(connection)
+        keys = [_key(task_id, number, connection) for number in range(1, attempts + 1)]
         is_usable = _LOCKS[connection.vendor].are_usable(connection)
         return is_usable and _end_holders(connection, keys) and are_marked
     return False
+
+
+def _connect_directly(connection: Any) -> None:
+    """Connect with a timeout. Bypass Django's pool, which the worker's threads may have exhausted."""
+    settings = connection.settings_dict
+    timeouts = _TIMEOUT_OPTIONS[connection.vendor]
+    options = {**dict.fromkeys(timeouts, _CONNECT_TIMEOUT), **settings["OPTIONS"]}
+    options.pop("pool", None)
+    connection.settings_dict = {**settings, "OPTIONS": options}
+    connection.ensure_connection()
 
 
 def _end_holders(connection: Any, keys: Sequence[int]) -> bool:

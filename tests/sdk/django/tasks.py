@@ -119,6 +119,14 @@ def execute(statement: str, alias: str = "default") -> None:
 
 
 @task
+def execute_on_driver(statement: str, reconnects: bool) -> None:
+    if reconnects:
+        connection.close()
+    connection.ensure_connection()
+    connection.connection.cursor().execute(statement)
+
+
+@task
 def try_to_execute(statement: str, alias: str) -> bool:
     try:
         execute.func(statement, alias)

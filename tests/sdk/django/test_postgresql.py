@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import socket
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -99,6 +100,36 @@ def test_a_statement_has_ended_when_its_task_has_timed_out(site: Site, role: dic
     site.start_update("--time-limit=3", options=UNWATCHED, **role)
     assert "time limit of 3 s, and was killed.\n" in site.error()
     assert site.rows("select cents from account for update nowait") == [(0,)]
+
+
+@pytest.mark.parametrize("reconnects", [False, True])
+def test_a_statement_on_the_drivers_own_cursor_has_ended_too(site: Site, reconnects: bool) -> None:
+    task = f"t.execute_on_driver.enqueue({SLOW_UPDATE!r}, reconnects={reconnects})"
+    site.manage("shell", "-c", f"import tests.sdk.django.tasks as t; {task}")
+    site.project.worker("--queue=default", "--time-limit=3", **site.settings(options=UNWATCHED))
+    assert "time limit of 3 s, and was killed.\n" in site.error()
+    assert site.rows("select cents from account for update nowait") == [(0,)]
+
+
+def test_a_database_that_never_answers_does_not_keep_a_timeout_from_being_stored(site: Site) -> None:
+    site.manage("shell", "-c", f"import tests.sdk.django.tasks as t; t.execute.enqueue({SLOW_UPDATE!r})")
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        settings = site.settings()
+        settings["DATABASES"]["legacy"] = site.settings(port=silent.getsockname()[1])["DATABASES"]["default"]
+        site.project.worker("--queue=default", "--time-limit=2", **settings)
+        assert "in database 'legacy' may still commit" in site.error()
+
+
+def test_a_copy_of_the_database_leaves_the_originals_sessions_alone(site: Site) -> None:
+    site.start_update()
+    running = eventually(site.updating)
+    ((task_id,),) = site.rows("select id from kraft_storedtask")
+    site.database.execute("create database staging")
+    settings = site.settings()
+    settings["DATABASES"]["default"]["NAME"] = "staging"
+    ending = f"from kraft.django.sessions import end_sessions; assert not end_sessions('{task_id}', 1)"
+    assert site.project.manage("shell", "-c", ending, **settings).wait(PATIENCE) == 0
+    assert site.updating() == running
 
 
 def test_a_task_keeps_its_assumed_role(site: Site) -> None:
