@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Mapping
 from typing import Final
+from weakref import WeakKeyDictionary
 
 from kraft.schemas.prefix import SchemaKey
 from kraft.sdk.schemas.api import RegistryApi
@@ -19,6 +21,8 @@ _log = logging.getLogger("kraft.sdk.schemas")
 
 LOOKUP_TIMEOUT: Final = 3.0
 """Seconds that a consumer waits for a schema which it needs only for its rules."""
+PAUSE_AFTER_FAILURE: Final = 600.0
+_PAUSED_UNTIL: Final[WeakKeyDictionary[RegistryApi, float]] = WeakKeyDictionary()
 _RULE_LISTS: Final = ("domainRules", "encodingRules", "migrationRules")
 _NOT_FOR_WRITING: Final = ("READ", "UPGRADE", "DOWNGRADE", "UPDOWN")
 _NOT_FOR_READING: Final = ("WRITE",)
@@ -47,11 +51,15 @@ def warn_of_rules(rule_set: object, schema_id: SchemaKey, subject: str | None, *
         )
 
 
-async def check_writer(api: RegistryApi, subject: str | None, schema_id: SchemaKey) -> bool:
+async def check_writer(api: RegistryApi, subject: str | None, schema_id: SchemaKey) -> bool | None:
     """Warn of the rules of a writer's schema, for a format that can decode without the registry.
 
-    Returns whether the registry has answered.
+    Returns None if the schema is still unchecked. After a failure, the registry is left alone for a while, so
+    that its outage hardly delays the consumer.
     """
+    now = asyncio.get_running_loop().time
+    if now() < _PAUSED_UNTIL.get(api, -math.inf):
+        return None
     try:
         async with asyncio.timeout(LOOKUP_TIMEOUT):
             stored = await api.by_id(schema_id, subject)
@@ -62,7 +70,8 @@ async def check_writer(api: RegistryApi, subject: str | None, schema_id: SchemaK
             subject,
             str(error) or "the registry does not respond",
         )
-        return False
+        _PAUSED_UNTIL[api] = now() + PAUSE_AFTER_FAILURE
+        return None
     if stored is not None:
         warn_of_rules(stored.rule_set, schema_id, subject, is_writing=False)
     return True

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 import pytest
 
 import kraft
+from kraft.schemas.prefix import prefix_of
 from kraft.sdk.schemas.api import RegistryApi
 from kraft.sdk.schemas.http_transport import HttpTransport
 from tests.sdk.schemas.samples import message_class, read, written
@@ -46,4 +47,6 @@ async def test_json_is_read_without_the_registry_but_with_a_warning(small, caplo
     data = await written(serializer, Card("4111"))
     small.scripted.append(None)
     assert [await read(serializer, data) for _ in range(2)] == [Card("4111")] * 2
-    assert caplog.text.count("cannot check whether schema 1") == 1
+    assert await read(serializer, prefix_of(2) + data[5:]) == Card("4111")
+    assert caplog.text.count("cannot check whether schema") == 1
+    assert len(small.requests) <= 2
