@@ -149,3 +149,13 @@ def test_a_script_runs_its_simulated_functions_without_a_fork(tmp_path: Path) ->
     assert "Traceback" not in finished.stderr
     lines = sorted((tmp_path / "journal").read_text().splitlines())
     assert lines == ["end", "seed 1 of the main block", "seed 2 of the main block"]
+
+
+@pytest.mark.cluster
+def test_a_script_that_cannot_run_twice_forks_with_a_warning(tmp_path: Path) -> None:
+    sample = (Path(__file__).with_name("simulated_samples") / "as_script.py.txt").read_text()
+    (tmp_path / "script.py").write_text(f"import os\nos.mkdir('work')\n{sample}")
+    command = ["env", "SIMULATION_START_METHOD=spawn", sys.executable, "script.py"]
+    finished = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert finished.returncode == 0, finished.stderr
+    assert "RuntimeWarning: passes runs in a forked process" in finished.stderr

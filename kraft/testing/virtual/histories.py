@@ -9,6 +9,7 @@ import os
 import sys
 import warnings
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from datetime import timedelta
 from typing import NoReturn, TypedDict
 from unittest import SkipTest
@@ -18,7 +19,7 @@ from kraft.sdk.settings.from_text import options_from_text
 from kraft.system import CAN_FORK, START_METHOD
 from kraft.system.parent_exit import die_with_parent
 from kraft.testing.virtual.forks import Finish, ForkedCall
-from kraft.testing.virtual.reruns import REQUEST, HistoryRequest, Outcome, rerun_of
+from kraft.testing.virtual.reruns import REQUEST, HistoryRequest, Outcome, UnrepeatableScriptError, rerun_of
 from kraft.testing.virtual.server_imports import redirect_server_imports
 from kraft.testing.virtual.simulation import (
     ALL_FAULTS,
@@ -34,8 +35,8 @@ START_VARIABLE = "SIMULATION_START_METHOD"
 PARAMETER = "sim"
 _NO_RERUN = (
     "{} runs in a forked process, where the system libraries of macOS can crash, because no test runner or "
-    "script can be started again for it. Run it with pytest or unittest, or from the script that defines "
-    f"it. {START_VARIABLE}=fork turns this warning off."
+    "script can be started again for it. Run it with pytest or unittest, or from a script that defines "
+    f"it and can run twice. {START_VARIABLE}=fork turns this warning off."
 )
 
 _Main = Callable[[Simulation], Awaitable[object]]
@@ -175,7 +176,8 @@ def _outcome(
         raise ValueError(f"{START_VARIABLE} must be fork or spawn, not {method!r}")
     if method == "spawn":
         if (rerun := rerun_of(module, arguments)) is not None:
-            return rerun.search(name, seeds)
+            with suppress(UnrepeatableScriptError):
+                return rerun.search(name, seeds)
         warnings.warn(_NO_RERUN.format(name), RuntimeWarning, stacklevel=3)
     outcome: Outcome = json.loads(ForkedCall(functools.partial(_search, main, options, seeds)).result())
     return outcome
@@ -184,6 +186,7 @@ def _outcome(
 def _serve(request: HistoryRequest, main: _Main, options: SimulationOptions) -> NoReturn:
     """Run the requested history in this process. The runner then tears the fixtures down."""
     if not os.path.exists(request.result_path):  # else the test has caught the exception below
+        request.note_arrival()
         die_with_parent(request.parent)
         redirect_server_imports()
         from chaos.applications.search import config_problem, run_in_this_process
@@ -195,8 +198,9 @@ def _serve(request: HistoryRequest, main: _Main, options: SimulationOptions) -> 
             request.store({"refused": problem})
         else:
             run_in_this_process(main, options, request.seed, store, alone=request.is_alone)
-    if request.is_script:
-        sys.exit()
+    if request.is_script:  # its own cleanup could remove what the original script still uses
+        sys.stdout.flush()
+        os._exit(0)
     raise SkipTest(f"this process has run seed {request.seed} for another process")
 
 

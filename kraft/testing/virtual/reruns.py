@@ -29,12 +29,17 @@ Outcome = dict[str, Any] | None
 """None if all histories have passed. Otherwise `refused` with a reason, or `seed` and `report`."""
 
 _REQUEST_VARIABLE = "_KRAFT_HISTORY"
+_ARRIVED = "arrived"
 _MOST_JOBS = 16
 _LONGEST_OUTPUT = 4000
 """Characters of a runner's output in the report of a history without a result."""
 _OUTCOMES = "_kraft_outcomes"
 """The attribute of a `TestCase` that holds the outcomes of its simulated calls."""
 _SCRIPT_OUTCOMES: dict[str, list[Outcome]] = {}
+
+
+class UnrepeatableScriptError(Exception):
+    """A script has ended before its simulated call when it ran again."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +56,10 @@ class HistoryRequest:
     parent: int
     result_path: str
     is_script: bool
+
+    def note_arrival(self) -> None:
+        """Tell the parent that the simulated call was reached, even if the history leaves no outcome."""
+        Path(self.result_path).with_name(_ARRIVED).touch()
 
     def store(self, outcome: Outcome) -> None:
         """Leave the outcome for the parent."""
@@ -108,6 +117,8 @@ class Rerun:
             if result.exists():
                 outcome: Outcome = json.loads(result.read_text(encoding="utf-8"))
                 return outcome
+            if self.is_script and not Path(folder, _ARRIVED).exists():
+                raise UnrepeatableScriptError
             printed = output.read_text(encoding="utf-8", errors="replace")[-_LONGEST_OUTPUT:]
         problem = f"the process exited with code {code} and no result, when it ran {self.node} again"
         return {"seed": seed, "report": f"{problem}\n{printed}".rstrip()}
