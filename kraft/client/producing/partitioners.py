@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Iterable
 from enum import StrEnum
 from typing import Final
 
-from kraft.client.producing.partitioning import partition_for_key, partitions_for_keys
+from kraft.client.producing.partitioning import partition_for_key
 
 _FNV_BASIS: Final = 0x811C9DC5
 _FNV_PRIME: Final = 0x01000193
@@ -32,9 +31,3 @@ class Partitioner(StrEnum):
                 for byte in key:
                     value = (value ^ byte) * _FNV_PRIME & 0xFFFFFFFF
                 return min(value, 2**32 - value) % partitions  # the absolute value as a signed number
-
-    def partitions_of(self, keys: Iterable[bytes], partitions: int) -> dict[bytes, int]:
-        """`partition_of` for many keys."""
-        if self is Partitioner.MURMUR2:
-            return partitions_for_keys(keys, partitions)
-        return {key: self.partition_of(key, partitions) for key in keys}

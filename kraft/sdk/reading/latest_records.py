@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import logging
 from collections import OrderedDict
-from collections.abc import Collection, ItemsView, Iterator, Mapping, ValuesView
+from collections.abc import ItemsView, Iterator, Mapping, ValuesView
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Generic
 
-from kraft.client.producing.partitioners import Partitioner
+from kraft.client.consuming.oldest_keys import OldestKeys
 from kraft.sdk.errors import FORKED, ClientClosedError, UsageError
 from kraft.sdk.serializers import PLAIN_KEY
 from kraft.sdk.typed_topic import K, TypedTopic, V
@@ -42,8 +42,7 @@ class LatestRecords(Generic[K, V]):
         self._deletions: OrderedDict[Any, tuple[int, int]] = OrderedDict()
         """The partition and the timestamp of each deleted key's tombstone."""
         self._warnings: set[str] = set()
-        self._partitioners = list(Partitioner)
-        """The partitioners that would have chosen the partition of every value so far."""
+        self._oldest = OldestKeys()
         self.is_loaded = False
         self.failure: Exception | None = None
 
@@ -77,25 +76,12 @@ class LatestRecords(Generic[K, V]):
                 self._deletions.popitem(last=False)
         else:
             self._records[key] = record
+            self._oldest.add(record.partition, (record.raw_key,))
 
-    def check_placement(self, records: Collection[ConsumerRecord[K, V]], partitions: int) -> None:
-        """Warn if a tombstone may go to another partition than the value of its key.
-
-        Compaction later removes that tombstone, and keeps the value. A table that opens afterwards has no
-        other sign of the deletion than the value's unexpected partition.
-        """
-        if partitions < 2 or not self._partitioners:
-            return
-        places = [
-            (each.raw_key, each.partition) for each in records if each.raw_key and each.raw_value is not None
-        ]
-
-        def fits(partitioner: Partitioner) -> bool:
-            chosen = partitioner.partitions_of((key for key, _ in places), partitions)
-            return all(chosen[key] == partition for key, partition in places)
-
-        self._partitioners = list(filter(fits, self._partitioners))
-        if not self._partitioners:
+    def finish_loading(self, partitions: int) -> None:
+        """Allow lookups, and warn if the topic may have lost the tombstones of some keys."""
+        self.is_loaded = True
+        if self._oldest.are_misplaced(partitions):
             _log.warning(_MISPLACED_KEYS, self._topic.name)
 
     def _warn_once(self, text: str, record: ConsumerRecord[K, V]) -> None:

@@ -57,10 +57,11 @@ class AsyncTable(TableMapping[K, V]):
         self._runtime.on_close(self.close)
         try:
             await self.catch_up()
+            partitions = await self._runtime.partition_count(self._topic.name)
         except BaseException:
             await self.close()
             raise
-        self._latest.is_loaded = True
+        self._latest.finish_loading(partitions)
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
@@ -121,8 +122,6 @@ class AsyncTable(TableMapping[K, V]):
             while await self._fill():
                 self._check_same_topic()
                 feed.handout.unpack()
-                if (topic := self._runtime.cluster.topics.get(name)) is not None:
-                    self._latest.check_placement(feed.handout.ready, len(topic.partitions))
                 while feed.handout.ready:
                     self._latest.apply(feed.handout.ready.popleft())
                 self._advanced.set()

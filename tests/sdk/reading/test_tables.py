@@ -103,7 +103,12 @@ async def test_a_table_warns_of_keys_whose_tombstones_would_go_to_another_partit
             await topic.send(1, key=key, partition=partitioner.partition_of(key, earlier_count))
         async with topic.table() as table:
             assert len(table) == len(keys)
-    assert f"{name}-unchanged has keys outside" not in caplog.text
+    chosen = k.topic(f"{name}-chosen", value=int)
+    await chosen.create(partitions=3)
+    for number, key in enumerate(keys):
+        await chosen.send(1, key=key, partition=number % 3)
+    await (await chosen.table()).close()
+    assert caplog.text.count("has keys outside") == 1
     assert caplog.text.count(f"{name}-grown has keys outside") == 1
 
 
