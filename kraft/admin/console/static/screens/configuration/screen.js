@@ -74,7 +74,11 @@ function comparisonView(comparison) {
     {},
     filterBox("Filter settings and values"),
     toggle("unequal", `Only differences between ${scope}s`),
-    h("span.tally", { role: "status" }, `${plural(rows.length, "setting")} of ${plural(names.length, scope)}`),
+    h(
+      "span.tally",
+      { role: "status" },
+      `${plural(rows.length, "setting")} of ${plural(names.length, scope)}`,
+    ),
   );
   const none = differences.length
     ? empty("No setting matches", "This table omits settings that have their default everywhere.")
