@@ -31,7 +31,8 @@ def test_the_broken_path_is_named_and_no_unclean_election_is_suggested(offline_c
         broker.heal()
 
         broker.cut(*(each for each in cluster.brokers + cluster.controllers if each is not broker))
-        seen = eventually(lambda: (found := overview(address))["under_replicated"] == 3 and found)
+        eventually(lambda: overview(address)["under_replicated"] == 3)
+        seen = overview(address)  # the requests of the previous overview may lie on both sides of the fencing
         assert seen["health"] != "healthy"
         assert not seen["outdated"]
         states = {each["node_id"]: each["state"] for each in seen["nodes"] if each["state"] != "up"}

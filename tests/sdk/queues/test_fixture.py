@@ -43,6 +43,9 @@ async def test_a_worker_that_may_only_read_says_what_it_cannot_set(kafka: Cluste
             await jobs.queue("q", attempts=3).open()
         async with jobs.queue("other"):
             assert "may skip the tasks that were sent before now" in caplog.text
+        async with Target(kafka.settings(), timeout=PATIENCE) as operator:
+            groups = [("group", "unprepared"), ("group", "q")]
+            await create_acls(operator, AclSelection(["reader"], groups, ["describe-configs"]).expand())
         async with jobs.queue("unprepared", configure=False):
             assert "queue unprepared has configure=False, and may skip the tasks" in caplog.text
             assert "and drops failed tasks" in caplog.text
