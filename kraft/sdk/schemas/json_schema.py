@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable
-from functools import partial
 from typing import Any, TypeVar, cast
 
 import msgspec
@@ -53,7 +52,11 @@ class JsonSchemaFormat(SchemaFormat[T]):
 
     async def fetch_writers(self, api: RegistryApi, subject: str | None, payloads: Iterable[bytes]) -> None:
         """Check each writer's schema for rules, once."""
-        await self._checked.fetch(subject, map(schema_key_of, payloads), partial(check_writer, api, subject))
+
+        async def check(schema_id: SchemaKey) -> bool | None:
+            return None if await check_writer(api, subject, schema_id) is None else True
+
+        await self._checked.fetch(subject, map(schema_key_of, payloads), check)
 
 
 def _checker(text: str) -> Callable[[bytes], str]:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Iterable
-from functools import partial
 from typing import Any, TypeVar, cast
 
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
@@ -17,12 +17,18 @@ from kraft.schemas.protobuf.proto_text import proto_text
 from kraft.schemas.schema import InvalidSchemaError
 from kraft.sdk.errors import UsageError
 from kraft.sdk.round_trip import wrong_type
-from kraft.sdk.schemas.api import RegistryApi
+from kraft.sdk.schemas.api import RegistryApi, StoredSchema
 from kraft.sdk.schemas.framing import SchemaFormat, SchemaText, WriterCache
-from kraft.sdk.schemas.rules import check_writer
+from kraft.sdk.schemas.rules import check_writer, warn_of_rules
 
 T = TypeVar("T")
 
+_log = logging.getLogger("kraft.sdk.schemas")
+
+_OTHER_MESSAGE = (
+    "schema %s of subject %r has no message %s, only %s. Its records are decoded by their field numbers, "
+    "which gives wrong values unless the message was only renamed"
+)
 MAX_WRITERS = 1000
 """Writers' files whose message names one serializer keeps."""
 
@@ -42,9 +48,9 @@ class ProtobufFormat(SchemaFormat[T]):
         if not isinstance(kind, type) or not issubclass(kind, Message):
             raise TypeError("Expected a message class that protoc has generated")
         self._kind: type[Message] = kind
+        self._name = kind.DESCRIPTOR.full_name.removeprefix(f"{kind.DESCRIPTOR.file.package}.")
         self._text = text
         self._writers = WriterCache[dict[tuple[int, ...], str]](MAX_WRITERS)
-        self._checked = WriterCache[bool](MAX_WRITERS)
         self._files: dict[str, SchemaText] = {}
         indexes = _indexes(kind.DESCRIPTOR)
         self._indexes = b"\0" if indexes == [0] else b"".join(map(zigzag, (len(indexes), *indexes)))
@@ -63,23 +69,36 @@ class ProtobufFormat(SchemaFormat[T]):
         """Decode a message as the reader's class, unless the writer's file tells the two types apart."""
         indexes, encoded = split_indexes(body)
         if names := self._writers.entries.get((subject, schema_id)):
-            descriptor = self._kind.DESCRIPTOR
-            own = descriptor.full_name.removeprefix(f"{descriptor.file.package}.")
+            own = self._name
             if (written := names.get(tuple(indexes), own)) != own and own in names.values():
                 raise ValueError(f"Expected the message {own}, got the message {written}")
         return cast(T, self._kind.FromString(encoded))
 
     async def fetch_writers(self, api: RegistryApi, subject: str | None, payloads: Iterable[bytes]) -> None:
-        """Fetch the files of messages with other indexes than the reader's class: the type may differ."""
+        """Fetch the writers' files, whose messages may have another type than the reader's class.
+
+        Only a message with other indexes than that class must wait for a registry that is down.
+        """
+
+        def names_in(stored: StoredSchema, schema_id: SchemaKey) -> dict[tuple[int, ...], str]:
+            names = message_names(stored.schema)
+            if names and self._name not in names.values():
+                _log.warning(_OTHER_MESSAGE, schema_id, subject, self._name, ", ".join(names.values()))
+            return names
 
         async def load(schema_id: SchemaKey) -> dict[tuple[int, ...], str]:
-            stored = await api.by_id(schema_id, subject)
-            return message_names(stored.schema if stored else "")
+            stored = await api.by_id(schema_id, subject) or StoredSchema()
+            warn_of_rules(stored.rule_set, schema_id, subject, is_writing=False)
+            return names_in(stored, schema_id)
+
+        async def try_to_load(schema_id: SchemaKey) -> dict[tuple[int, ...], str] | None:
+            stored = await check_writer(api, subject, schema_id)
+            return None if stored is None else names_in(stored, schema_id)
 
         payloads = list(payloads)
-        await self._checked.fetch(subject, map(schema_key_of, payloads), partial(check_writer, api, subject))
         others = (each for each in payloads if not each.startswith(self._indexes, prefix_length(each)))
         await self._writers.fetch(subject, map(schema_key_of, others), load)
+        await self._writers.fetch(subject, map(schema_key_of, payloads), try_to_load)
 
 
 def message_names(text: str) -> dict[tuple[int, ...], str]:

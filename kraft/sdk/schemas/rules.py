@@ -14,7 +14,7 @@ from typing import Final
 from weakref import WeakKeyDictionary
 
 from kraft.schemas.prefix import SchemaKey
-from kraft.sdk.schemas.api import RegistryApi
+from kraft.sdk.schemas.api import RegistryApi, StoredSchema
 from kraft.sdk.schemas.errors import RegistryError
 
 _log = logging.getLogger("kraft.sdk.schemas")
@@ -51,11 +51,11 @@ def warn_of_rules(rule_set: object, schema_id: SchemaKey, subject: str | None, *
         )
 
 
-async def check_writer(api: RegistryApi, subject: str | None, schema_id: SchemaKey) -> bool | None:
+async def check_writer(api: RegistryApi, subject: str | None, schema_id: SchemaKey) -> StoredSchema | None:
     """Warn of the rules of a writer's schema, for a format that can decode without the registry.
 
-    Returns None if the schema is still unchecked. After a failure, the registry is left alone for a while, so
-    that its outage hardly delays the consumer.
+    Returns the schema, which is empty for an unknown id, or None if the schema is still unchecked. After a
+    failure, the registry is left alone for a while, so that its outage hardly delays the consumer.
     """
     now = asyncio.get_running_loop().time
     if now() < _PAUSED_UNTIL.get(api, -math.inf):
@@ -72,6 +72,6 @@ async def check_writer(api: RegistryApi, subject: str | None, schema_id: SchemaK
         )
         _PAUSED_UNTIL[api] = now() + PAUSE_AFTER_FAILURE
         return None
-    if stored is not None:
-        warn_of_rules(stored.rule_set, schema_id, subject, is_writing=False)
-    return True
+    stored = stored or StoredSchema()
+    warn_of_rules(stored.rule_set, schema_id, subject, is_writing=False)
+    return stored

@@ -215,3 +215,15 @@ async def test_a_protobuf_message_is_not_read_as_another_type_of_its_file(regist
         await read(registry.protobuf(message_class("shop.First")), data)
     own = message_class("Item", {"a.proto": 'syntax = "proto3"; message Item { string sku = 1; }'})
     assert await read(registry.protobuf(own), data) == own(sku="a")
+
+
+async def test_a_message_from_a_file_without_the_readers_type_is_read_with_a_warning(small, caplog) -> None:
+    def kind(name: str):
+        return message_class(name, {f"{name}.proto": f'syntax = "proto3"; message {name} {{ int32 n = 1; }}'})
+
+    registry, refund, payment = kraft.SchemaRegistry(small.url), kind("Refund"), kind("Payment")
+    data = await written(registry.protobuf(refund), refund(n=1))
+    assert await read(registry.protobuf(refund), data) == refund(n=1)
+    assert not caplog.text
+    assert await read(registry.protobuf(payment), data) == payment(n=1)
+    assert "has no message Payment, only Refund" in caplog.text
