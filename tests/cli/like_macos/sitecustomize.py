@@ -62,7 +62,7 @@ ctypes.CDLL, os.sendfile, resource.setrlimit = Library, sendfile, setrlimit
 setrlimit(resource.RLIMIT_NOFILE, (256, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
 sys.addaudithook(refuse_forks_and_proc)
 sys.modules["uvloop"] = None  # its Linux build uses epoll
-del sys.modules["selectors"]  # imported by `socket` while there was epoll
+sys.modules.pop("selectors", None)  # before Python 3.14, `socket` has imported it while there was epoll
 # These parts of the standard library would look for modules that only a build for macOS has.
 sysconfig.get_config_vars()
 for name in ("shutil", "urllib.request", "uuid"):
