@@ -8,7 +8,6 @@ from collections.abc import ItemsView, Iterator, Mapping, ValuesView
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Generic
 
-from kraft.client.consuming.oldest_keys import OldestKeys
 from kraft.sdk.errors import FORKED, ClientClosedError, UsageError
 from kraft.sdk.serializers import PLAIN_KEY
 from kraft.sdk.typed_topic import K, TypedTopic, V
@@ -36,6 +35,8 @@ class LatestRecords(Generic[K, V]):
     """The latest record of each key. One thread writes, and any thread may read."""
 
     def __init__(self, topic: TypedTopic[K, V]) -> None:
+        from kraft.client.consuming.oldest_keys import OldestKeys  # a first connection need not wait for it
+
         self._topic = topic
         self._runtime = topic.runtime
         self._records: dict[Any, ConsumerRecord[K, V]] = {}
