@@ -20,6 +20,7 @@ from kraft.server.transport.handshake import ANY_NODE
 from logstore.disk.storage import Storage
 from metadata.calls import QUORUM_VOTERS, copied_from
 
+_STANDALONE: Final = "controller.quorum.standalone"
 _CALL_TIMEOUT: Final = 2.0
 _RETRY_INTERVAL: Final = 5.0
 _FOUNDING_TIMEOUT: Final = 3.0
@@ -35,16 +36,31 @@ async def first_voters(config: NodeConfig, storage: Storage, make_peer: MakePeer
     The configuration decides, with two exceptions. The only bootstrap server may be this controller under
     another name. And a controller with an empty directory must not found a second quorum.
     """
+    is_new = not storage.exists(f"{config.metadata_dir}/{LOG_DIRECTORY}/{STATE_FILE}")
+    voters = await _choose_voters(config, make_peer, is_new=is_new)
+    can_grow = bool(config.settings[_STANDALONE] or config.cluster.bootstrap_servers)
+    if is_new and can_grow and voters.keys() == {config.node_id} and not config.is_member:
+        Events("quorum").warning(
+            "quorum.created",
+            reason="this controller creates a new quorum in an empty directory. If it has lost its disk, and "
+            "its quorum has other controllers, this is a second cluster",
+            advice=f"In that case, stop it, empty its directories, remove {_STANDALONE}, and list the other "
+            "controllers in controller.quorum.bootstrap.servers. Otherwise ignore this warning.",
+        )
+    return voters
+
+
+async def _choose_voters(config: NodeConfig, make_peer: MakePeer, *, is_new: bool) -> dict[int, Address]:
     voters, others = dict(config.cluster.voters), _other_servers(config)
     if not voters and len(config.cluster.bootstrap_servers) == 1:
         is_own = await advertised_problem(others[0], config.network.node_listener) is None
         return {config.node_id: config.network.advertised_node_listener} if is_own else {}
-    if storage.exists(f"{config.metadata_dir}/{LOG_DIRECTORY}/{STATE_FILE}"):
+    if not is_new:
         return voters
     if len(voters) > 1:
         listed = [address for node_id, address in voters.items() if node_id != config.node_id]
         return {} if await _has_dynamic_quorum(listed, make_peer) else voters
-    may_found = config.settings["controller.quorum.standalone"]
+    may_found = config.settings[_STANDALONE]
     return {} if may_found and others and await _has_quorum(others, make_peer) else voters
 
 

@@ -146,14 +146,19 @@ def test_a_first_node_warns_that_it_may_be_a_second_cluster(caplog: pytest.LogCa
     assert caplog.messages == []
 
 
-def test_a_single_node_warns_only_once_it_has_others(caplog: pytest.LogCaptureFixture) -> None:
-    line = "--init --set controller.quorum.standalone=true"
-    line += " --set listener.security.protocol.map=CLIENTS:PLAINTEXT"
-    assert enter(line).warnings == enter(line).warnings == ()
-    assert caplog.messages == []
-    write_membership("data", replace(read_membership("data"), others=MEMBER.others))
-    (warning,) = enter(line).warnings
-    assert "second cluster" in warning
+@pytest.mark.parametrize("by_token", [False, True])
+def test_a_single_node_warns_only_when_it_creates_a_cluster(
+    by_token: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    address = f"127.0.0.1:{reserve_port()}"
+    line = f"--init --host 127.0.0.1 --listeners CLIENTS://127.0.0.1:0 --node-listener {address}"
+    variables = {"KRAFT_CONTROLLER_QUORUM_STANDALONE": "true"}
+    if by_token:
+        variables = {"KRAFT_JOIN_SECRET": "s" * 32, "KRAFT_JOIN_NODES": address}
+    assert entry.enter(start_of(line, **variables)).is_set_up_single
+    write_membership("data", replace(read_membership("data"), has_served=True))
+    assert entry.enter(start_of(line, **variables)).is_set_up_single
+    assert caplog.messages.count("join.alone") == 1
 
 
 def test_a_token_always_names_its_own_node() -> None:

@@ -56,6 +56,19 @@ async def records(*connection: str) -> str:
     return await kraft("consume", "orders", "--from=start", "--exit", TIMEOUT, *connection)
 
 
+async def test_a_single_node_warns_when_another_node_joins(tmp_path: Path) -> None:
+    async with machines(tmp_path, "ab") as (a, b):
+        await a.start("--init", "--set=controller.quorum.standalone=true")
+        assert "join.not_single" not in a.log()
+        await b.start("--join", a.token_file)
+
+        async def has_warned() -> bool:
+            return "join.not_single" in a.log()
+
+        await until(has_warned)
+        assert "join.not_single" not in b.log()
+
+
 async def test_a_cluster_grows_rotates_its_token_and_outlives_its_first_node(tmp_path: Path) -> None:
     async with machines(tmp_path, "abcd") as (a, b, c, d):
         assert await a.start("--init") == 1

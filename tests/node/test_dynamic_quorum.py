@@ -294,6 +294,7 @@ async def test_an_only_voter_reports_a_bootstrap_server_of_another_quorum(
     await nodes.stop(102)
     await nodes.start(102)
     (split,) = await nodes.until_logged("quorum.split")
+    assert len(await nodes.until_logged("quorum.created", 2)) == 2
     assert split["peer"] == 101
 
 

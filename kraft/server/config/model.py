@@ -124,6 +124,8 @@ class NodeConfig(msgspec.Struct, frozen=True):
     """Whether the node has an authorizer, or any listener with SASL or client certificates."""
     is_member: bool = False
     """Whether the node has founded or joined its cluster by `--init` or `--join`."""
+    is_set_up_single: bool = False
+    """Whether a member would create a cluster on an empty disk, and its settings say that it stays alone."""
     former_address: Address | None = None
     """The node listener that a member advertised before this start."""
     anchor: tuple[int, int] | None = None

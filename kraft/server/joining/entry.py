@@ -80,11 +80,13 @@ def enter(start: Start, check: Callable[[NodeConfig], object] | None = None) -> 
     configure_logging(start.process.log_format)
     try:
         if stored is None:
-            stored = _first_start(start, declared, check)
+            token = _token_of(start, declared)
+            stored = _first_start(start, declared, token, check)
             host = start.host or _awaited_host(stored)
         else:
             host = start.host or _awaited_host(stored)
-            stored = _restart(start, declared, stored, host)
+            token = _readable_token(start, declared)
+            stored = _restart(start, declared, token, stored, host)
     except OSError as error:
         raise JoinError(
             f"cannot write to {start.directory}: {error.strerror}. Check its permissions and its disk."
@@ -92,39 +94,39 @@ def enter(start: Start, check: Callable[[NodeConfig], object] | None = None) -> 
     config = _config_of(start, stored, host)
     if stored.is_secure:
         _secure_files(start).provide(config)
-    warnings = (*_warnings(start, declared, stored), *_identity_warnings(start, declared, stored, config))
-    return replace(config, warnings=(*config.warnings, *warnings))
+    warnings = (*config.warnings, *_warnings(start, declared, stored), *_copy_warnings(declared, config))
+    is_single = stored.is_founder and _is_set_up_single(start, token)
+    return replace(config, warnings=warnings, is_set_up_single=is_single)
 
 
-def _identity_warnings(
-    start: Start, declared: Declaration, stored: MembershipFile, config: NodeConfig
-) -> Iterator[str]:
-    """Name each setting that does not keep the node from the wrong cluster."""
+def _copy_warnings(declared: Declaration, config: NodeConfig) -> Iterator[str]:
     if is_same_host(declared.copied_from, config.network.advertised_node_listener.host):
         yield (
             f"{COPIED_FROM} has no effect, because this node still advertises {declared.copied_from}. "
             "If the data is a copy, it connects to the original's nodes. Give the copy another --host."
         )
-    if _is_declared_single(start) and stored.is_founder and stored.others and not start.has_identity:
-        yield (
-            "this node is set up as a single node, and other nodes have joined it. On an empty disk, it "
-            f"would create a second cluster. Give it the join token, with --join or in {JOIN_VARIABLE}."
-        )
 
 
-def _is_declared_single(start: Start) -> bool:
+def _is_set_up_single(start: Start, token: JoinToken | None) -> bool:
+    """Whether the user has said that the cluster has no other node."""
+    if token is not None:
+        return token.may_found and len(token.addresses) == 1
     return start.text(STANDALONE).lower() == "true"
 
 
-def _warn_of_being_alone(start: Start, reason: str) -> None:
-    """The node cannot tell whether its cluster runs elsewhere, unless the user has said that it is single."""
-    if not _is_declared_single(start):
-        advice = (
-            "In that case, stop the node, move its directories away, and start it with --join. "
-            "Otherwise ignore this warning, which stops once another node has joined. "
-            f"For a cluster that stays a single node, set {STANDALONE}=true."
-        )
-        Events("join").warning("join.alone", reason=reason, advice=advice)
+def _warn_of_being_alone(reason: str, otherwise: str) -> None:
+    """The node cannot tell whether its cluster runs elsewhere."""
+    advice = f"In that case, stop the node, move its directories away, and start it with --join. {otherwise}"
+    Events("join").warning("join.alone", reason=reason, advice=advice)
+
+
+def _warn_of_founding() -> None:
+    """Other nodes may have joined even a node that is set up as a single node, so no setting omits this."""
+    _warn_of_being_alone(
+        "this node creates a new, empty cluster. If it has lost its disk, and its cluster's other nodes are "
+        "down, this is a second cluster",
+        "Otherwise ignore this warning.",
+    )
 
 
 def _warnings(start: Start, declared: Declaration, stored: MembershipFile) -> Iterator[str]:
@@ -224,6 +226,13 @@ def _token_of(start: Start, declared: Declaration) -> JoinToken | None:
     return parse_token(text, JOIN_VARIABLE) if text else None
 
 
+def _readable_token(start: Start, declared: Declaration) -> JoinToken | None:
+    try:
+        return _token_of(start, declared)
+    except JoinError:
+        return None
+
+
 def _other_cluster(directory: str, cluster_id: str, token: JoinToken) -> JoinError:
     source, own_token = JOIN_SECRET if token.is_declared else "the join token", Path(directory, TOKEN_FILE)
     former = f"use the token in {own_token}" if own_token.exists() else "use that cluster's token"
@@ -235,7 +244,9 @@ def _other_cluster(directory: str, cluster_id: str, token: JoinToken) -> JoinErr
     )
 
 
-def _restart(start: Start, declared: Declaration, stored: MembershipFile, own_host: str) -> MembershipFile:
+def _restart(
+    start: Start, declared: Declaration, token: JoinToken | None, stored: MembershipFile, own_host: str
+) -> MembershipFile:
     """A member needs no token. A token that can be read must fit the data, and adds its addresses."""
     flags, directory = start.flags, start.directory
     if flags.init and not stored.is_founder and not (start.has_token or declared.secret):
@@ -253,10 +264,6 @@ def _restart(start: Start, declared: Declaration, stored: MembershipFile, own_ho
     check_consent(stored, host, declared, directory)
     if is_copy(stored, host, declared):
         stored = _as_copy(start, stored)
-    try:
-        token = _token_of(start, declared)
-    except JoinError:
-        token = None
     if token is not None and stored.cluster_id not in {token.cluster_id, declared.cluster_id}:
         raise _other_cluster(directory, stored.cluster_id, token)
     if stored.has_served:
@@ -288,12 +295,12 @@ def _warn_of_restored_data(
         )
         advice = advice if start.host else f"{_GIVE_HOST} {advice}"
         Events("join").warning("join.host_changed", previous=stored.host, host=host, advice=advice)
-    is_deployed_alone = token is not None and token.may_found and len(token.addresses) == 1
-    if not stored.others and not is_deployed_alone:
+    if not stored.others and not _is_set_up_single(start, token):
         _warn_of_being_alone(
-            start,
             "this node knows no other node, and serves as the whole cluster. If it was restored from a "
             "snapshot from before other nodes joined, their cluster never gets the records that it now takes",
+            "Otherwise ignore this warning, which stops once another node has joined. "
+            f"For a cluster that stays a single node, set {STANDALONE}=true.",
         )
 
 
@@ -315,9 +322,8 @@ def _as_copy(start: Start, original: MembershipFile) -> MembershipFile:
 
 
 def _first_start(
-    start: Start, declared: Declaration, check: Callable[[NodeConfig], object] | None
+    start: Start, declared: Declaration, token: JoinToken | None, check: Callable[[NodeConfig], object] | None
 ) -> MembershipFile:
-    token = _token_of(start, declared)
     if token is not None and not declared.is_named_by(token):
         raise JoinError(
             f"the join token names {token.addresses[0].host}, and none of {JOIN_NODES}, such as "
@@ -356,11 +362,7 @@ def _first_start(
         if start.host is None and is_guess(founded.host):
             Events("join").warning("join.host_guessed", host=founded.host, advice=_GIVE_HOST)
         if owner is None and not start.text(RESTORE_URL):
-            _warn_of_being_alone(
-                start,
-                "--init creates a new, empty cluster. If this node has lost its disk, and its cluster's "
-                "other nodes are down, this is a second cluster",
-            )
+            _warn_of_founding()
         return founded
     wanted = None if given_id is None and owner is None else config.node_id
     application = Application(
@@ -368,7 +370,10 @@ def _first_start(
     )
     result = loops.run(apply(token, application, config.network, is_replica=start.flags.init))
     if isinstance(result, NoClusterYet):
-        return _found(start, declared, config, draft, owner)
+        founded = _found(start, declared, config, draft, owner)
+        if owner is None and not start.text(RESTORE_URL) and _is_set_up_single(start, token):
+            _warn_of_founding()
+        return founded
     return _join(start, draft, token, result)
 
 

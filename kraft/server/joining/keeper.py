@@ -23,6 +23,7 @@ from kraft.process.readiness import NodeAddresses
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.broker.cluster.lifecycle import BrokerSupersededError
 from kraft.server.config import Address, NodeConfig
+from kraft.server.config.start import JOIN_VARIABLE
 from kraft.server.controller.quorum_member import QuorumMember
 from kraft.server.joining.admission import JoinAdmission
 from kraft.server.joining.declaration import token_secret
@@ -40,7 +41,7 @@ from kraft.server.security.join_audit import JoinAudit
 from kraft.server.transport.server.routes import PROBES
 from kraft.server.transport.server.server import NodeServer
 from kraft.system.files import has_mode
-from metadata.configs.join_keys import JOIN_SECRET
+from metadata.configs.join_keys import JOIN_NODES, JOIN_SECRET
 from metadata.controller.commands.client_commands import AlterUserScramCredentials, ScramUpsertion
 from metadata.image import MetadataImage, ScramKey
 from metadata.levels import Level, allows
@@ -78,6 +79,7 @@ class MembershipKeeper:
             self._secure = secure_files.SecureFiles(config.metadata_dir)
         self._caught_up: asyncio.Future[NodeAddresses] = asyncio.get_running_loop().create_future()
         self._owes_clients = not stored.has_served
+        self._expects_no_others = config.is_set_up_single
         self._anchor = stored.anchor
         self._checked_credentials: object = None
         self._problems: dict[str, str] = {}
@@ -123,6 +125,15 @@ class MembershipKeeper:
             self._anchor = self._member.driver.last_committed
         image = self._broker.metadata.image
         await asyncio.to_thread(self._write_all, image)
+        if self._expects_no_others and self._stored.others:
+            self._expects_no_others = False
+            self._events.warning(
+                "join.not_single",
+                reason="this node is set up as a single node, and other nodes have joined it. On an empty "
+                "disk, or from an earlier snapshot, it would run a second cluster",
+                advice="Restart it with a join token that lists all nodes, with --join or in "
+                f"{JOIN_VARIABLE}. If it has {JOIN_NODES}, list all nodes there.",
+            )
         return image
 
     def _log_first_start(self) -> None:
