@@ -63,7 +63,7 @@ class TaskRunner:
         self._alias = backend.alias
         self._import_timeout = timedelta(seconds=backend.import_timeout)
         self._shortest_pause = timedelta(seconds=min(options.check_interval, backend.import_timeout))
-        self._worker_id = worker_id
+        self.worker_id = worker_id
         self._prepared = prepared
         self._destination_of = destination_of
         self._on_last_task = on_last_task
@@ -126,7 +126,7 @@ class TaskRunner:
                 started_at=row.started_at or now,
                 last_attempted_at=now,
                 finished_at=None,
-                worker_ids=[*row.worker_ids, self._worker_id],
+                worker_ids=[*row.worker_ids, self.worker_id],
                 attempts=row.attempts + 1,
                 ticket=ticket.ticket,
                 send_at=None,

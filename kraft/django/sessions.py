@@ -6,7 +6,8 @@ session. Whoever ends an attempt, starts its task again or fails its task looks 
 and ends them. The attempt may still be alive, and `Attempt.is_intact` then tells whether it was disturbed.
 
 Nothing like that works through a pooler, where the server's session serves other clients too, or on Galera,
-where only one server knows a lock. The caller then gets a warning.
+where only one server knows a lock. The caller then gets a warning. A task's row has the id of each attempt's
+worker, and that id tells whether the worker could mark its sessions. The ids of older releases never say so.
 
 Each session on PostgreSQL also watches its own client. That frees its locks without waiting for a retry.
 """
@@ -20,13 +21,14 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cache, partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
 from django.core.exceptions import ImproperlyConfigured
 from django.db import Error, connections
 from django.db.backends.signals import connection_created
+from django.utils.crypto import get_random_string
 
 _log = logging.getLogger(__name__)
 
@@ -37,8 +39,8 @@ _REFUSED_TIMEOUT = 1.0
 _CONNECT_TIMEOUT = 5
 """Seconds in which each of the project's databases must answer, unless its settings name another time."""
 _TIMEOUT_OPTIONS = {"postgresql": ["connect_timeout"], "mysql": ["connect_timeout", "read_timeout"]}
-WORKER_ID_SUFFIX = 8
-"""Random characters after the last hyphen of a worker's id. Before 0.18.0, workers had 6, and no marks."""
+_MARKING_SUFFIX, _PLAIN_SUFFIX = 10, 6
+"""Random characters at the end of the id of a worker that marks its sessions, and of any other worker."""
 _WATCH_CLIENT = (
     "select set_config('client_connection_check_interval', '250ms', false) "
     "where current_setting('client_connection_check_interval', true) = '0'"
@@ -168,6 +170,16 @@ _current: ContextVar[set[Attempt]] = ContextVar("attempts", default=_RUNNING)
 """The attempts for which the code works. A thread without a context may work for any running attempt."""
 
 
+def worker_id_suffix(*, marks_sessions: bool) -> str:
+    """The part of a new worker's id after its last hyphen."""
+    return str(get_random_string(_MARKING_SUFFIX if marks_sessions else _PLAIN_SUFFIX))
+
+
+def can_mark_sessions() -> bool:
+    """Whether each of the project's databases answers now, and either supports the marks or needs none."""
+    return all(_with_locks(alias, lambda _: True) for alias in connections)
+
+
 def watch_sessions() -> None:
     """Mark the sessions that this process opens. The caller's context is that of the worker's own queries."""
     _current.set(set())
@@ -212,6 +224,8 @@ def _mark(connection: Any, attempts: set[Attempt]) -> None:
         return
     if session is None:
         session = _SESSIONS[connection.connection] = _Session(locks.are_usable(connection))
+        if not session.is_markable:
+            _warn_of_unmarkable(connection.alias)
     for each in session.locks.keys() - attempts:
         if locks.release(connection, session.locks[each]):  # the driver may have reconnected
             each.marked.discard(session)
@@ -219,6 +233,15 @@ def _mark(connection: Any, attempts: set[Attempt]) -> None:
     for each in attempts - session.locks.keys() if session.is_markable else ():
         each.marked.add(session)
         session.locks[each] = locks.take(connection, _key(each.task_id, each.number, connection))
+
+
+@cache  # once for each database
+def _warn_of_unmarkable(alias: str) -> None:
+    _log.warning(
+        "the sessions in database %r cannot be marked, as through a pooler, so a killed task's statement can "
+        "commit later. Set a statement timeout, and write inside atomic()",
+        alias,
+    )
 
 
 @contextmanager
@@ -254,8 +277,13 @@ def end_sessions(task_id: object, attempts: int, worker_ids: Sequence[str] = ())
 
     Returns a warning, after a space, if a session may remain. Otherwise the result is empty.
     """
-    are_marked = all(len(each.rpartition("-")[2]) == WORKER_ID_SUFFIX for each in worker_ids)
-    aliases = [each for each in connections if attempts and not _end(task_id, attempts, each, are_marked)]
+    are_marked = all(len(each.rpartition("-")[2]) == _MARKING_SUFFIX for each in worker_ids)
+
+    def end(connection: Any) -> bool:
+        keys = [_key(task_id, number, connection) for number in range(1, attempts + 1)]
+        return _end_holders(connection, keys) and are_marked
+
+    aliases = [alias for alias in connections if attempts and not _with_locks(alias, end)]
     if not aliases:
         return ""
     return (
@@ -264,8 +292,8 @@ def end_sessions(task_id: object, attempts: int, worker_ids: Sequence[str] = ())
     )
 
 
-def _end(task_id: object, attempts: int, alias: str, are_marked: bool) -> bool:
-    """Whether the attempts have no session left in a database."""
+def _with_locks(alias: str, action: Callable[[Any], bool]) -> bool:
+    """The action's result on a new connection. True if there are no sessions, False if they get no marks."""
     if connections.settings[alias]["ENGINE"] == "django.db.backends.dummy":  # an empty entry of DATABASES
         return True
     # Another worker may have the driver that this process lacks.
@@ -273,9 +301,7 @@ def _end(task_id: object, attempts: int, alias: str, are_marked: bool) -> bool:
         if connection.vendor not in _LOCKS:
             return bool(connection.vendor == "sqlite")  # SQLite runs inside the process
         _connect_directly(connection)
-        keys = [_key(task_id, number, connection) for number in range(1, attempts + 1)]
-        is_usable = _LOCKS[connection.vendor].are_usable(connection)
-        return is_usable and _end_holders(connection, keys) and are_marked
+        return _LOCKS[connection.vendor].are_usable(connection) and action(connection)
     return False
 
 

@@ -14,7 +14,6 @@ from typing import Any, TypeVar
 
 from django.core.management import CommandError
 from django.db import DatabaseError, connections
-from django.utils.crypto import get_random_string
 
 from kafkawire.errors import KafkaError
 from kraft.client.retries import RESTARTS, Backoff
@@ -26,7 +25,7 @@ from kraft.django.options import BackendOptions
 from kraft.django.processes import TaskProcesses
 from kraft.django.running import TaskRunner
 from kraft.django.sending import Ticket, destination, ensure_topic
-from kraft.django.sessions import WORKER_ID_SUFFIX, abandon_attempts
+from kraft.django.sessions import abandon_attempts, can_mark_sessions, worker_id_suffix
 from kraft.django.upkeep import Upkeep
 from kraft.sdk.client import Client
 from kraft.sdk.outages import OutageLog
@@ -44,7 +43,6 @@ class Worker:
     """One member of the backend's share group."""
 
     def __init__(self, backend: BackendOptions, options: WorkerOptions) -> None:
-        self.id = f"{socket.gethostname()[:40]}-{os.getpid()}-{get_random_string(WORKER_ID_SUFFIX)}"
         self._backend = backend
         self._options = options
         self._runtime = ClientRuntime(backend.settings)
@@ -52,11 +50,17 @@ class Worker:
         self._processes = None if options.processes is None else TaskProcesses(options.processes)
         prepared = in_this_thread if self._processes is None else self._processes.prepared
         destination_of = partial(destination, self._runtime)
-        self._runner = TaskRunner(backend, options, self.id, prepared, destination_of, self._stop_at_limit)
+        first_id = _new_id(marks_sessions=False)
+        self._runner = TaskRunner(backend, options, first_id, prepared, destination_of, self._stop_at_limit)
         self._starting: asyncio.Task[Queue[Any, Ticket]] | None = None
         self._queue: Queue[Any, Ticket] | None = None
         self._has_signal = False
         self._has_new_code = False
+
+    @property
+    def id(self) -> str:
+        """The name in the tasks' `worker_ids`. It is final once the worker has reached its databases."""
+        return self._runner.worker_id
 
     @property
     def wants_restart(self) -> bool:
@@ -115,6 +119,7 @@ class Worker:
 
     async def _start(self) -> Queue[Any, Ticket]:
         await _outlast("the database", partial(in_database, _check_table))
+        self._runner.worker_id = _new_id(marks_sessions=await in_database(can_mark_sessions))
         queue = await _outlast("the cluster", self._open_queue)
         if self._options.until_end:
             await _outlast("the sending of unsent tasks", self._upkeep.send_missing_records)
@@ -130,6 +135,10 @@ class Worker:
         queue = await k.queue(topics, self._backend.namespace, **keywords).open()
         _log.info("worker %s is ready for %s, order=%s", self.id, ", ".join(names), options.order)
         return queue
+
+
+def _new_id(*, marks_sessions: bool) -> str:
+    return f"{socket.gethostname()[:40]}-{os.getpid()}-{worker_id_suffix(marks_sessions=marks_sessions)}"
 
 
 def _check_table() -> None:

@@ -45,7 +45,7 @@ class Site:
         process = self.project.manage(*arguments, **self.settings())
         assert process.wait(PATIENCE) == 0, self.project.log(process)
 
-    def start_update(self, *flags: str, **options: str) -> Any:
+    def start_update(self, *flags: str, **options: Any) -> Any:
         self.manage("shell", "-c", f"import tests.sdk.django.tasks as t; t.execute.enqueue({SLOW_UPDATE!r})")
         return self.project.worker("--queue=default", *flags, **self.settings(**options))
 
@@ -220,6 +220,16 @@ def test_a_retry_through_a_pooler_warns_and_leaves_no_lock(site: Site, pooler: i
     eventually(site.updating)
     assert "in database 'default' may still commit" in site.project.log(worker)
     assert site.rows("select pid from pg_locks where locktype = 'advisory'") == []
+
+
+@pytest.mark.usefixtures("mode")
+def test_a_retry_warns_if_only_the_killed_worker_has_used_a_pooler(site: Site, pooler: int) -> None:
+    killed = site.start_update(port=pooler)
+    eventually(site.updating)
+    killed.kill()
+    assert site.project.log(killed).count("database 'default' cannot be marked") == 1
+    worker = site.project.worker("--queue=default", **site.settings())
+    eventually(lambda: "in database 'default' may still commit" in site.project.log(worker))
 
 
 def test_handlers_outlast_dropped_connections(site: Site) -> None:
