@@ -312,7 +312,9 @@ class _Struct:
         """Keep only those statements of the origin that also hold for the new values."""
         origin = self._table.origin(fitted.column)
         origin.aliases = tuple(dict.fromkeys((*origin.aliases, *hints.aliases)))[-_MOST_ALIASES:]
-        if not self._is_plain_json:
+        if self._is_plain_json:
+            origin.is_schemaless = True
+        else:
             origin.has_default = origin.has_default or hints.has_default or hints.default is not None
         if origin.required_by != hints.required_by:
             origin.required_by, origin.default = "", None

@@ -22,24 +22,34 @@ from kraft.sdk.schemas.errors import NoRegistryError, RegistryError
 _PROMOTIONS: Final = ({pa.int32(), pa.int64()}, {pa.float32(), pa.float64()})
 
 
-async def take_latest_defaults(columns: Columns, topic: str, registry: RegistryApi) -> None:
-    """Update the origins of a query's columns. Raises RegistryError.
+async def take_latest_defaults(columns: Columns, topic: str, registry: RegistryApi) -> list[str]:
+    """Update the origins of a query's columns, and name the unconfirmed defaults. Raises RegistryError.
 
     The subjects are those of Confluent's three naming strategies. If a type of record has no such subject,
-    each field that no schema is known to describe may have a default.
+    its defaults are unconfirmed, and each field that no schema is known to describe may have a default. An
+    older release may not have recorded the types at all. Its table then counts as one with a missing subject,
+    until a record shows that the topic has JSON without a schema.
     """
     row = pa.struct(columns.of_values())
     unknown_types = {columns.origin(column).required_by for column in row} - {""}
     of_types = [(name, subject) for name in sorted(unknown_types) for subject in (f"{topic}-{name}", name)]
-    for record_type, subject in [("", f"{topic}-value"), *of_types]:
-        if not record_type or record_type in unknown_types:
-            for latest in await _latest_records(registry, subject, unknown_types):
-                _take_defaults(columns, row, latest)
-                unknown_types -= {hints_of(field).required_by for field in latest}
-    if unknown_types:
-        for origin in columns.origins.values():
-            if origin.has_default is None:
-                origin.has_default = True
+    lacks_subject = not any(origin.is_schemaless for origin in columns.origins.values())
+    try:
+        for record_type, subject in [("", f"{topic}-value"), *of_types]:
+            if not record_type or record_type in unknown_types:
+                for latest in await _latest_records(registry, subject, unknown_types):
+                    _take_defaults(columns, row, latest)
+                    unknown_types -= {hints_of(field).required_by for field in latest}
+                    lacks_subject = False
+    except NoRegistryError:
+        lacks_subject = False
+    if not (unknown_types or lacks_subject):
+        return []
+    origins = [origin for origin in columns.origins.values() if origin.may_need_default]
+    for origin in origins:
+        if origin.has_default is None:
+            origin.has_default = True
+    return sorted({origin.field for origin in origins if origin.default is not None})
 
 
 async def _latest_records(
@@ -52,7 +62,7 @@ async def _latest_records(
             return []
         decoder = await registered_decoder(registry, stored)
         decoders = decoder.decoders_of(record_types) if isinstance(decoder, MessageChooser) else [decoder]
-    except (NoRegistryError, ValueError, RecursionError):
+    except (ValueError, RecursionError):
         return []
     except RegistryError as error:
         if error.status == HTTPStatus.FORBIDDEN:  # READ on a topic does not cover a record's own subject

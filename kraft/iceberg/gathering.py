@@ -147,16 +147,19 @@ class TopicRows:
     async def look_up_defaults(self, registry: RegistryApi) -> list[str]:
         """After `read`, take the defaults from the registry if some row may need one. Returns warnings."""
         columns = self.draft.columns
-        origins = columns.origins.values()
-        is_schemaless = not self.draft.base.snapshots and all(it.has_default is None for it in origins)
         # A database gives its older rows the default of that time, which `Source` reports.
-        if self.settings.opens_envelopes or is_schemaless or all(it.is_in_all_schemas for it in origins):
+        if self.settings.opens_envelopes or not any(it.may_need_default for it in columns.origins.values()):
             return []
         try:
-            await take_latest_defaults(columns, self.topic, registry)
+            unconfirmed = await take_latest_defaults(columns, self.topic, registry)
         except RegistryError as error:
             return [f"{self.topic}: defaults may be missing or outdated. {error}"]
-        return []
+        if not unconfirmed:
+            return []
+        return [
+            f"{self.topic}: no readable subject has the latest schema, so older rows may have an outdated "
+            f"default for {', '.join(unconfirmed)}"
+        ]
 
     def select(self, database: duckdb.DuckDBPyConnection, file_system: TableFileSystem) -> str:
         """A query for the live rows, with the columns of `draft.columns.schema`."""

@@ -53,8 +53,16 @@ class Origin(msgspec.Struct, omit_defaults=True):
 
     None for JSON without a schema, and if only releases before 0.17.0 have written the column.
     """
+    is_schemaless: bool = False
+    """JSON without a schema has written the column. Releases before 0.19.0 did not record this."""
     is_in_all_schemas: bool = False
     """Each record had the field in its schema. So a null is the record's own, and no default is missing."""
+
+    @property
+    def may_need_default(self) -> bool:
+        """Whether a schema may describe the field, and some record may lack it."""
+        has_only_json = self.is_schemaless and self.has_default is None
+        return not (self.is_rest or self.is_in_all_schemas or has_only_json)
 
 
 def guessed_origin(column: pa.Field, earlier: Sequence[pa.Field], reserved: Container[str]) -> Origin:

@@ -10,15 +10,16 @@ from tests.iceberg.test_query_warnings import LACKS_DEFAULT, with_default
 from tests.iceberg.test_whole_fields import committed, write_avro
 
 SUSPECT = [LACKS_DEFAULT.format("v")]
+UNCONFIRMED = "t: no readable subject has the latest schema, so older rows may have an outdated default for v"
 NULLABLE = with_default(["string", "null"], "a")
 
 
 async def evolved(*versions):
-    """A record without `v`, and then one for each pair of a schema and a value."""
+    """A record without `v`, and then one for each pair of a schema and a value. No subject is registered."""
     topic = QueriedTopic()
-    await write_avro(topic, record(n="int"), {"n": 1})
+    await write_avro(topic, record(n="int"), {"n": 1}, subject=None)
     for schema, value in versions:
-        await write_avro(topic, schema, {"n": 1, "v": value})
+        await write_avro(topic, schema, {"n": 1, "v": value}, subject=None)
     return topic
 
 
@@ -57,7 +58,13 @@ async def test_a_latest_default_that_cannot_be_shown_is_reported(kind, default):
 async def test_another_type_of_record_does_not_lend_its_default():
     topic = await evolved((with_default("int", 7), 1))
     topic.register("AVRO", with_default("int", 9) | {"name": "Other"}, "t-value")
-    assert topic.answer("sum(v)") == (8, [])
+    assert topic.answer("sum(v)") == (8, [UNCONFIRMED])
+
+
+async def test_a_default_that_no_subject_confirms_is_reported():
+    """Older releases kept a column's first default when a later schema changed it."""
+    topic = await evolved((with_default("int", 7), 1))
+    assert topic.answer("sum(v)") == (8, [UNCONFIRMED])
 
 
 async def test_the_latest_default_of_a_renamed_field_in_a_list():
@@ -75,6 +82,8 @@ async def test_the_latest_default_of_a_renamed_field_in_a_list():
         (NULLABLE, "t-value", [], SUSPECT),
         (NULLABLE, "t-value", ["required_by"], SUSPECT),
         (NULLABLE, "elsewhere", ["required_by"], SUSPECT),
+        (NULLABLE, "t-Row", [], SUSPECT),
+        (NULLABLE, "Row", [], SUSPECT),
         (with_default("string", "a"), "t-value", [], SUSPECT),
         (with_default(["null", "string"], None), "t-value", ["required_by"], []),
     ],
@@ -96,8 +105,17 @@ async def test_a_table_of_an_older_release_with_protobuf():
     assert topic.answer("count(v)") == (1, SUSPECT)
 
 
-async def test_plain_json_has_no_defaults():
+async def test_plain_json_needs_no_registry():
     topic = await committed({"n": 1}, {"v": 1})
+    topic.subjects |= {"t-value": None, "Row": None}
+    assert topic.answer("count(v)") == (1, [])
+
+
+async def test_a_new_record_shows_that_an_older_table_has_plain_json():
+    topic = await committed({"n": 1}, {"v": 1})
+    keep_only(topic)
+    assert topic.answer("count(v)") == (1, SUSPECT)
+    await topic.write(b'{"n": 2}')
     assert topic.answer("count(v)") == (1, [])
 
 

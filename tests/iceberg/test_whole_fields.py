@@ -23,9 +23,9 @@ async def committed(*documents, **settings):
     return topic
 
 
-async def write_avro(topic, schema, value):
+async def write_avro(topic, schema, value, subject="t-value"):
     fastavro.schemaless_writer(output := io.BytesIO(), schema, value)
-    await topic.write(topic.register("AVRO", schema) + output.getvalue())
+    await topic.write(topic.register("AVRO", schema, subject) + output.getvalue())
 
 
 async def with_json_schema(properties, *documents):
