@@ -16,7 +16,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from kraft.iceberg.connect_json import Payloads
-from kraft.iceberg.upserts.source import NO_KEY, NO_SCHEMA, UNWRAPPED, Layout
+from kraft.iceberg.upserts.source import NO_KEY, NO_SCHEMA, UNWRAPPED, Layout, looks_like_connect_json
 from kraft.sdk.arrow.decoders.avro import decimal_shape
 from kraft.sdk.arrow.decoders.decoder import DecodedRows
 from kraft.sdk.arrow.decoders.misfits import leniently
@@ -106,8 +106,7 @@ def _is_envelope(names: Collection[str]) -> bool:
 
 def has_unopened_events(column_names: Collection[str]) -> bool:
     """Whether a table has the columns of change events that were stored as ordinary records."""
-    has_own_schemas = "schema" in column_names and "payload" in column_names
-    return has_own_schemas or _is_envelope(column_names) or _DELETED in column_names
+    return looks_like_connect_json(column_names) or _is_envelope(column_names) or _DELETED in column_names
 
 
 def may_be_one_source_type(kinds: Iterable[pa.DataType]) -> bool:

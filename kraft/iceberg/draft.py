@@ -95,7 +95,7 @@ class Draft:
         if upserts is not None:
             if self._has_events and not self.source.has_decoded_keys:
                 self._note_old_types()
-            self.source = self._placement.checked(self.source, max(self.progress.positions, default=0) + 1)
+            self.source = self._placement.checked(self.progress, self._taken_records)
             source = upserts.apply(self.progress, self.columns.schema, self._add)
             self._store_file()
             self.source = without_settled_warnings(self.stored, remove_truncated(self.stored, source))

@@ -66,6 +66,8 @@ class Captured:
         self.files, self.table, self.time = MemoryFiles(), new_table("folder"), 10**15
         self.waiting = [[] for _ in range(partitions)]
         self.schemas = []
+        self.removed = 0
+        """Records that compaction has removed from the end of each partition."""
         self.reader = TopicReader(None, "topic", b"", RowDecoder("topic", RegistryApi(self)))
 
     async def exchange(self, method, path, body):
@@ -107,7 +109,7 @@ class Captured:
                 await self.reader.add(draft, self.settings, partition, LazyRecords.from_offset([batch], 0))
                 offset += len(waiting)
                 waiting.clear()
-            draft.progress = draft.progress.at(partition, Position(offset))
+            draft.progress = draft.progress.at(partition, Position(offset + self.removed))
         return draft
 
     async def commit(self, *partitions):
@@ -372,16 +374,18 @@ async def test_a_table_says_that_it_mixes_events_with_rows(before, after):
             for each in Partitioner
             for count in (1, 2, 3)
         ),
-        (lambda key: int(key) % 3, False),
+        (lambda key: int(key) % 3, True),
     ],
 )
-async def test_a_compacted_topic_reports_added_partitions_after_its_tombstones_are_gone(choose, is_warned):
+@pytest.mark.parametrize("removed", [0, 1])
+async def test_a_compacted_topic_reports_moved_keys_after_it_has_lost_records(choose, is_warned, removed):
     table = Captured(3)
     table.settings = TableSettings(has_upserts=True)
     for key in (b"%d" % number for number in range(30)):
         table.send(key, {"n": 1}, choose(key))
+    table.removed = removed
     assert len(await table.rows("n")) == 30
-    assert table.warnings == [source.MISPLACED_KEYS] * is_warned
+    assert table.warnings == [source.MISPLACED_KEYS] * is_warned * removed
 
 
 async def test_a_compacted_topic_reports_a_key_in_two_partitions():

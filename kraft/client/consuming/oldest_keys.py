@@ -1,8 +1,10 @@
-"""Notices from the partitions of a topic's oldest keys that the topic has gained partitions.
+"""Notices from the partitions of a topic's oldest keys that the topic may have gained partitions.
 
 A key's later records then go to another partition than its earlier ones. Once compaction has removed a
 tombstone there, nothing else tells a new reader that the earlier record was deleted. Records from before the
 change are the oldest of their partitions, so a sample of the first keys finds them.
+
+A reader that has got a record for each offset has missed no tombstone, and does not need this check.
 """
 
 from __future__ import annotations
@@ -29,16 +31,13 @@ class OldestKeys:
         if len(known) < SAMPLE_SIZE:
             known += islice(filter(None, keys), SAMPLE_SIZE - len(known))
 
-    def are_misplaced(self, partitions: int) -> bool:
-        """Whether a usual partitioner explains the keys of the last partition, but not all keys.
+    def may_have_moved(self, partitions: int) -> bool:
+        """Whether no usual partitioner would put all of the keys where they are.
 
-        The last partition has only records from after the change. If no usual partitioner explains it, the
-        producer has its own way to choose partitions, and their number may never have changed.
+        A custom partitioner counts too, because its keys do not show whether partitions were added.
         """
-
-        def explains(partitioner: Partitioner, partition: int) -> bool:
-            keys = self._keys.get(partition, ())
-            return all(partitioner.partition_of(key, partitions) == partition for key in keys)
-
-        in_use = [each for each in Partitioner if explains(each, partitions - 1)]
-        return bool(in_use) and not any(all(explains(each, it) for it in self._keys) for each in in_use)
+        placed = [(key, partition) for partition, keys in self._keys.items() for key in keys]
+        return not any(
+            all(partitioner.partition_of(key, partitions) == partition for key, partition in placed)
+            for partitioner in Partitioner
+        )

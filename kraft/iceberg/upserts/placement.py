@@ -7,6 +7,7 @@ import pyarrow.compute as pc
 
 from kraft.client.consuming.oldest_keys import SAMPLE_SIZE, OldestKeys
 from kraft.iceberg.debezium import event_times
+from kraft.iceberg.table import Progress
 from kraft.iceberg.upserts.source import MISPLACED_KEYS, Source
 
 
@@ -25,7 +26,9 @@ class Placement:
             )
             self._newest_time = max(self._newest_time, pc.max(event_times(records)).as_py())
 
-    def checked(self, source: Source, partitions: int) -> Source:
-        """The state with the warning, if the keys are misplaced."""
-        is_misplaced = self._oldest.are_misplaced(partitions)
-        return source.with_doubt(MISPLACED_KEYS, self._newest_time) if is_misplaced else source
+    def checked(self, progress: Progress, records_read: int) -> Source:
+        """The state with the warning, if the keys may have moved and some offsets had no record."""
+        has_gaps = records_read < sum(position.offset for position in progress.positions.values())
+        if has_gaps and self._oldest.may_have_moved(max(progress.positions) + 1):
+            return progress.source.with_doubt(MISPLACED_KEYS, self._newest_time)
+        return progress.source

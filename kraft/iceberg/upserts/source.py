@@ -55,9 +55,14 @@ SPREAD_KEYS: Final = (
     "Like compaction, the table keeps the latest row of such a key in each partition"
 )
 MISPLACED_KEYS: Final = (
-    "some keys are not in the partitions that producers choose now, as after partitions were added. A key "
-    "that was deleted in its new partition keeps its old row until the old partition gets a tombstone too"
+    "some keys are not in the partitions that the default partitioners choose. If partitions were added, a "
+    "key that was deleted in its new partition keeps its old row until the old partition gets a tombstone too"
 )
+
+
+def looks_like_connect_json(column_names: Container[str]) -> bool:
+    """Whether a table has the two fields in which Kafka Connect's JSON converter wraps a value."""
+    return "schema" in column_names and "payload" in column_names
 
 
 class Layout(NamedTuple):
@@ -144,7 +149,7 @@ class Source(msgspec.Struct, frozen=True, omit_defaults=True):
         found = [*self.doubts, *self._schema_changes()]
         if self.lacks_values:
             found.append(LACKING)
-        if "schema" in column_names and "payload" in column_names and not self.has_decoded_keys:
+        if looks_like_connect_json(column_names) and not self.has_decoded_keys:
             found.append(_NOT_OPENED)
         return found
 

@@ -13,6 +13,7 @@ from kraft.sdk.serializers import PLAIN_KEY
 from kraft.sdk.typed_topic import K, TypedTopic, V
 
 if TYPE_CHECKING:
+    from kraft.client.consuming.offset_lookup import TopicPartition
     from kraft.sdk.reading.records import ConsumerRecord
 
 _log = logging.getLogger(__name__)
@@ -26,8 +27,8 @@ _MOVED_KEY = (
     "wins, but a deleted key can return unless each of its partitions has a tombstone"
 )
 _MISPLACED_KEYS = (
-    "the table of %s has keys outside the partitions that the usual partitioners choose, as after partitions "
-    "were added. A deleted key can then return unless each of its partitions has a tombstone"
+    "the table of %s has keys outside the partitions that the default partitioners choose. If partitions "
+    "were added, a deleted key can return unless each of its partitions has a tombstone"
 )
 
 
@@ -44,6 +45,8 @@ class LatestRecords(Generic[K, V]):
         """The partition and the timestamp of each deleted key's tombstone."""
         self._warnings: set[str] = set()
         self._oldest = OldestKeys()
+        self._next_offsets: dict[int, int] = {}
+        """For each partition, the first offset for which the load has got no record."""
         self.is_loaded = False
         self.failure: Exception | None = None
 
@@ -52,6 +55,8 @@ class LatestRecords(Generic[K, V]):
 
     def apply(self, record: ConsumerRecord[K, V]) -> None:
         """Store a record, or delete its key for a tombstone; raises DeserializationError for the key."""
+        if not self.is_loaded:
+            self._note_loaded(record)
         if record.raw_key is None:
             self._warn_once(_WITHOUT_KEY, record)
             return
@@ -77,12 +82,18 @@ class LatestRecords(Generic[K, V]):
                 self._deletions.popitem(last=False)
         else:
             self._records[key] = record
+
+    def _note_loaded(self, record: ConsumerRecord[K, V]) -> None:
+        if record.offset == self._next_offsets.get(record.partition, 0):
+            self._next_offsets[record.partition] = record.offset + 1
+        if record.raw_value is not None:
             self._oldest.add(record.partition, (record.raw_key,))
 
-    def finish_loading(self, partitions: int) -> None:
+    def finish_loading(self, end_offsets: Mapping[TopicPartition, int]) -> None:
         """Allow lookups, and warn if the topic may have lost the tombstones of some keys."""
         self.is_loaded = True
-        if self._oldest.are_misplaced(partitions):
+        has_gaps = any(self._next_offsets.get(each.partition, 0) < end for each, end in end_offsets.items())
+        if has_gaps and self._oldest.may_have_moved(len(end_offsets)):
             _log.warning(_MISPLACED_KEYS, self._topic.name)
 
     def _warn_once(self, text: str, record: ConsumerRecord[K, V]) -> None:

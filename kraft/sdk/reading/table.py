@@ -56,12 +56,11 @@ class AsyncTable(TableMapping[K, V]):
         self._following = asyncio.create_task(self._follow())
         self._runtime.on_close(self.close)
         try:
-            await self.catch_up()
-            partitions = await self._runtime.partition_count(self._topic.name)
+            ends = await self._read_to_end()
         except BaseException:
             await self.close()
             raise
-        self._latest.finish_loading(partitions)
+        self._latest.finish_loading(ends.offsets)
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
@@ -72,6 +71,9 @@ class AsyncTable(TableMapping[K, V]):
 
         Raises UnreachableError if no missing record arrives for `request_timeout_ms`.
         """
+        await self._read_to_end()
+
+    async def _read_to_end(self) -> EndOffsets[K, V]:
         self._check_following()
         ends = EndOffsets(self._runtime, self._feed)
 
@@ -90,6 +92,7 @@ class AsyncTable(TableMapping[K, V]):
             await ends.while_advancing(arrive)
         finally:
             self._waiting -= 1
+        return ends
 
     async def close(self) -> None:
         """Stop following the topic. Closing twice does nothing."""

@@ -11,6 +11,7 @@ import pytest
 import kraft
 from kraft.client.producing.partitioners import Partitioner
 from kraft.testing import Simulation, simulated
+from tests.sdk.reading.test_jumps import delete_before
 
 COMPACT = {"cleanup.policy": "compact"}
 
@@ -94,22 +95,23 @@ async def test_a_deleted_key_does_not_return_from_another_partition(
 async def test_a_table_warns_of_keys_whose_tombstones_would_go_to_another_partition(
     k: kraft.Client, name: str, caplog: pytest.LogCaptureFixture, partitioner: Partitioner
 ) -> None:
-    """Once compaction has removed such a tombstone, only the old record's place shows the risk."""
-    keys = [f"key-{number}".encode() for number in range(20)]
-    for suffix, earlier_count in (("unchanged", 3), ("grown", 2)):
-        topic = k.topic(f"{name}-{suffix}", value=int)
+    """Once the topic has lost such a tombstone, only the old record's place shows the risk."""
+    placements = {
+        "unchanged": lambda key: partitioner.partition_of(key, 3),
+        "grown": lambda key: partitioner.partition_of(key, 2),
+        "custom": lambda key: int(key) % 3,
+    }
+    for suffix, partition_of in placements.items():
+        topic = k.topic(f"{name}-{suffix}", value=kraft.optional(int))
         await topic.create(partitions=3)
-        for key in keys:
-            await topic.send(1, key=key, partition=partitioner.partition_of(key, earlier_count))
-        async with topic.table() as table:
-            assert len(table) == len(keys)
-    chosen = k.topic(f"{name}-chosen", value=int)
-    await chosen.create(partitions=3)
-    for number, key in enumerate(keys):
-        await chosen.send(1, key=key, partition=number % 3)
-    await (await chosen.table()).close()
-    assert caplog.text.count("has keys outside") == 1
-    assert caplog.text.count(f"{name}-grown has keys outside") == 1
+        await topic.send(None, key=b"deleted", partition=0)
+        for key in (b"%d" % number for number in range(20)):
+            await topic.send(1, key=key, partition=partition_of(key))
+        await (await topic.table()).close()
+        assert f"{topic.name} has keys outside" not in caplog.text
+        await delete_before(topic, 1)
+        await (await topic.table()).close()
+        assert caplog.text.count(f"{topic.name} has keys outside") == (suffix != "unchanged")
 
 
 async def test_a_table_warns_once_of_records_without_a_key(
