@@ -216,6 +216,19 @@ def test_the_doctor_and_a_query_check_the_stored_settings_of_connectors(lake):
     assert "hunter2" not in output
 
 
+def test_a_query_says_that_it_cannot_check_a_connector(lake):
+    topic, configs = (
+        lake.topic("iceberg.debezium.enable=true", name="hr.staff"),
+        lake.topic(name="hr-configs", enabled=False),
+    )
+    plain = {"connector.class": "io.debezium.Any", "topic.prefix": "hr", "skipped.operations": "none"}
+    complete = plain | {"value.converter": "AvroConverter"}
+    for settings in ({}, plain, complete | {"skipped.operations": "${env:SKIPPED}"}, complete):
+        lake.produce(configs, (b"connector-hr", {"properties": settings}))
+        output = said(lake.kraft("sql", f"select count(*) from {topic}"))
+        assert ("cannot check the settings" in output) == (settings != complete)
+
+
 async def test_a_preview_says_that_it_could_not_count_the_rows(tmp_path):
     async with AsyncExitStack() as stack:
         with running_lake(tmp_path) as stopping:

@@ -1,7 +1,7 @@
 """Checks the settings that Kafka Connect has stored for the Debezium connectors of Iceberg tables.
 
-The stored settings include passwords, so no value leaves this module. A connector that is not found is no
-gap in the examination: the note on its table says in any case that the settings are unchecked.
+The stored settings include passwords, so no value leaves this module. For the doctor, a connector that is not
+found is no gap in the examination: the note on its table says in any case that the settings are unchecked.
 """
 
 from __future__ import annotations
@@ -25,6 +25,11 @@ _MAX_BYTES: Final = 32 << 20
 _KEY_PREFIX: Final = b"connector-"
 _PLACEHOLDER: Final = "__debezium_unavailable_value"
 _REPLACES_NULL: Final = "value.converter.replace.null.with.default"
+_CHECKED: Final = ("skipped.operations", "unavailable.value.placeholder", "value.converter", _REPLACES_NULL)
+_UNCHECKED: Final = (
+    "cannot check the settings of its Debezium connector. The rows may differ from their source unless it "
+    f"has skipped.operations=none, {_REPLACES_NULL}=false and the default unavailable.value.placeholder"
+)
 
 
 class _Connector(msgspec.Struct):
@@ -36,29 +41,60 @@ async def connector_mistakes(
 ) -> list[str]:
     """A line for each wrong setting of the connectors that feed these tables."""
     captured = [table.topic for table in tables if CONNECTOR_SETTINGS in table.warnings]
-    return await mistakes_in_capture(target, topics, captured)
+    return _mistake_lines(await _connectors_of(target, topics, captured))
 
 
-async def mistakes_in_capture(
+async def capture_warnings(
     target: Target, topics: Sequence[CachedTopic], captured: Sequence[str]
 ) -> list[str]:
-    """A line for each wrong setting. Connect's config topic is known by its name and single partition."""
+    """For a query of the `captured` topics, a line for each wrong setting and for each unchecked topic."""
+    connectors = await _connectors_of(target, topics, captured)
+    visible = [settings for settings in connectors.values() if _shows_all_settings(settings)]
+    unchecked = [topic for topic in captured if not any(_feeds(settings, topic) for settings in visible)]
+    return [
+        *(f"the rows may differ from their source: {line}" for line in _mistake_lines(connectors)),
+        *(f"{topic}: {_UNCHECKED}" for topic in unchecked),
+    ]
+
+
+async def _connectors_of(
+    target: Target, topics: Sequence[CachedTopic], captured: Sequence[str]
+) -> dict[str, dict[str, str]]:
+    """The settings of each connector that feeds one of the `captured` topics.
+
+    Connect's config topic is known by its name and its single partition.
+    """
     if not captured:
-        return []
+        return {}
     candidates = [topic for topic in topics if "config" in topic.name.lower() and len(topic.partitions) == 1]
     found = await asyncio.gather(*(_connectors(target, topic) for topic in candidates[:_MAX_TOPICS]))
-    return [
-        f"the connector {name} {mistake}"
+    return {
+        name: settings
         for connectors in found
         for name, settings in connectors.items()
-        if settings.get("connector.class", "").startswith("io.debezium.")
-        if any(topic.startswith(f"{settings.get('topic.prefix')}.") for topic in captured)
+        if any(_feeds(settings, topic) for topic in captured)
+    }
+
+
+def _feeds(settings: Mapping[str, str], topic: str) -> bool:
+    is_debezium = settings.get("connector.class", "").startswith("io.debezium.")
+    return is_debezium and topic.startswith(f"{settings.get('topic.prefix')}.")
+
+
+def _shows_all_settings(settings: Mapping[str, str]) -> bool:
+    """A value such as `${env:NAME}` is known only to the worker, and so is a converter that is not named."""
+    return "value.converter" in settings and not any("${" in settings.get(key, "") for key in _CHECKED)
+
+
+def _mistake_lines(connectors: Mapping[str, Mapping[str, str]]) -> list[str]:
+    return [
+        f"the connector {name} {mistake}"
+        for name, settings in connectors.items()
         for mistake in _mistakes(settings)
     ]
 
 
 def _mistakes(settings: Mapping[str, str]) -> Iterator[str]:
-    """A value such as `${env:NAME}` is known only to the worker, and so is a converter that is not named."""
     skipped = {operation.strip() for operation in settings.get("skipped.operations", "t").split(",")}
     if skipped & {"c", "u", "d", "t"}:
         yield "needs skipped.operations=none"

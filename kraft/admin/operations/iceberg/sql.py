@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.iceberg import NO_EXTRA
 from kraft.admin.operations.errors import FailureKind, OperationError, denial, invalid, translated
-from kraft.admin.operations.iceberg.connector_settings import mistakes_in_capture
+from kraft.admin.operations.iceberg.connector_settings import capture_warnings
 from kraft.admin.operations.iceberg.tables import gap_line
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import fetch_topics
@@ -83,8 +83,7 @@ async def _attempt(target: Target, text: str, wait: float, on_progress: OnProgre
             needed = {topic.name: topic for _, topic in named}.values()
             rows, warnings = await _read_topics(target, needed, scratch.path, wait, on_progress)
             captured = [name for name in rows if rows[name].settings.opens_envelopes]
-            for mistake in await mistakes_in_capture(target, topics, captured):
-                warnings.append(f"the rows may differ from their source: {mistake}")
+            warnings += await capture_warnings(target, topics, captured)
             for parts, topic in named:
                 await asyncio.to_thread(query.add, parts, rows[topic.name])
             if ALL_TABLES in names:
