@@ -28,14 +28,12 @@ from kraft.sdk.round_trip import RoundTrip
 from kraft.sdk.schemas.api import RegistryApi, SchemaReference, StoredSchema
 from kraft.sdk.schemas.avro_resolution import branch_decoder, resolving_decoder
 from kraft.sdk.schemas.avro_schema import avro_schema
-from kraft.sdk.schemas.framing import SchemaFormat, SchemaText, WriterCache
+from kraft.sdk.schemas.framing import MAX_WRITERS, SchemaFormat, SchemaText, WriterCache
 from kraft.sdk.schemas.rules import warn_of_rules
 from kraft.sdk.table_models import TableModels
 
 T = TypeVar("T")
 
-MAX_WRITERS = 1000
-"""Writers' schemas that one serializer keeps."""
 MAX_REFERENCES = 200
 """Schemas that one writer's schema may refer to, directly or indirectly."""
 

@@ -65,6 +65,10 @@ async def with_references(
     return StoredSchema(schema.text, schema.schema_type, references or None)
 
 
+MAX_WRITERS = 1000
+"""Writers' schemas that one serializer keeps."""
+
+
 class WriterCache(Generic[T]):
     """A format's entries for the writers' schemas, by subject and id, least recently used first."""
 

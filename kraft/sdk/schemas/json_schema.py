@@ -12,14 +12,12 @@ from kraft.schemas.prefix import SchemaKey, schema_key_of
 from kraft.sdk.json_types import json_functions, tagged_classes, uses_pydantic
 from kraft.sdk.schemas.api import RegistryApi
 from kraft.sdk.schemas.defaults import is_json
-from kraft.sdk.schemas.framing import SchemaFormat, SchemaText, WriterCache
+from kraft.sdk.schemas.framing import MAX_WRITERS, SchemaFormat, SchemaText, WriterCache
 from kraft.sdk.schemas.rules import check_writer
 from kraft.sdk.tagged_unions import EventTags
 
 T = TypeVar("T")
 
-MAX_WRITERS = 1000
-"""Writers' schemas that one serializer remembers having checked for rules."""
 
 _DRAFT_7 = "http://json-schema.org/draft-07/schema#"
 _DEFINITIONS = "#/definitions/"

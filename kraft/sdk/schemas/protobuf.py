@@ -18,7 +18,7 @@ from kraft.schemas.schema import InvalidSchemaError
 from kraft.sdk.errors import UsageError
 from kraft.sdk.round_trip import wrong_type
 from kraft.sdk.schemas.api import RegistryApi, StoredSchema
-from kraft.sdk.schemas.framing import SchemaFormat, SchemaText, WriterCache
+from kraft.sdk.schemas.framing import MAX_WRITERS, SchemaFormat, SchemaText, WriterCache
 from kraft.sdk.schemas.rules import check_writer, warn_of_rules
 
 T = TypeVar("T")
@@ -29,8 +29,6 @@ _OTHER_MESSAGE = (
     "schema %s of subject %r has no message %s, only %s. Its records are decoded by their field numbers, "
     "which gives wrong values unless the message was only renamed"
 )
-MAX_WRITERS = 1000
-"""Writers' files whose message names one serializer keeps."""
 
 _TOKEN = re.compile(
     r"""//.*|/\*[\s\S]*?\*/|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|\bmessage\s+(\w+)\s*\{|[{}]"""
