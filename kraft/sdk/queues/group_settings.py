@@ -96,7 +96,10 @@ async def configure_group(
     except KafkaError as error:
         if error.code not in DENIED:
             raise
-        _report_denial(error, group, given, values, is_wanted=options.get("configure", True))
+        if options.get("configure", True):
+            _report_denied_change(error, group, given, values)
+        else:
+            _warn_of_unread_settings(error, group)
     if share_version < 2 and "dead_letter" not in options:
         _log.warning(_NO_DEAD_LETTERS, group)
     backoff = seconds("backoff", options.get("backoff", _USUAL_BACKOFF))
@@ -174,20 +177,21 @@ def _report_unprepared(group: str, values: Mapping[str, str], own: set[str]) -> 
         )
 
 
-def _report_denial(
-    error: KafkaError, group: str, given: Mapping[str, str], values: Mapping[str, str], *, is_wanted: bool
+def _warn_of_unread_settings(error: KafkaError, group: str) -> None:
+    _log.warning(
+        "queue %s has configure=False, and may not read the group's settings: %s. Unless the operator "
+        "has set %s and %s, it skips earlier tasks and drops failed tasks. With DESCRIBE_CONFIGS on the "
+        "group, the worker can check this",
+        group,
+        error.code.name,
+        _START,
+        _DEAD_LETTER,
+    )
+
+
+def _report_denied_change(
+    error: KafkaError, group: str, given: Mapping[str, str], values: Mapping[str, str]
 ) -> None:
-    if not is_wanted:
-        _log.warning(
-            "queue %s has configure=False, and may not read the group's settings: %s. Unless the operator "
-            "has set %s and %s, it skips earlier tasks and drops failed tasks. With DESCRIBE_CONFIGS on the "
-            "group, the worker can check this",
-            group,
-            error.code.name,
-            _START,
-            _DEAD_LETTER,
-        )
-        return
     advice = (
         f"Ask the cluster's operator for DESCRIBE_CONFIGS and ALTER_CONFIGS on group {group!r}, "
         "or let the operator set up the group, and pass configure=False."
