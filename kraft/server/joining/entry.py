@@ -109,9 +109,8 @@ def _copy_warnings(declared: Declaration, config: NodeConfig) -> Iterator[str]:
 
 def _is_set_up_single(start: Start, token: JoinToken | None) -> bool:
     """Whether the user has said that the cluster has no other node."""
-    if token is not None:
-        return token.may_found and len(token.addresses) == 1
-    return start.text(STANDALONE).lower() == "true"
+    is_only_node_of_token = token is not None and token.may_found and len(token.addresses) == 1
+    return is_only_node_of_token or start.text(STANDALONE).lower() == "true"
 
 
 def _warn_of_being_alone(reason: str, otherwise: str) -> None:
@@ -371,7 +370,7 @@ def _first_start(
     result = loops.run(apply(token, application, config.network, is_replica=start.flags.init))
     if isinstance(result, NoClusterYet):
         founded = _found(start, declared, config, draft, owner)
-        if owner is None and not start.text(RESTORE_URL) and _is_set_up_single(start, token):
+        if owner is None and not start.text(RESTORE_URL) and len(token.addresses) == 1:
             _warn_of_founding()
         return founded
     return _join(start, draft, token, result)

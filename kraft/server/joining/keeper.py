@@ -36,6 +36,7 @@ from kraft.server.joining.membership import (
     write_membership,
 )
 from kraft.server.joining.secure_layout import ADMIN, MECHANISMS, SecureLayout
+from kraft.server.joining.settings import STANDALONE
 from kraft.server.joining.tokens import MAX_ADDRESSES, TOKEN_FILE, JoinToken, naming
 from kraft.server.security.join_audit import JoinAudit
 from kraft.server.transport.server.routes import PROBES
@@ -131,8 +132,8 @@ class MembershipKeeper:
                 "join.not_single",
                 reason="this node is set up as a single node, and other nodes have joined it. On an empty "
                 "disk, or from an earlier snapshot, it would run a second cluster",
-                advice="Restart it with a join token that lists all nodes, with --join or in "
-                f"{JOIN_VARIABLE}. If it has {JOIN_NODES}, list all nodes there.",
+                advice=f"Restart it without {STANDALONE}, and with a fresh copy of its file {TOKEN_FILE} in "
+                f"--join or {JOIN_VARIABLE}. If it has {JOIN_NODES}, list all nodes there instead.",
             )
         return image
 
