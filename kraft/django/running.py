@@ -157,7 +157,7 @@ class TaskRunner:
 
 def _call_alone(call: TaskCall, row: StoredTask) -> None:
     """End the sessions of the earlier attempts first. The row already tells them that they have lost."""
-    if warning := end_sessions(row.id, row.attempts - 1, row.worker_ids):
+    if warning := end_sessions(row.id, row.attempts - 1, row.worker_ids[:-1]):
         _log.warning("task %s starts again.%s", row, warning)
     call(row)
 

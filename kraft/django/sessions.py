@@ -25,7 +25,6 @@ from functools import cache, partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from django.core.exceptions import ImproperlyConfigured
 from django.db import Error, connections
 from django.db.backends.signals import connection_created
 from django.utils.crypto import get_random_string
@@ -296,8 +295,8 @@ def _with_locks(alias: str, action: Callable[[Any], bool]) -> bool:
     """The action's result on a new connection. True if there are no sessions, False if they get no marks."""
     if connections.settings[alias]["ENGINE"] == "django.db.backends.dummy":  # an empty entry of DATABASES
         return True
-    # Another worker may have the driver that this process lacks.
-    with suppress(Error, ImproperlyConfigured), closing(connections.create_connection(alias)) as connection:
+    # Another worker may have the driver that this process lacks, and some drivers refuse the timeouts.
+    with suppress(Exception), closing(connections.create_connection(alias)) as connection:
         if connection.vendor not in _LOCKS:
             return bool(connection.vendor == "sqlite")  # SQLite runs inside the process
         _connect_directly(connection)
