@@ -27,13 +27,13 @@ async def take_latest_defaults(columns: Columns, topic: str, registry: RegistryA
 
     The subjects are those of Confluent's three naming strategies. If a type of record has no such subject,
     its defaults are unconfirmed, and each field that no schema is known to describe may have a default. An
-    older release may not have recorded the types at all. Its table then counts as one with a missing subject,
-    until a record shows that the topic has JSON without a schema.
+    older release may not have recorded the types at all. Its table then needs the subject of the topic,
+    except for the columns that have since got JSON without a schema.
     """
     row = pa.struct(columns.of_values())
     unknown_types = {columns.origin(column).required_by for column in row} - {""}
     of_types = [(name, subject) for name in sorted(unknown_types) for subject in (f"{topic}-{name}", name)]
-    lacks_subject = not any(origin.is_schemaless for origin in columns.origins.values())
+    lacks_subject = True
     try:
         for record_type, subject in [("", f"{topic}-value"), *of_types]:
             if not record_type or record_type in unknown_types:
@@ -55,11 +55,13 @@ async def take_latest_defaults(columns: Columns, topic: str, registry: RegistryA
 async def _latest_records(
     registry: RegistryApi, subject: str, record_types: Collection[str]
 ) -> list[pa.StructType]:
-    """The types of the decoded values, with their hints. Empty without a usable Avro or Protobuf schema."""
+    """The types of the decoded values, with their hints. Empty without a usable schema."""
     try:
         stored = await registry.version(subject)
-        if stored is None or stored.schema_type == "JSON":
+        if stored is None:
             return []
+        if stored.schema_type == "JSON":  # its defaults are only annotations
+            return [pa.struct([])]
         decoder = await registered_decoder(registry, stored)
         decoders = decoder.decoders_of(record_types) if isinstance(decoder, MessageChooser) else [decoder]
     except (ValueError, RecursionError):

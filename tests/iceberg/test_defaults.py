@@ -111,12 +111,17 @@ async def test_plain_json_needs_no_registry():
     assert topic.answer("count(v)") == (1, [])
 
 
-async def test_a_new_record_shows_that_an_older_table_has_plain_json():
+@pytest.mark.parametrize("evidence", ["record", "subject"])
+async def test_an_older_table_warns_until_a_field_is_known_to_be_json(evidence):
     topic = await committed({"n": 1}, {"v": 1})
     keep_only(topic)
-    assert topic.answer("count(v)") == (1, SUSPECT)
     await topic.write(b'{"n": 2}')
-    assert topic.answer("count(v)") == (1, [])
+    assert topic.answer("max(v)") == (1, SUSPECT)
+    if evidence == "record":
+        await topic.write(b'{"v": 1}')
+    else:
+        topic.register("JSON", {}, "t-value")
+    assert topic.answer("max(v)") == (1, [])
 
 
 async def test_a_registry_that_fails_is_reported():
