@@ -388,6 +388,17 @@ async def test_a_compacted_topic_reports_moved_keys_after_it_has_lost_records(ch
     assert table.warnings == [source.MISPLACED_KEYS] * is_warned * removed
 
 
+async def test_the_first_commit_of_a_load_reports_moved_keys_if_later_tombstones_are_gone():
+    table = Captured(3)
+    table.settings = TableSettings(has_upserts=True)
+    for number in range(30):
+        table.send(b"%d" % number, {"n": 1}, number % 3)
+    draft = await table.drafted()
+    draft.progress = draft.progress.at(0, Position(10, purged_to=500))
+    await asyncio.to_thread(draft.finish)
+    assert draft.source.warnings() == [source.MISPLACED_KEYS]
+
+
 async def test_a_compacted_topic_reports_a_key_in_two_partitions():
     table = Captured(2)
     table.settings = TableSettings(has_upserts=True)

@@ -27,8 +27,13 @@ class Placement:
             self._newest_time = max(self._newest_time, pc.max(event_times(records)).as_py())
 
     def checked(self, progress: Progress, records_read: int) -> Source:
-        """The state with the warning, if the keys may have moved and some offsets had no record."""
-        has_gaps = records_read < sum(position.offset for position in progress.positions.values())
-        if has_gaps and self._oldest.may_have_moved(max(progress.positions) + 1):
+        """The state with the warning, if the keys may have moved and the topic has lost records.
+
+        A large load takes several commits, so the purged tombstones may lie beyond the records read so far.
+        """
+        positions = progress.positions.values()
+        has_gaps = records_read < sum(position.offset for position in positions)
+        has_lost_records = has_gaps or any(position.purged_to > 0 for position in positions)
+        if has_lost_records and self._oldest.may_have_moved(max(progress.positions) + 1):
             return progress.source.with_doubt(MISPLACED_KEYS, self._newest_time)
         return progress.source

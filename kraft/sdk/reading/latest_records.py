@@ -28,7 +28,8 @@ _MOVED_KEY = (
 )
 _MISPLACED_KEYS = (
     "the table of %s has keys outside the partitions that the default partitioners choose. If partitions "
-    "were added, a deleted key can return unless each of its partitions has a tombstone"
+    "were added, a deleted key can return unless each of its partitions has a tombstone. Otherwise ignore "
+    "this warning"
 )
 
 
