@@ -49,11 +49,14 @@ async def capture_warnings(
 ) -> list[str]:
     """For a query of the `captured` topics, a line for each wrong setting and for each unchecked topic."""
     connectors = await _connectors_of(target, topics, captured)
-    visible = [settings for settings in connectors.values() if _shows_all_settings(settings)]
-    unchecked = [topic for topic in captured if not any(_feeds(settings, topic) for settings in visible)]
+
+    def is_checked(topic: str) -> bool:
+        feeding = [settings for settings in connectors.values() if _feeds(settings, topic)]
+        return bool(feeding) and all(map(_shows_all_settings, feeding))
+
     return [
         *(f"the rows may differ from their source: {line}" for line in _mistake_lines(connectors)),
-        *(f"{topic}: {_UNCHECKED}" for topic in unchecked),
+        *(f"{topic}: {_UNCHECKED}" for topic in captured if not is_checked(topic)),
     ]
 
 
