@@ -56,8 +56,8 @@ SPREAD_KEYS: Final = (
 )
 MISPLACED_KEYS: Final = (
     "some keys are not in the partitions that the default partitioners choose. If partitions were added, a "
-    "key that was deleted in its new partition keeps its old row until the old partition gets a tombstone too. "
-    "Otherwise ignore this warning"
+    "key that was deleted in its new partition keeps its old row until the old partition gets a tombstone "
+    "too. Otherwise ignore this warning"
 )
 
 
