@@ -102,6 +102,7 @@ async def test_a_query_says_that_a_name_stands_for_two_fields():
 async def test_the_rows_decide_about_columns_without_origins(rows, expected, warning):
     topic = await committed(*rows)
     topic.writer.table.metadata["properties"] = {}
+    topic.register("JSON", {}, "t-value")  # otherwise an old column may lack a default
     await topic.write(rows[0])
     assert topic.select("v") == [*expected, expected[0]]
     assert [warning in text for text in topic.warnings] == ([True] if warning else [])
