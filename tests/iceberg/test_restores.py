@@ -229,6 +229,21 @@ def test_a_query_says_that_it_cannot_check_a_connector(lake):
         assert ("cannot check the settings" in output) == (settings != complete)
 
 
+def test_connectors_of_one_name_in_two_config_topics_are_both_checked(lake):
+    topic = lake.topic("iceberg.debezium.enable=true", name="crm.leads")
+    plain = {"connector.class": "io.debezium.Any", "topic.prefix": "crm", "value.converter": "AvroConverter"}
+    for name, mistake in (
+        ("a", {}),
+        ("b", {"skipped.operations": "none", "unavailable.value.placeholder": "?"}),
+    ):
+        configs = lake.topic(name=f"crm-configs-{name}", enabled=False)
+        lake.produce(configs, (b"connector-crm", {"properties": plain | mistake}))
+    output = said(lake.kraft("sql", f"select count(*) from {topic}"))
+    for name in "ab":  # other tests run the doctor on this cluster
+        lake.produce(f"crm-configs-{name}", (b"connector-crm", None))
+    assert output.count("the connector crm ") == 2
+
+
 async def test_a_preview_says_that_it_could_not_count_the_rows(tmp_path):
     async with AsyncExitStack() as stack:
         with running_lake(tmp_path) as stopping:

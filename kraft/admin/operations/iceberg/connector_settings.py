@@ -51,7 +51,7 @@ async def capture_warnings(
     connectors = await _connectors_of(target, topics, captured)
 
     def is_checked(topic: str) -> bool:
-        feeding = [settings for settings in connectors.values() if _feeds(settings, topic)]
+        feeding = [settings for _, settings in connectors if _feeds(settings, topic)]
         return bool(feeding) and all(map(_shows_all_settings, feeding))
 
     return [
@@ -62,21 +62,21 @@ async def capture_warnings(
 
 async def _connectors_of(
     target: Target, topics: Sequence[CachedTopic], captured: Sequence[str]
-) -> dict[str, dict[str, str]]:
-    """The settings of each connector that feeds one of the `captured` topics.
+) -> list[tuple[str, dict[str, str]]]:
+    """The name and the settings of each connector that feeds one of the `captured` topics.
 
-    Connect's config topic is known by its name and its single partition.
+    Connect's config topic is known by its name and its single partition. Two such topics may use one name.
     """
     if not captured:
-        return {}
+        return []
     candidates = [topic for topic in topics if "config" in topic.name.lower() and len(topic.partitions) == 1]
     found = await asyncio.gather(*(_connectors(target, topic) for topic in candidates[:_MAX_TOPICS]))
-    return {
-        name: settings
+    return [
+        (name, settings)
         for connectors in found
         for name, settings in connectors.items()
         if any(_feeds(settings, topic) for topic in captured)
-    }
+    ]
 
 
 def _feeds(settings: Mapping[str, str], topic: str) -> bool:
@@ -89,11 +89,9 @@ def _shows_all_settings(settings: Mapping[str, str]) -> bool:
     return "value.converter" in settings and not any("${" in settings.get(key, "") for key in _CHECKED)
 
 
-def _mistake_lines(connectors: Mapping[str, Mapping[str, str]]) -> list[str]:
+def _mistake_lines(connectors: Sequence[tuple[str, Mapping[str, str]]]) -> list[str]:
     return [
-        f"the connector {name} {mistake}"
-        for name, settings in connectors.items()
-        for mistake in _mistakes(settings)
+        f"the connector {name} {mistake}" for name, settings in connectors for mistake in _mistakes(settings)
     ]
 
 
