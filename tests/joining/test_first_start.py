@@ -152,12 +152,16 @@ def test_a_single_node_warns_only_when_it_creates_a_cluster(
 ) -> None:
     address = f"127.0.0.1:{reserve_port()}"
     line = f"--init --host 127.0.0.1 --listeners CLIENTS://127.0.0.1:0 --node-listener {address}"
+    line += " --set listener.security.protocol.map=CLIENTS:PLAINTEXT"
     variables = {"KRAFT_CONTROLLER_QUORUM_STANDALONE": "true"}
     if by_token:
         variables = {"KRAFT_JOIN_SECRET": "s" * 32, "KRAFT_JOIN_NODES": address}
-    assert entry.enter(start_of(line, **variables)).is_set_up_single
+    first = entry.enter(start_of(line, **variables))
     write_membership("data", replace(read_membership("data"), has_served=True))
-    assert entry.enter(start_of(line, **variables)).is_set_up_single
+    again = entry.enter(start_of(line, **variables))
+    assert first.is_set_up_single
+    assert again.is_set_up_single
+    assert first.warnings == again.warnings == ()
     assert caplog.messages.count("join.alone") == 1
 
 

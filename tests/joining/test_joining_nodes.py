@@ -67,6 +67,9 @@ async def test_a_single_node_warns_when_another_node_joins(tmp_path: Path) -> No
 
         await until(has_warned)
         assert "join.not_single" not in b.log()
+        await a.stop()
+        await a.start("--init", "--set=controller.quorum.standalone=true")
+        assert a.log().count("join.not_single") == 2
 
 
 async def test_a_cluster_grows_rotates_its_token_and_outlives_its_first_node(tmp_path: Path) -> None:

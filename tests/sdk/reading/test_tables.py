@@ -110,7 +110,8 @@ async def test_a_table_warns_of_keys_whose_tombstones_would_go_to_another_partit
         await (await topic.table()).close()
         assert f"{topic.name} has keys outside" not in caplog.text
         await delete_before(topic, 1)
-        await (await topic.table()).close()
+        async with topic.table() as table:
+            assert len(table) == 20
         assert caplog.text.count(f"{topic.name} has keys outside") == (suffix != "unchanged")
 
 
