@@ -120,3 +120,16 @@ async def test_apache_kafka_is_asked_for_urgent_tasks_before_each_fetch(
                     with await anext(queue) as task:
                         seen.append(task.priority)
     assert seen == [0, 2, 1] * 5
+
+
+@pytest.mark.apache
+async def test_a_worker_warns_if_apache_kafka_may_skip_the_first_tasks_of_a_priority(
+    apache_bootstrap: str, name: str, caplog
+) -> None:
+    async with kraft.connect(apache_bootstrap) as k:
+        jobs = k.topic(name, value=int)
+        await jobs.create(partitions=1)
+        async with jobs.queue(name, start="latest", priorities=[1]):
+            await jobs.send(2, priority=2)
+            await until(lambda: f"may skip the first tasks of {name}.priority-plus-2" in caplog.text)
+    assert caplog.text.count("may skip the first tasks") == 1
