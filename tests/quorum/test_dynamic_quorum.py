@@ -204,6 +204,25 @@ def test_impossible_changes_are_refused_and_change_nothing(dynamic, monkeypatch)
     assert (leader.log.voters, leader.log.log.last_index) == (before, last)
 
 
+def test_a_voter_that_has_reconnected_is_not_live_before_it_replies(dynamic):
+    cluster = dynamic(3)
+    leader = cluster.leader()
+    healthy, emptied = cluster.others(leader)
+
+    def is_linked():
+        return next(each.is_linked for each in leader.log.status().voters if each.node_id == emptied.node_id)
+
+    stop(emptied)
+    cluster.until(lambda: not is_linked())
+    emptied.replace_disk()
+    emptied.start()
+    emptied.pause()
+    cluster.until(is_linked)
+    outcomes = ask(leader, "remove_voter", healthy.node_id, healthy.log.own.directory_id)
+    assert len(leader.log.voters.ids) == 3
+    assert "no live majority" in outcomes[0].message
+
+
 def test_the_last_voter_stays(dynamic):
     cluster = dynamic(1)
     assert "last voter" in change(cluster, "remove_voter", cluster.node(1).log.own).message

@@ -455,6 +455,7 @@ class QuorumDriver:
 
     def _link_opened(self, peer: int) -> None:
         self._transport._onNodeConnected(self._raft.node(peer))
+        self._peers.link_opened(peer, self._now)
         self._elections.link_opened(self._now)
         if self._members.voters.is_dynamic or self.generation:  # the peer may be reverted, or superseded
             self._elections.greet(peer)
@@ -465,6 +466,7 @@ class QuorumDriver:
         node = self._raft.node(peer)
         self._transport._onNodeDisconnected(node)
         self._compaction.outgoing.cancel(node)
+        self._peers.link_closed(peer)
         self._elections.link_closed(peer, self._now)
 
     # After each event.

@@ -49,6 +49,7 @@ class RaftPeers:
         self._elections = elections
         self._reception = reception
         self._links = links
+        self._linked_since: dict[int, float] = {}
         self.regroup()
 
     def regroup(self) -> None:
@@ -111,17 +112,31 @@ class RaftPeers:
         self.regroup()
         return True
 
+    def link_opened(self, peer: int, now: float) -> None:
+        """Record the start of a link."""
+        self._linked_since[peer] = now
+
+    def link_closed(self, peer: int) -> None:
+        """Record the end of a link."""
+        self._linked_since.pop(peer, None)
+
     # The leader's view.
 
     def live(self, now: float) -> dict[int, Voter]:
         """This node, and the contacts that are linked and caught up, by node id."""
-        members, linked = self._members, self._links.connected()
-        live = {
-            peer: contact.member
-            for peer, contact in members.contacts.items()
-            if peer in linked and self._has_caught_up(peer, now - self._config.live_within)
-        }
+        members = self._members
+        live = {peer: each.member for peer, each in members.contacts.items() if self._is_live(peer, now)}
         return live | {members.own.node_id: members.own}
+
+    def _is_live(self, peer: int, now: float) -> bool:
+        """Whether a peer has recently confirmed, since its link opened, that it has all committed entries.
+
+        An earlier reply may be from a process that has since lost its disk. A new set of voters that needed
+        this peer for its majority could never elect a leader.
+        """
+        if peer not in self._linked_since or peer not in self._links.connected():
+            return False
+        return self._has_caught_up(peer, max(self._linked_since[peer], now - self._config.live_within))
 
     def is_reached(self, node_id: int) -> bool:
         """Whether a member has replied to messages that were sent to its present address.
@@ -153,7 +168,7 @@ class RaftPeers:
         peer, raft = member.node_id, self._raft
         contact = self._members.contacts.get(peer)
         is_linked = peer in self._links.connected()
-        is_live = is_linked and self._has_caught_up(peer, now - self._config.live_within)
+        is_live = self._is_live(peer, now)
         response = raft.last_response(peer) or (None if contact is None else contact.heard_at)
         caught_up = self._reception.caught_up_at(peer)
         return VoterStatus.of(
