@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+from uuid import UUID
+
 import pytest
 
-from chaos.bucket.stores import Trouble
+from chaos.bucket.stores import StoreFault, Trouble
 from chaos.mirrors.operators import call
 from kafkawire.private import backups
 from kafkawire.private.restore_points import VERIFY_POINT, VerifyStep
+from kraft.server.broker.bucket.checks.mender import AWAITS_RESTORE_POINT
 from kraft.server.broker.bucket.rounds import member
 from kraft.server.broker.bucket.rounds import round as rounds
 from logstore.remote.upload import growth, merging, packing
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, COPY_RATE
+from metadata.controller.commands.bucket_commands import UpdateDamage
+from metadata.records import BucketDamage
 from replication.tiers.limits import offloadable_end
 from tests.bucket.rounds.scripts import ask, back_up, forked, order, problems, restart, setting, status
 from tests.bucket.tiers.scenes import Scene
@@ -169,6 +174,35 @@ def test_a_follower_mends_what_the_leader_has_offloaded():
     lose(scene, 2)
     verify(scene, leader)
     until_mended(scene, 6)
+
+
+@forked
+def test_followers_do_not_take_the_leadership_from_each_other_while_the_store_is_unavailable():
+    scene = uploaded(3, {}, local_retention_ms=20_000)
+    leader, *followers = scene.state.replicas
+    for follower in followers:
+        scene.machines[follower].clock.skew_ms = -30_000
+    scene.world.until("the leader keeps its records", lambda: scene.ranges()[0] == (0, 6, 6), 30)
+    lose(scene, 2)
+    for follower in followers:
+        scene.world.stores.faults.append(StoreFault(Trouble.AWAY, follower))
+    epoch = scene.state.leader_epoch
+    verify(scene, leader)
+    scene.world.run_for(3)
+    assert 1 <= scene.state.leader_epoch - epoch <= len(followers)
+    scene.world.stores.faults.clear()
+    until_mended(scene, 6)
+
+
+@forked
+def test_no_follower_takes_the_leadership_for_damage_without_records():
+    scene = uploaded(3, ON_REQUEST)
+    scene.set_store(Trouble.AWAY)
+    epoch, replica = scene.state.leader_epoch, scene.replicas[0]
+    mended = BucketDamage(UUID(bytes=replica.key[0]), 0, 0, 0, "", AWAITS_RESTORE_POINT, leader_start=6)
+    order(scene.cluster, UpdateDamage(scene.cluster.image.bucket.url, (), (mended,)))
+    scene.world.run_for(1)
+    assert scene.state.leader_epoch == epoch
 
 
 @forked

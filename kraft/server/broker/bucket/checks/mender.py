@@ -46,6 +46,8 @@ from replication.partition import LocalReplica
 FIRST_PAUSE: Final = 1.0
 LONGEST_PAUSE: Final = 30.0
 """Seconds between the checks of unchanged damage. A check reads only up to the first bad object."""
+TAKEOVER_PAUSE: Final = 10.0
+"""Seconds after its election for a repair in which a broker does not ask to lead that partition again."""
 AWAITS_RESTORE_POINT: Final = "the damage is mended, but no whole restore point has followed yet"
 
 
@@ -58,6 +60,7 @@ class Mender(Part):
         self._access = access
         self._calls = calls
         self._damage = access.damage
+        self._elected_at: dict[TopicIdPartition, float] = {}
 
     def catalog_changed(self) -> None:
         """Follow the new remote logs of the local logs."""
@@ -112,19 +115,27 @@ class Mender(Part):
                 await self._replace(url, checked, with_findings((), left))
 
     async def _offer_own_copies(self) -> None:
-        """Ask to lead each partition whose lost records are on this disk, and not on the leader's."""
+        """Ask to lead each partition whose lost records are on this disk, and not on the leader's.
+
+        An entry describes the former leader's disk until the new leader has checked the range, which takes
+        long if the store is slow or unavailable. Two replicas with the records would meanwhile take the
+        leadership from each other without a break, so each waits for TAKEOVER_PAUSE after its election.
+        """
+        base = self._access.base
+        own_id, now = base.identity.node_id, base.clock.monotonic()
+        self._elected_at = {key: at for key, at in self._elected_at.items() if now < at + TAKEOVER_PAUSE}
         for entry in self._damage.recorded:
-            key, own_id = (entry.topic_id.bytes, entry.partition), self._access.base.identity.node_id
-            replica = self._access.base.replicas.by_key(key)
+            key = entry.topic_id.bytes, entry.partition
+            replica = base.replicas.by_key(key)
             partition = self._access.image.topics.partition(*key)
-            if replica is None or partition is None or partition.leader == own_id:
+            if replica is None or partition is None or partition.leader == own_id or key in self._elected_at:
                 continue
-            is_on_this_disk = _offloaded_end(replica) <= entry.start_offset
-            has_left_the_leader = entry.start_offset < entry.leader_start
-            if own_id in partition.isr and is_on_this_disk and has_left_the_leader:
-                await self._calls.command(
+            if own_id in partition.isr and _has_records_that_leader_lacks(replica, entry):
+                image = await self._calls.command(
                     LeadForRepair(entry.topic_id, entry.partition, partition.partition_epoch, own_id)
                 )
+                if (changed := image.topics.partition(*key)) and changed.leader == own_id:
+                    self._elected_at[key] = base.clock.monotonic()
 
     def _is_responsible(self, entry: BucketDamage) -> bool:
         partition = self._access.image.topics.partition(entry.topic_id.bytes, entry.partition)
@@ -200,6 +211,12 @@ class Mender(Part):
                     faults.append(fault._replace(end_offset=max(fault.end_offset, offsets.stop)))
         of_producers = await producers_fault(self._access, key, remote)
         return faults if of_producers is None else [*faults, of_producers]
+
+
+def _has_records_that_leader_lacks(follower: LocalReplica, entry: BucketDamage) -> bool:
+    """Whether the leader has offloaded some of the lost records, and the follower has offloaded none."""
+    first_lost = max(entry.start_offset, follower.log.start_offset)
+    return _offloaded_end(follower) <= first_lost < min(entry.end_offset, entry.leader_start)
 
 
 def _offloaded_end(replica: LocalReplica) -> int:
