@@ -94,7 +94,9 @@ class SyncProcessor(Generic[K, V]):
         self._twin._check_looping()
         trace = self._twin._feed.trace_loop
         if self._is_entered:
-            return watched(self, self.__next__, current_thread(), self._twin._fail, trace)
+            iterator = watched(self, self.__next__, current_thread(), self._twin._fail, trace)
+            self._twin._begin_loop(current_thread(), is_indirect=iterator is self)
+            return iterator
         bare = self._without_block()
         return watched(bare, bare.__next__, current_thread(), None, trace)
 

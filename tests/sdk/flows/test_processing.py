@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from itertools import islice
 
 import pytest
 
@@ -146,3 +147,35 @@ async def test_a_second_bare_loop_does_not_finish_the_failed_record(orders, name
         aiter(processor)
     await processor._flow.close(failing=True)  # a second member would have to wait for a heartbeat
     assert [tx.record.value async for tx in orders.process(group=name, until_end=True)] == [0, 1]
+
+
+@pytest.mark.parametrize("loops_again", [False, True])
+@pytest.mark.parametrize("commits", [False, True])
+async def test_leaving_an_indirect_loop_warns_of_an_uncommitted_record(
+    orders, name, caplog, commits, loops_again
+) -> None:
+    await orders.send_many(range(3))
+    async with orders.process(group=name, until_end=True) as processor:
+        with suppress(LookupError):
+            async for tx in (each async for each in processor):
+                if commits:
+                    await tx.commit()
+                raise LookupError
+        if loops_again:
+            async for _ in processor:
+                break
+    assert caplog.text.count("even if an exception ended the loop") == (0 if commits else 1)
+
+
+async def test_a_synchronous_indirect_loop_warns_only_if_it_is_left(bootstrap, orders, name, caplog) -> None:
+    def process(count: int) -> None:
+        with (
+            kraft.sync.connect(bootstrap) as k,
+            k.topic(name).process(group=name, until_end=True) as processor,
+        ):
+            list(islice(processor, count))
+
+    await orders.send_many(range(3))
+    for count in (1, 10):
+        await asyncio.to_thread(process, count)
+        assert caplog.text.count("even if an exception ended the loop") == 1
