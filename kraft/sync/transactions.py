@@ -95,7 +95,8 @@ class SyncProcessor(Generic[K, V]):
         trace = self._twin._feed.trace_loop
         if self._is_entered:
             iterator = watched(self, self.__next__, current_thread(), self._twin._fail, trace)
-            self._twin._begin_loop(current_thread(), is_indirect=iterator is self)
+            if iterator is self:
+                self._twin._warn_of_indirect_loop()
             return iterator
         bare = self._without_block()
         return watched(bare, bare.__next__, current_thread(), None, trace)

@@ -200,7 +200,6 @@ class AsyncProcessor(Generic[K, V]):
     def _leave_record(self, caller: RecordHolder, error: BaseException | None) -> None:
         if (current := self._current) is not None:
             if error is None and caller is self._holder and not self._block.is_cancelled(caller):
-                self._warn_of_indirect_loop(caller)
                 current._finish()
             elif current._end() and (error is None or isinstance(error, GeneratorExit)):
                 advice = "to keep the output at a break, call tx.commit() first"
@@ -297,25 +296,21 @@ class AsyncProcessor(Generic[K, V]):
         trace = self._feed.trace_loop
         if self._flow is not None:
             iterator = watched(self, self.__anext__, current_holder(), self._fail, trace)
-            self._begin_loop(current_holder(), is_indirect=iterator is self)
+            if iterator is self:
+                self._warn_of_indirect_loop()
             return iterator
         bare = self._without_block()
         return watched(bare, bare.__anext__, current_holder(), None, trace)
 
-    def _begin_loop(self, caller: RecordHolder, *, is_indirect: bool) -> None:
-        """An indirect loop gets its records through another iterator, which hides the loop's exceptions."""
-        self._warn_of_indirect_loop(caller)
-        self._has_indirect_loop = is_indirect
-
-    def _warn_of_indirect_loop(self, caller: RecordHolder) -> None:
-        """Warn if the caller has left an indirect loop at a record that is about to count as finished."""
-        current = self._current
-        if self._has_indirect_loop and caller is self._holder and current and not current._has_ended:
+    def _warn_of_indirect_loop(self) -> None:
+        """Warn once of a loop that gets its records through another iterator, which hides its exceptions."""
+        if not self._has_indirect_loop:
+            self._has_indirect_loop = True
             _log.warning(
-                "%r counts as finished, even if an exception ended the loop: the loop does not iterate "
-                "directly over the processor. Catch exceptions outside the `with` block, and call "
-                "tx.commit() before a break",
-                current.record,
+                "the processor of group %s cannot detect exceptions in this loop: if one is caught inside "
+                "the `with` block, the failed record counts as finished. Iterate directly over the "
+                "processor, or use handle()",
+                self._feed.settings["group_id"],
             )
 
     def _fail(self, loop: FailedLoop) -> None:

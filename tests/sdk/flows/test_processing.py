@@ -149,33 +149,29 @@ async def test_a_second_bare_loop_does_not_finish_the_failed_record(orders, name
     assert [tx.record.value async for tx in orders.process(group=name, until_end=True)] == [0, 1]
 
 
-@pytest.mark.parametrize("loops_again", [False, True])
-@pytest.mark.parametrize("commits", [False, True])
-async def test_leaving_an_indirect_loop_warns_of_an_uncommitted_record(
-    orders, name, caplog, commits, loops_again
-) -> None:
+async def test_only_an_indirect_loop_causes_a_warning(orders, name, caplog) -> None:
     await orders.send_many(range(3))
     async with orders.process(group=name, until_end=True) as processor:
-        with suppress(LookupError):
-            async for tx in (each async for each in processor):
-                if commits:
-                    await tx.commit()
-                raise LookupError
-        if loops_again:
-            async for _ in processor:
-                break
-    assert caplog.text.count("even if an exception ended the loop") == (0 if commits else 1)
+
+        async def values_of_records():
+            async for tx in processor:
+                yield tx.record.value
+
+        async for _ in processor:
+            break
+        assert "cannot detect exceptions" not in caplog.text
+        assert [value async for value in values_of_records()] == [1, 2]
+    assert f"group {name} cannot detect exceptions" in caplog.text
 
 
-async def test_a_synchronous_indirect_loop_warns_only_if_it_is_left(bootstrap, orders, name, caplog) -> None:
-    def process(count: int) -> None:
+async def test_repeated_indirect_loops_cause_one_warning(bootstrap, orders, name, caplog) -> None:
+    def process() -> list[int]:
         with (
             kraft.sync.connect(bootstrap) as k,
             k.topic(name).process(group=name, until_end=True) as processor,
         ):
-            list(islice(processor, count))
+            return [tx.record.offset for _ in range(2) for tx in islice(processor, 2)]
 
-    await orders.send_many(range(3))
-    for count in (1, 10):
-        await asyncio.to_thread(process, count)
-        assert caplog.text.count("even if an exception ended the loop") == 1
+    await orders.send_many(range(4))
+    assert await asyncio.to_thread(process) == [0, 1, 2, 3]
+    assert caplog.text.count("cannot detect exceptions") == 1
