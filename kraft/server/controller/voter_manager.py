@@ -133,14 +133,29 @@ class VoterManager:
 
         The active controller cannot remove itself. It hands over, and raises NOT_CONTROLLER.
         """
+        requested_at = self._monotonic()
 
         async def attempt() -> None:
             voter = voter_rules.find_voter(self._settled_roster(), node_id, directory_id)
+            self._check_remaining_voters(node_id, requested_at)
             if remember and node_id != self._driver.node_id:
                 await self._mark(ControllerMarkRecord(node_id, voter.directory_id, ControllerMark.REMOVED))
             await self._demote(voter)
 
         await self._change(attempt, timeout)
+
+    def _check_remaining_voters(self, leaving_id: int, requested_at: float) -> None:
+        """Raise REQUEST_TIMED_OUT until each live voter that would remain has replied since the request.
+
+        A machine that loses power closes no link, so its voter still counts as live for a moment. A removal
+        must not rely on that voter for the new majority.
+        """
+        for voter in self._driver.status().voters:
+            has_replied = voter.last_caught_up is not None and voter.last_caught_up >= requested_at
+            if voter.node_id != leaving_id and voter.is_live and not has_replied:
+                raise KafkaError(
+                    ErrorCode.REQUEST_TIMED_OUT, f"Controller {voter.node_id} has not replied yet. Try again."
+                )
 
     async def _unregister(self, node_id: int) -> None:
         roster, image = self._settled_roster(), self._service.image
