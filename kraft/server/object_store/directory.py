@@ -64,16 +64,25 @@ class DirectoryStore:
             await self._call("delete in", partial(self._delete, names[at : at + NAMES_PER_CALL]))
 
     async def _call(self, verb: str, work: Callable[[], T]) -> T:
+        def run() -> T:
+            self._look_for_markers()
+            return work()
+
         try:
             async with asyncio.timeout(TIMEOUT):
                 await self._threads.acquire()
-                running = in_own_thread(work)
+                running = in_own_thread(run)
                 running.add_done_callback(self._ended)
                 await asyncio.wait([running])  # a hanging thread keeps its place
                 return running.result()
         except OSError as error:
             kind = StoreFullError if error.errno in (errno.ENOSPC, errno.EDQUOT) else BucketError
             raise kind(f"cannot {verb} {self.url}: {_cause(error)}") from None
+
+    def _look_for_markers(self) -> None:
+        """Remember a directory that is in use, so that even the first put notices an unmount; see `_make`."""
+        if not self._made and os.path.isdir(f"{self._root}/{OWNERS}"):
+            self._made.update((self._root, f"{self._root}/{_UNFINISHED}"))
 
     def _ended(self, running: asyncio.Future[Any]) -> None:
         self._threads.release()

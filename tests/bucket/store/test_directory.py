@@ -73,6 +73,21 @@ async def test_an_unmounted_volume_is_neither_filled_nor_taken_for_empty(store, 
     assert not (tmp_path / "shop").exists()
 
 
+@pytest.mark.parametrize("is_mount_point", [False, True])
+async def test_a_store_that_has_only_read_does_not_fill_an_unmounted_volume(store, tmp_path, is_mount_point):
+    await store.put("owners/a", b"")
+    restarted = await open_store(store.url, {})
+    assert [each.name async for each in restarted.list("owners")] == ["owners/a"]
+    (tmp_path / "shop").rename(tmp_path / "away")
+    if is_mount_point:
+        (tmp_path / "shop").mkdir()
+    with pytest.raises(BucketError, match="Mount the volume"):
+        await restarted.put("data/a", b"x")
+    (tmp_path / "away").rename(tmp_path / "shop")
+    await restarted.put("data/a", b"x")
+    assert await store.get("data/a") == b"x"
+
+
 @pytest.mark.parametrize("folder", [".unfinished", "data"])
 async def test_a_removed_folder_is_made_again_only_beside_the_markers(store, tmp_path, folder):
     await store.put("owners/a", b"")
