@@ -144,6 +144,18 @@ def test_any_order_and_any_commits_give_the_values_of_read_json(seed, count):
     assert rows_of(at_once) == rows_of(found)
 
 
+def kill_writer(lake):
+    """False while the table's broker has not started its writer, as just after a restart."""
+    broker = lake.status("t")["writer"]
+    if not broker or not (pids := lake.writer_pids(broker)):
+        return False
+    try:
+        os.kill(pids[-1], signal.SIGKILL)
+    except ProcessLookupError:
+        return False
+    return True
+
+
 @pytest.mark.long
 @pytest.mark.cluster
 def test_the_values_agree_while_writers_and_brokers_are_killed(tmp_path):
@@ -159,7 +171,7 @@ def test_the_values_agree_while_writers_and_brokers_are_killed(tmp_path):
                 lake.produce("t", *commit)
                 documents += commit
             if victim == "writer":
-                os.kill(lake.writer_pids(broker)[-1], signal.SIGKILL)
+                eventually(lambda: kill_writer(lake))
             else:
                 lake.run(lake.nodes.processes[broker].kill())
                 lake.run(lake.nodes.processes[broker].start(PATIENCE))
