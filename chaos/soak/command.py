@@ -65,7 +65,9 @@ def _run_and_judge(
     if soak.rounds:
         _say(console, ["", *summary.count_lines(soak), ""])
     if early_end is None:
-        _say(console, [*summary.comparison_lines(compare(soak.rounds)), ""])
+        comparisons = compare(soak.rounds)
+        _say(console, [*summary.comparison_lines(comparisons), ""])
+        _say(console, summary.warm_up_warnings(comparisons, options.duration))
         reasons = summary.soak_problems(soak)
     else:
         reasons = [f"growth was not judged after {len(soak.rounds)} of {options.rounds} rounds: {early_end}"]

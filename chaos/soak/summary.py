@@ -12,6 +12,8 @@ from chaos.soak.run import Soak
 
 _MIB = 1 << 20
 _IN_BYTES = (Measure.MEMORY, Measure.STORED, Measure.JOURNAL)
+_WARM_UP = 480.0
+"""Seconds that a node is given for its first searches for reference cycles, which add some MiB."""
 
 
 def is_complete(soak: Soak) -> bool:
@@ -72,6 +74,16 @@ def comparison_lines(comparisons: Sequence[Comparison]) -> Iterator[str]:
                 )
                 note = "  GREW" if row.has_grown else "  within its noise" if row.change > TOLERANCE else ""
                 yield f"{measure:<14}{row.process:<24}{figures}{note}"
+
+
+def warm_up_warnings(comparisons: Sequence[Comparison], duration: float) -> Iterator[str]:
+    """A warning if memory has grown in a soak whose first quarter is too short as a warm-up."""
+    has_memory_grown = any(row.measure is Measure.MEMORY and row.has_grown for row in comparisons)
+    if has_memory_grown and duration / 4 < _WARM_UP:
+        yield (
+            "warning: a healthy node also gains several MiB in its first minutes, and this soak is too short "
+            "to tell that from a leak. Confirm the growth with --for 1h."
+        )
 
 
 def _shown(value: float, measure: Measure) -> str:

@@ -16,14 +16,19 @@ pytestmark = [pytest.mark.long, pytest.mark.xdist_group("processes")]
 LEAKS = """
 import math, sys
 
-if "--node-id" in sys.orig_argv and "broker" in sys.orig_argv:
+def plant(owner, name, value):
+    getattr(owner, name)  # a renamed part ends the node
+    setattr(owner, name, value)
+
+if "--node-id" in sys.orig_argv:
     from kraft.server.system import long_lived
+
+    # No node searches for cycles. Only a busy machine would reach the first search, which adds 3 MiB.
+    plant(long_lived, "THAW_INTERVAL", math.inf)
+
+if "--node-id" in sys.orig_argv and "broker" in sys.orig_argv:
     from kraft.server.transport.server.opening import Opening
     from logstore.producers.producers import ProducerStates
-
-    def plant(owner, name, value):
-        getattr(owner, name)  # a renamed part ends the node
-        setattr(owner, name, value)
 
     # A TLS connection stays in a reference cycle, which is frozen for ever.
     def hand_over_and_keep(self, protocol, hand_over=Opening.hand_over):
@@ -31,7 +36,6 @@ if "--node-id" in sys.orig_argv and "broker" in sys.orig_argv:
         hand_over(self, protocol)
 
     plant(Opening, "hand_over", hand_over_and_keep)
-    plant(long_lived, "THAW_INTERVAL", math.inf)
     plant(long_lived, "LONG_COLLECTION", 0.0)  # as on a slow machine
 
     # A new replica dates the producers of copied batches by its own clock.
@@ -57,6 +61,7 @@ def test_a_short_soak_churns_every_kind_and_finds_the_planted_leaks(tmp_path: Pa
     assert re.search(r"^FAILED: broker-1: memory grew by", output, re.MULTILINE), output
     assert re.search(r"^FAILED: broker-\d: knew [\d,]+ producer ids after", output, re.MULTILINE), output
     assert "FAILED: controller" not in output, output
+    assert "Confirm the growth with --for 1h." in output, output
 
     results = json.loads((out / "soak.json").read_text())
     assert not results["held"]

@@ -13,8 +13,9 @@ from typer.testing import CliRunner
 from chaos.__main__ import app
 from chaos.soak.churn import Churn, ChurnError, Kind
 from chaos.soak.churn_kafka import OFFSETS_RETENTION
-from chaos.soak.growth import Measure, Round, problems
+from chaos.soak.growth import Measure, Round, compare, problems
 from chaos.soak.options import parse_soak_options
+from chaos.soak.summary import warm_up_warnings
 
 MIB = 1 << 20
 
@@ -61,6 +62,20 @@ def rounds_with(measure: Measure, values: list[float]) -> list[Round]:
 )
 def test_the_last_quarter_is_compared_with_the_second(measure, values, found) -> None:
     assert list(problems(rounds_with(measure, values), ["logins"])) == found
+
+
+@pytest.mark.parametrize(
+    ("measure", "last", "duration", "warnings"),
+    [
+        (Measure.MEMORY, 106, 180, 1),
+        (Measure.MEMORY, 106, 3600, 0),
+        (Measure.MEMORY, 100, 180, 0),
+        (Measure.DESCRIPTORS, 200, 180, 0),
+    ],
+)
+def test_a_short_soak_warns_that_memory_growth_may_be_the_warm_up(measure, last, duration, warnings) -> None:
+    comparisons = compare(rounds_with(measure, [100, 100, 100, last]))
+    assert len(list(warm_up_warnings(comparisons, duration))) == warnings
 
 
 def test_expired_producers_in_any_round_fail_a_soak() -> None:
