@@ -5,6 +5,7 @@ import json
 
 import fastavro
 import pyarrow as pa
+import pytest
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, text_format, timestamp_pb2
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -30,7 +31,8 @@ def some_damaged(draw, bodies):
 
 def plain(values):
     """Arrow's own text, since Python's times end in the year 9999, and NaN equals nothing."""
-    return values.to_string(window=1000, container_window=1000, element_size_limit=1000)
+    limit = {"element_size_limit": 1000} if "element_size_limit" in values.to_string.__doc__ else {}
+    return values.to_string(window=1000, container_window=1000, **limit)  # older versions cut no element
 
 
 def check(decoder, bodies):
@@ -84,6 +86,25 @@ AVRO_BODIES = st.fixed_dictionaries({name: values for name, (_, values) in AVRO_
 def test_avro(intact, bodies):
     assert check(AVRO_DECODER, [intact])
     check(AVRO_DECODER, bodies)
+
+
+@pytest.mark.parametrize(
+    ("kind", "holding"),
+    [
+        ("int", lambda number: number),
+        (["null", "int"], lambda number: number),
+        ({"type": "int", "logicalType": "date"}, lambda number: number),
+        ({"type": "array", "items": "int"}, lambda number: [number]),
+        ({"type": "map", "values": "int"}, lambda number: {"n": number}),
+        (INNER | {"fields": [{"name": "n", "type": "int"}]}, lambda number: {"n": number}),
+    ],
+)
+def test_an_avro_int_beyond_32_bits_does_not_wrap_around(kind, holding):
+    schema = json.dumps(AVRO | {"fields": [{"name": "field", "type": kind}]})
+    decoder, with_longs = AvroDecoder(ParsedAvro(schema, ())), json.loads(schema.replace('"int"', '"long"'))
+    for number, fits in [(7, True), (2**32 + 7, False), (-(2**31) - 1, False)]:
+        fastavro.schemaless_writer(output := io.BytesIO(), with_longs, {"field": holding(number)})
+        assert check(decoder, [output.getvalue()]) == fits
 
 
 def message_class():

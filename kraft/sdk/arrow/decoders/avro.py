@@ -98,10 +98,14 @@ class AvroDecoder(SchemaDecoder):
         if pc.equal(marks, _END_MARK).true_count != len(bodies):
             return None
         batch.validate(full=True)
-        return self.shape.finish(batch.to_struct_array())
+        return self.shape.finish(batch.to_struct_array().cast(self.shape.stored))
 
     def _without_logical_types(self, schema: Any, defined: dict[str, str] | None) -> Any:
-        """The bare encoding. Without `defined`, each use of a named type is written out under a new name."""
+        """The bare encoding. Without `defined`, it is for pyruhvro.
+
+        Each use of a named type is then written out under a new name. An int becomes a long, which has the
+        same encoding: pyruhvro would cut a larger number to 32 bits, whereas the cast in `fast` refuses it.
+        """
         full = self._schema.types.expand(schema)
         kind = full["type"]
         if kind == "union":
@@ -109,6 +113,8 @@ class AvroDecoder(SchemaDecoder):
         if kind in ("array", "map"):
             inner = "items" if kind == "array" else "values"
             return {"type": kind, inner: self._without_logical_types(full[inner], defined)}
+        if kind == "int" and defined is None:
+            return "long"
         if kind not in ("record", "enum", "fixed"):
             return kind
         if defined is not None and full["name"] in defined:
