@@ -1,6 +1,6 @@
 """The only source of the version number. The build reads this file."""
 
-__version__ = "0.19.1"
+__version__ = "0.20.0"
 
 
 def is_compiled() -> bool:
