@@ -180,7 +180,7 @@ class Controller:
         self._balance_soon(now)
         self._leaving: set[int] = set()
         """Brokers that stay active while they are being removed from their partitions."""
-        self._links = LinkReports()
+        self._links = LinkReports(image)
         self._stalled: dict[int, int] = {}
         self._copies = BestCopies()
         self._clocks = MachineClocks(config.session_timeout)
@@ -343,10 +343,8 @@ class Controller:
         if not self._links.confirmed:
             return decision
         for reporter in () if decision.records else reporters:
-            view = yield from route_around(view, reporter)
-        sources = tuple(
-            each for each in sorted(view.image.brokers) if view.is_disconnected(each, broker.broker_id)
-        )
+            view = yield from route_around(view, reporter, self._links.unreached_by(view, reporter))
+        sources = self._links.unreachable_from(view, broker)
         return Decision(decision.records, replace(decision.reply, unreachable_from=sources))
 
     def _note_stall(

@@ -6,14 +6,13 @@ make contact.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from math import inf
 from typing import TypeAlias
 from uuid import UUID
 
 import msgspec
 from msgspec.structs import replace
 
+from metadata.controller.deadlines import Deadlines
 from metadata.controller.decision import ControllerConfig
 from metadata.disk_use import DiskUse
 from metadata.image import BrokerState, MetadataImage
@@ -74,19 +73,27 @@ class Sessions:
     def __init__(self, config: ControllerConfig, image: MetadataImage, now: float) -> None:
         self._config = config
         self._sessions: dict[int, BrokerSession] = {}
+        self._expiries = Deadlines()
+        self._awaited: dict[int, int] = {}
+        """For a broker that shuts down: the last broker that was seen to lack its handover."""
         self._duplicates: dict[int, dict[UUID, DuplicateBroker]] = {}
         for broker in image.brokers.values():
             if broker.state is not BrokerState.FENCED:
                 leaving = broker.state is BrokerState.SHUTTING_DOWN
-                self._sessions[broker.broker_id] = BrokerSession(
+                session = BrokerSession(
                     broker.epoch,
                     Unconfirmed(now + config.takeover_grace),
                     shutdown_offset=image.offset if leaving else -1,
                 )
+                self._put(broker.broker_id, session)
+
+    def _put(self, broker_id: int, session: BrokerSession) -> None:
+        self._sessions[broker_id] = session
+        self._expiries.put(broker_id, session.contact.until)
 
     def start(self, broker_id: int, epoch: int, now: float) -> None:
         """Start the session of a broker that has registered."""
-        self._sessions[broker_id] = BrokerSession(epoch, self._alive(now))
+        self._put(broker_id, BrokerSession(epoch, self._alive(now)))
 
     def record_heartbeat(self, broker_id: int, epoch: int, metadata_offset: int, now: float) -> None:
         """Record a heartbeat."""
@@ -98,21 +105,21 @@ class Sessions:
         if session is None or session.epoch != epoch:
             session = BrokerSession(epoch, self._alive(now))
         contact = session.contact if isinstance(session.contact, Disconnected) else self._alive(now)
-        self._sessions[broker_id] = replace(session, contact=contact, metadata_offset=metadata_offset)
+        self._put(broker_id, replace(session, contact=contact, metadata_offset=metadata_offset))
 
     def connected(self, broker_id: int, epoch: int, now: float) -> None:
         """Record that the broker's stream is open."""
         session = self._sessions.get(broker_id)
         if session is None or session.epoch != epoch:
             session = BrokerSession(epoch, self._alive(now))
-        self._sessions[broker_id] = replace(session, contact=self._alive(now))
+        self._put(broker_id, replace(session, contact=self._alive(now)))
 
     def disconnected(self, broker_id: int, epoch: int, now: float) -> None:
         """Record that the broker's stream broke. Ignored for another incarnation's session."""
         session = self._sessions.get(broker_id)
         if session is not None and session.epoch == epoch and not isinstance(session.contact, Disconnected):
             until = min(now + self._config.disconnect_grace, session.contact.until)
-            self._sessions[broker_id] = replace(session, contact=Disconnected(until))
+            self._put(broker_id, replace(session, contact=Disconnected(until)))
 
     def metadata_offset(self, broker_id: int) -> int:
         """The last applied metadata offset that the broker reported, or -1."""
@@ -122,7 +129,7 @@ class Sessions:
     def record_disks(self, broker_id: int, disks: tuple[DiskUse, ...]) -> None:
         """Record the disk use from a heartbeat. Ignored for a broker without a session."""
         if (session := self._sessions.get(broker_id)) is not None:
-            self._sessions[broker_id] = replace(session, disks=disks)
+            self._put(broker_id, replace(session, disks=disks))
 
     def disks(self, broker_id: int) -> tuple[DiskUse, ...]:
         """The disk use that the broker reported last; empty if unknown."""
@@ -131,14 +138,21 @@ class Sessions:
 
     def shutting_down(self, broker_id: int, offset: int) -> None:
         """Record that a controlled shutdown began, with records up to `offset`."""
-        self._sessions[broker_id] = replace(self._sessions[broker_id], shutdown_offset=offset)
+        self._put(broker_id, replace(self._sessions[broker_id], shutdown_offset=offset))
 
     def may_stop(self, broker_id: int, image: MetadataImage) -> bool:
         """Whether the broker and all active brokers have applied its leadership handover."""
         session = self._sessions[broker_id]
-        others = (each.metadata_offset for other, each in self._sessions.items() if image.is_active(other))
-        has_applied = session.metadata_offset >= session.shutdown_offset
-        return has_applied and all(offset >= session.shutdown_offset for offset in others)
+
+        def lags(other: int) -> bool:
+            known = self._sessions.get(other)
+            is_behind = known is not None and known.metadata_offset < session.shutdown_offset
+            return is_behind and image.is_active(other)
+
+        if session.metadata_offset < session.shutdown_offset or lags(self._awaited.get(broker_id, -1)):
+            return False
+        self._awaited[broker_id] = next(filter(lags, self._sessions), -1)
+        return self._awaited[broker_id] < 0
 
     def extend_after_pause(self, now: float, paused: float) -> None:
         """Briefly extend sessions that expired while this controller did not run for `paused` seconds.
@@ -146,13 +160,16 @@ class Sessions:
         Their heartbeats may still be unread.
         """
         until = now + min(paused, self._config.takeover_grace)
-        for broker_id, session in self._sessions.items():
-            if isinstance(session.contact, Alive) and session.contact.until <= now:
-                self._sessions[broker_id] = replace(session, contact=Unconfirmed(until))
+        for broker_id in self.expired(now):
+            session = self._sessions[broker_id]
+            if isinstance(session.contact, Alive):
+                self._put(broker_id, replace(session, contact=Unconfirmed(until)))
 
     def end(self, broker_id: int) -> None:
         """End the session of a fenced or removed broker."""
         self._sessions.pop(broker_id, None)
+        self._awaited.pop(broker_id, None)
+        self._expiries.drop(broker_id)
 
     def occupied(self, broker_id: int, now: float) -> bool:
         """Whether a live process may hold this id, which blocks other registrations."""
@@ -171,13 +188,13 @@ class Sessions:
             duplicates[incarnation] = DuplicateBroker(incarnation, now)
         return duplicates.get(incarnation)
 
-    def expired(self, now: float) -> Iterator[int]:
+    def expired(self, now: float) -> list[int]:
         """Brokers whose session has expired."""
-        return (broker_id for broker_id, session in self._sessions.items() if session.contact.until <= now)
+        return self._expiries.due(now)
 
     def next_deadline(self) -> float:
         """The earliest session expiry; infinity without sessions."""
-        return min((session.contact.until for session in self._sessions.values()), default=inf)
+        return self._expiries.earliest()
 
     def _alive(self, now: float) -> Alive:
         return Alive(now + self._config.session_timeout)

@@ -13,60 +13,117 @@ A leader changes only for a replica that more replicas reach, so leadership rest
 they are. Brokers keep their links to brokers that lead nothing, so the reports outlast the hand-over.
 
 A dead broker is unreachable too, and reports nothing, so it would seem to reach everyone. A report therefore
-counts only once every other broker has sent a later heartbeat, or is fenced.
+counts only once every other broker has sent a later heartbeat, or is fenced. Reports about a fenced broker
+are ignored, since it leads nothing. A heartbeat costs as much as its report, however many brokers there are.
 """
 
 from __future__ import annotations
 
-from collections.abc import Generator, Sequence
+from collections import OrderedDict
+from collections.abc import Collection, Generator, Iterable, Sequence
 
 from metadata.controller.commands.all_commands import BrokerHeartbeat
 from metadata.controller.decision import TopicRules, View
 from metadata.controller.partitions.bulk_changes import BulkChanges, change_in_steps, find_in_steps
 from metadata.controller.partitions.election import Change
-from metadata.image import PartitionImage
+from metadata.image import BrokerImage, MetadataImage, PartitionImage
 from metadata.records import MetadataRecord
 
 
 class LinkReports:
-    """The brokers' reports of broken links. All brokers are named by their broker epochs."""
+    """The brokers' reports of broken links, which name brokers by their broker epochs.
 
-    def __init__(self) -> None:
+    Heartbeats are numbered. A report is confirmed when the active broker that has been silent for the longest
+    time has sent a heartbeat since.
+    """
+
+    def __init__(self, image: MetadataImage) -> None:
         self.confirmed: dict[int, frozenset[int]] = {}
-        """The reports that count, by reporter; see `View`."""
-        self._waiting: dict[int, tuple[frozenset[int], set[int]]] = {}
-        """Each reporter's new report, and the brokers that have been silent since."""
+        """The reports that count, by the reporter's epoch; see `View`."""
+        self._epochs = {broker_id: each.epoch for broker_id, each in image.brokers.items()}
+        self._ids = {epoch: broker_id for broker_id, epoch in self._epochs.items()}
+        self._heartbeats = 0
+        self._heard = OrderedDict.fromkeys(self._epochs, 0)
+        """The number of the last heartbeat by broker id, oldest first."""
+        self._waiting: OrderedDict[int, tuple[frozenset[int], int]] = OrderedDict()
+        """Each new report and the number of its first heartbeat, by the reporter's id, oldest first."""
+        self._reporters: dict[int, set[int]] = {}
+        """The ids of the brokers whose confirmed reports name an epoch."""
 
     def note(self, view: View, heartbeat: BrokerHeartbeat) -> list[int]:
         """Take a heartbeat. Returns the ids of the brokers whose reports are due for `route_around`."""
-        if not (heartbeat.unreachable or self.confirmed or self._waiting):
+        sender, epoch = heartbeat.broker_id, heartbeat.broker_epoch
+        self._note_heard(sender, epoch)
+        if not (heartbeat.unreachable or self._waiting or epoch in self.confirmed):
             return []
-        ids = {each.epoch: broker_id for broker_id, each in view.image.brokers.items()}
-        active = {epoch for epoch, broker_id in ids.items() if view.is_active(broker_id)}
-        sender = heartbeat.broker_epoch
-        report = frozenset(ids.keys() & {*heartbeat.unreachable} - {sender})
-        self.confirmed[sender] = report & self.confirmed.get(sender, frozenset())
-        if report == self.confirmed[sender]:
+        report = self._unfenced(view, heartbeat.unreachable) - {epoch}
+        known = self.confirmed.get(epoch, frozenset())
+        self._confirm(sender, report & known)
+        if report <= known:
             self._waiting.pop(sender, None)
         elif sender not in self._waiting or self._waiting[sender][0] != report:
-            self._waiting[sender] = report, set(active)
-        due = {sender}
-        for reporter, (waiting, silent) in tuple(self._waiting.items()):
-            silent.intersection_update(active - {sender})
-            if not silent:
-                del self._waiting[reporter]
-                self.confirmed[reporter] = waiting
-                due.add(reporter)
-        for reporter in [each for each, targets in self.confirmed.items() if not targets or each not in ids]:
-            del self.confirmed[reporter]
-        return sorted(ids[each] for each in due & self.confirmed.keys())
+            self._waiting[sender] = report, self._heartbeats
+            self._waiting.move_to_end(sender)
+        due = {sender, *self._confirm_waiting(view)}
+        return sorted(each for each in due if self._epochs[each] in self.confirmed)
+
+    def _note_heard(self, broker_id: int, epoch: int) -> None:
+        self._heartbeats += 1
+        self._heard[broker_id] = self._heartbeats
+        self._heard.move_to_end(broker_id)
+        earlier = self._epochs.get(broker_id)
+        if earlier == epoch:
+            return
+        if earlier is not None:  # the reports of an earlier process do not count
+            self._confirm(broker_id, frozenset())
+            self._waiting.pop(broker_id, None)
+            self._ids.pop(earlier, None)
+        self._epochs[broker_id], self._ids[epoch] = epoch, broker_id
+
+    def _unfenced(self, view: View, epochs: Iterable[int]) -> frozenset[int]:
+        """Those of the epochs that belong to unfenced brokers."""
+        brokers = ((epoch, view.image.brokers.get(self._ids.get(epoch, -1))) for epoch in epochs)
+        return frozenset(epoch for epoch, each in brokers if each and each.epoch == epoch and not each.fenced)
+
+    def _confirm_waiting(self, view: View) -> list[int]:
+        """Confirm the reports after which all active brokers were heard. Returns their reporters."""
+        while self._heard and not view.is_active(next(iter(self._heard))):
+            self._heard.popitem(last=False)  # a broker becomes active only by a heartbeat
+        all_heard_from = next(iter(self._heard.values()), self._heartbeats)
+        reporters = []
+        while self._waiting and next(iter(self._waiting.values()))[1] <= all_heard_from:
+            reporter, (report, _) = self._waiting.popitem(last=False)
+            self._confirm(reporter, self._unfenced(view, report))
+            reporters.append(reporter)
+        return reporters
+
+    def _confirm(self, reporter: int, report: frozenset[int]) -> None:
+        """Replace the confirmed report of a broker."""
+        known = self.confirmed.pop(self._epochs[reporter], frozenset())
+        if report:
+            self.confirmed[self._epochs[reporter]] = report
+        for target in known - report:
+            self._reporters[target].remove(reporter)
+            if not self._reporters[target]:
+                del self._reporters[target]
+        for target in report - known:
+            self._reporters.setdefault(target, set()).add(reporter)
+
+    def unreachable_from(self, view: View, broker: BrokerImage) -> tuple[int, ...]:
+        """The ids of the active brokers that cannot reach this broker."""
+        reporters = sorted(self._reporters.get(broker.epoch, ()))
+        return tuple(each for each in reporters if view.is_disconnected(each, broker.broker_id))
+
+    def unreached_by(self, view: View, reporter: int) -> set[int]:
+        """The ids of the active brokers that the broker `reporter` cannot reach."""
+        targets = (self._ids.get(epoch, -1) for epoch in self.confirmed.get(self._epochs[reporter], ()))
+        return {each for each in targets if view.is_active(each) and view.is_disconnected(reporter, each)}
 
 
-def route_around(view: View, reporter: int) -> Generator[Sequence[MetadataRecord], View, View]:
-    """Change the partitions in which `reporter` is electable and cannot reach the leader, in steps."""
-    leaders = {
-        each for each in view.image.brokers if view.is_active(each) and view.is_disconnected(reporter, each)
-    }
+def route_around(
+    view: View, reporter: int, leaders: Collection[int]
+) -> Generator[Sequence[MetadataRecord], View, View]:
+    """Change the partitions in which `reporter` is electable, and which one of `leaders` leads, in steps."""
     if not leaders:
         return view
 
