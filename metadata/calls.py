@@ -15,6 +15,9 @@ COMMAND_PREFIX = "controller."
 LONG_COMMAND_PREFIX = "controller.long."
 """Replaces COMMAND_PREFIX when the command and its reply are coded by `metadata.pieces`."""
 
+COMMAND_NUMBER = "#"
+"""A key beside the fields of a command. It has the same number in each attempt; see `CommandId`."""
+
 PRIVATE_PREFIX = "controller.private."
 """Precedes the name of a call of `kafkawire.private`. Argument and reply are the bytes of their JSON."""
 

@@ -29,14 +29,14 @@ VALUES_PER_PIECE: Final = 1000
 _CONTAINERS: Final = (tuple, msgspec.Struct)
 
 
-def is_long(value: object) -> bool:
-    """Whether a value needs more than one piece."""
-    return _count_values(value) > VALUES_PER_PIECE
+def is_long(value: object, limit: int = VALUES_PER_PIECE) -> bool:
+    """Whether a value has more fields and items than `limit`. By default it then needs several pieces."""
+    return _count_values(value, limit) > limit
 
 
-def to_pieces(value: msgspec.Struct) -> Steps[PieceTree]:
-    """Encode a struct, one piece in each step."""
-    return _cut(type(value), value)
+def to_pieces(value: msgspec.Struct) -> Steps[dict[str, PieceTree]]:
+    """Encode a struct as a map of its fields, one piece in each step."""
+    return _cut_fields(type(value), value)
 
 
 def from_pieces(cls: type[T], tree: object) -> Steps[T]:
@@ -44,14 +44,14 @@ def from_pieces(cls: type[T], tree: object) -> Steps[T]:
     return cast(T, (yield from _join(cls, tree)))
 
 
-def _count_values(value: object) -> int:
-    """Count a value with its fields and items. Counting stops beyond VALUES_PER_PIECE."""
+def _count_values(value: object, limit: int = VALUES_PER_PIECE) -> int:
+    """Count a value with its fields and items. Counting stops beyond `limit`."""
     if not isinstance(value, _CONTAINERS):
         return 1
     count = 1
     for each in value if isinstance(value, tuple) else astuple(value):
-        count += _count_values(each) if isinstance(each, _CONTAINERS) else 1
-        if count > VALUES_PER_PIECE:
+        count += _count_values(each, limit) if isinstance(each, _CONTAINERS) else 1
+        if count > limit:
             break
     return count
 
@@ -62,8 +62,12 @@ def _cut(declared: Any, value: Any) -> Steps[PieceTree]:
         return cbor2.dumps(to_wire(value, declared))
     if type(value) is tuple:
         return (yield from _cut_items(_without_none(declared), value))
+    return (yield from _cut_fields(_without_none(declared), value))
+
+
+def _cut_fields(cls: type, value: object) -> Steps[dict[str, PieceTree]]:
     fields = {}
-    for name, field_type in _field_types(_without_none(declared)).items():
+    for name, field_type in _field_types(cls).items():
         fields[name] = yield from _cut(field_type, getattr(value, name))
     return fields
 

@@ -738,8 +738,30 @@ class RemoveIcebergTableRecord(msgspec.Struct, frozen=True):
     folder: str
 
 
+class CommandId(NamedTuple):
+    """Names a command in all its attempts: the sending process, and the number that it gave the command."""
+
+    node_id: int
+    incarnation: str
+    number: int
+
+
+class CommandOutcome(msgspec.Struct, frozen=True):
+    """The results that one step of a command has added; see `metadata.controller.repeats`.
+
+    `reply` is the compressed CBOR of a reply with the results from position `first` on.
+    """
+
+    command: CommandId
+    reply: bytes
+    first: int = 0
+    is_last: bool = False
+
+
 class NoOpRecord(msgspec.Struct, frozen=True):
-    """Takes an offset and changes nothing (KIP-835)."""
+    """Takes an offset and changes nothing in the image (KIP-835)."""
+
+    outcome: CommandOutcome | None = None
 
 
 MetadataRecord: TypeAlias = (

@@ -41,6 +41,14 @@ class Decision(msgspec.Struct, Generic[R_co], frozen=True):
     reply: R_co
 
 
+class Progress(list[MetadataRecord]):
+    """The records of a step that is not the last, and a reply with the results so far; see `repeats`."""
+
+    def __init__(self, records: Iterable[MetadataRecord], reply: msgspec.Struct) -> None:
+        super().__init__(records)
+        self.reply = reply
+
+
 DecisionSteps = Generator[Sequence[MetadataRecord], "View", Decision[R_co]]
 """A long decision, split into short steps.
 

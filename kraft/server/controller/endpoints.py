@@ -17,6 +17,7 @@ from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from metadata.calls import (
+    COMMAND_NUMBER,
     COMMAND_PREFIX,
     DESCRIBE_QUORUM,
     LONG_COMMAND_PREFIX,
@@ -37,6 +38,7 @@ from metadata.controller.commands.all_commands import (
 from metadata.image import EMPTY_IMAGE, BrokerState, MetadataImage
 from metadata.log import CommittedBatch
 from metadata.pieces import from_pieces, to_pieces
+from metadata.records import CommandId
 from metadata.serde import from_wire, to_wire
 from metadata.snapshot import encode_snapshot
 
@@ -106,19 +108,25 @@ class ControllerEndpoints:
     # -- commands ---------------------------------------------------------------------------------
 
     async def _command(self, spec: CommandSpec, link: Link, value: Any) -> CallResult:
-        return CallResult(to_wire(await self._execute(spec, link, from_wire(spec.command, value))))
+        command = from_wire(spec.command, value)
+        return CallResult(to_wire(await self._execute(spec, link, command, _command_id(link, value))))
 
     async def _long_command(self, spec: CommandSpec, link: Link, value: Any) -> CallResult:
         if not self._service.active:
             raise self._service.not_active()
         finish = self._service.coding.finish
-        reply = await self._execute(spec, link, await finish(from_pieces(spec.command, value)))
+        command = await finish(from_pieces(spec.command, value))
+        reply = await self._execute(spec, link, command, _command_id(link, value))
         return CallResult(await finish(to_pieces(reply)))
 
-    async def _execute(self, spec: CommandSpec, link: Link, command: Command) -> Reply:
+    async def _execute(
+        self, spec: CommandSpec, link: Link, command: Command, command_id: CommandId | None
+    ) -> Reply:
         broker_id = getattr(command, "broker_id", None)
         if broker_id is not None and broker_id != link.peer_id and spec.name != "UnregisterBroker":
             raise KafkaError(ErrorCode.INVALID_REQUEST, "a command in another broker's name")
+        if command_id is not None:
+            return await self._service.execute_once(command, command_id)
         if isinstance(command, BrokerHeartbeat) and not self._service.active:
             self._on_standby_heartbeat(command.broker_id)
         reply = await self._service.execute(command)
@@ -246,6 +254,14 @@ class ControllerEndpoints:
                 )
             if not batches:
                 await changed.wait()
+
+
+def _command_id(link: Link, value: Any) -> CommandId | None:
+    """None for a command without a number, such as a heartbeat or any command of an earlier release."""
+    number = value.get(COMMAND_NUMBER) if isinstance(value, dict) else None
+    if type(number) is not int or not link.peer_incarnation:
+        return None
+    return CommandId(link.peer_id, link.peer_incarnation, number)
 
 
 def _in_items(batches: Sequence[CommittedBatch]) -> Iterator[Sequence[CommittedBatch]]:

@@ -13,7 +13,10 @@ import msgspec
 
 from metadata.controller.commands.all_commands import Reply
 from metadata.controller.controller import Deciding
+from metadata.controller.repeats import Attempt
+from metadata.image import MetadataImage
 from metadata.log import MetadataLog, ProposalOutcome
+from metadata.records import MetadataRecord
 
 MAX_RECORDS_PER_PROPOSAL = 2000
 MAX_BYTES_IN_LOG = 8 * 1024 * 1024
@@ -28,6 +31,15 @@ class DecidedCommand(msgspec.Struct, frozen=True):
     future: asyncio.Future[Reply]
     urgent: bool = False
     """Whether the steps bypass queued client commands, because a failover may be waiting."""
+    attempt: Attempt | None = None
+    """None for a command that nobody repeats."""
+
+    def step(self, image: MetadataImage) -> tuple[Sequence[MetadataRecord], Reply | None]:
+        """The next step's records, and the reply if the step is the last. Raises KafkaError."""
+        records = self.deciding.step(image)
+        if self.attempt is None:
+            return records, self.deciding.reply
+        return self.attempt.record(records, self.deciding.reply)
 
 
 class EncodedStep(msgspec.Struct, frozen=True):

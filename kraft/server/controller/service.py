@@ -41,13 +41,14 @@ from metadata.controller.commands.all_commands import (
 from metadata.controller.controller import Controller
 from metadata.controller.decision import ControllerConfig
 from metadata.controller.invariants import violations
+from metadata.controller.repeats import Attempt, Outcomes
 from metadata.controller.settings.cluster_version import ControllerSupport
 from metadata.delta import MetadataDelta
 from metadata.disk_use import DiskUse
 from metadata.image import NO_METADATA_ID, MetadataImage
 from metadata.loader import MetadataLoader
 from metadata.log import CommittedBatch, Leadership, MetadataLog, ProposalOutcome, batch_bytes
-from metadata.records import MetadataIdRecord, MetadataRecord
+from metadata.records import CommandId, MetadataIdRecord, MetadataRecord
 from metadata.replay import replay
 from metadata.serde import MAX_RECORD_BYTES, decode_record, encode_record
 
@@ -111,6 +112,9 @@ class ControllerService:
         self._observers: list[Callable[[], None]] = []
         self._batches: deque[CommittedBatch] = deque()
         self._batches_bytes = 0
+        self._outcomes = Outcomes()
+        self._attempts: dict[CommandId, asyncio.Future[Reply]] = {}
+        """The replies of the numbered commands that are in progress."""
         self._wake = asyncio.Event()
         self._wakes_at = math.inf
         self.resigned = asyncio.Event()
@@ -183,6 +187,7 @@ class ControllerService:
         if self.leadership == Leadership(batch.term, self.node_id):
             self._log_changes(MetadataDelta(before, self.image))
         self._keep(batch)
+        self._outcomes.on_committed(batch.records)
         self._notify_of_change()
 
     def _keep(self, batch: CommittedBatch) -> None:
@@ -261,7 +266,20 @@ class ControllerService:
 
     # -- commands ---------------------------------------------------------------------------------
 
-    def execute(self, command: Command) -> asyncio.Future[Reply]:
+    def execute_once(self, command: Command, command_id: CommandId) -> asyncio.Future[Reply]:
+        """As `execute`, but each attempt of a command gets the first result; see `repeats`."""
+        future = self._attempts.get(command_id)
+        if future is None or future.done():
+            future = self.execute(command, self._outcomes.attempt(command_id, command))
+            self._attempts[command_id] = future
+            future.add_done_callback(partial(self._end_attempt, command_id))
+        return asyncio.shield(future)  # the command goes on when its sender's link is lost
+
+    def _end_attempt(self, command_id: CommandId, future: asyncio.Future[Reply]) -> None:
+        if self._attempts.get(command_id) is future:
+            del self._attempts[command_id]
+
+    def execute(self, command: Command, attempt: Attempt | None = None) -> asyncio.Future[Reply]:
         """Start or queue a command. The future gets the reply when all records are committed.
 
         The future fails with KafkaError(NOT_CONTROLLER) if this node is not active. If leadership was lost
@@ -283,19 +301,28 @@ class ControllerService:
                 KafkaError(ErrorCode.THROTTLING_QUOTA_EXCEEDED, "too many commands in flight")
             )
         else:
-            state.steps.call(partial(self._begin, state, command, future))
+            state.steps.call(partial(self._begin, state, command, future, attempt))
         return future
 
     def submit(self, command: Command) -> None:
         """Execute a command whose reply nobody awaits. Does nothing unless this node is active."""
         self.execute(command).add_done_callback(self._log_bug)
 
-    def _begin(self, state: _Active, command: Command, future: asyncio.Future[Reply]) -> None:
+    def _begin(
+        self, state: _Active, command: Command, future: asyncio.Future[Reply], attempt: Attempt | None = None
+    ) -> None:
+        if attempt is not None and attempt.recall():
+            again = partial(self._begin, state, command, future, attempt)
+            asyncio.get_running_loop().call_soon(state.steps.call, again)
+            return
+        if attempt is not None and attempt.first_reply is not None:
+            future.set_result(attempt.first_reply)
+            return
         deciding = state.controller.decide(
             state.speculative, command, self._clock.monotonic(), self._clock.wall_ms()
         )
         urgent = isinstance(command, _LIVENESS_COMMANDS)
-        self._decide_step(state, DecidedCommand(type(command).__name__, deciding, future, urgent))
+        self._decide_step(state, DecidedCommand(type(command).__name__, deciding, future, urgent, attempt))
 
     def _schedule_step(self, state: _Active, command: DecidedCommand) -> None:
         """Schedule the command's next step for a later pass of the event loop."""
@@ -311,8 +338,8 @@ class ControllerService:
             self._abort(command, self.not_active())
             return
         try:
-            records = command.deciding.step(state.speculative)
-            decided = self._encode_step(command, records)
+            records, reply = command.step(state.speculative)
+            decided = self._encode_step(command, records, reply)
             if records:
                 image = replay(state.speculative, records, state.speculative.next_offset)
                 for invariant, values in violations(state.speculative, records, image):
@@ -327,7 +354,9 @@ class ControllerService:
             self._schedule_step(state, command)
         self._reschedule_tick(state.controller, self._clock.monotonic())
 
-    def _encode_step(self, command: DecidedCommand, records: Sequence[MetadataRecord]) -> EncodedStep:
+    def _encode_step(
+        self, command: DecidedCommand, records: Sequence[MetadataRecord], reply: Reply | None
+    ) -> EncodedStep:
         """Encode a step. Raises KafkaError(POLICY_VIOLATION) if it is too large for the log."""
         encoded = [encode_record(record) for record in records]
         size = batch_bytes(encoded)
@@ -337,7 +366,7 @@ class ControllerService:
                 ErrorCode.POLICY_VIOLATION,
                 "Unable to perform excessively large batch operation: too many partitions or configs.",
             )
-        return EncodedStep(command, command.deciding.reply, encoded, size)
+        return EncodedStep(command, reply, encoded, size)
 
     @staticmethod
     def _abort(command: DecidedCommand, error: Exception) -> None:

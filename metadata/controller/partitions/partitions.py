@@ -17,6 +17,7 @@ from metadata.controller.decision import (
     LONGEST_MESSAGE,
     Decision,
     DecisionSteps,
+    Progress,
     TopicRules,
     View,
     step_is_full,
@@ -166,7 +167,9 @@ def elect_leaders(view: View, command: ElectLeaders, copies: BestCopies) -> Deci
             message = _election_message(view, wanted, error)
             results.append(ElectLeaderResult(wanted.topic, wanted.partition, error, message))
         if step_is_full(number):
-            view = yield gathered(records)
+            # Without a list of partitions, a result has no fixed position in the reply.
+            so_far = ElectLeadersReply(() if command.partitions is None else tuple(results))
+            view = yield Progress(gathered(records), so_far)
             records.clear()
     last = gathered(records)
     return Decision(last, ElectLeadersReply(tuple(results), view.image.offset + len(last)))

@@ -11,7 +11,14 @@ from metadata.controller.commands.partition_commands import (
     Reassignment,
     ReassignmentResult,
 )
-from metadata.controller.decision import Decision, DecisionSteps, View, shorten_message, step_is_full
+from metadata.controller.decision import (
+    Decision,
+    DecisionSteps,
+    Progress,
+    View,
+    shorten_message,
+    step_is_full,
+)
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import brokers_of, with_copies
 from metadata.controller.partitions.replica_moves import ReplicaSets, assignment_of, towards
@@ -30,10 +37,11 @@ def alter_reassignments(
     records: list[PartitionChangeRecord] = []
     changed: dict[tuple[UUID, int], PartitionImage] = {}
     placed: list[tuple[UUID, int]] = []
-    results = []
+    results: list[ReassignmentResult] = []
     for number, wanted in enumerate(command.partitions):
         if step_is_full(number):
-            view = yield [*gathered(records), *placed_by_user(view.image, placed)]
+            so_far = AlterPartitionReassignmentsReply(tuple(results))
+            view = yield Progress([*gathered(records), *placed_by_user(view.image, placed)], so_far)
             records.clear()
             changed.clear()
             placed.clear()

@@ -24,6 +24,7 @@ from metadata.controller.decision import (
     MAX_ITEMS,
     Decision,
     DecisionSteps,
+    Progress,
     View,
     shorten_message,
     step_is_full,
@@ -91,7 +92,7 @@ def _commit(
     view: View, records: Sequence[MetadataRecord], results: list[AclResult]
 ) -> DecisionSteps[AclsReply]:
     while len(records) > ITEMS_PER_STEP:
-        view = yield records[:ITEMS_PER_STEP]
+        view = yield Progress(records[:ITEMS_PER_STEP], AclsReply(tuple(results)))
         records = records[ITEMS_PER_STEP:]
     return Decision(records, AclsReply(tuple(results), view.image.offset + len(records)))
 

@@ -14,7 +14,7 @@ from metadata.controller.commands.client_commands import (
     ScramResult,
     ScramUpsertion,
 )
-from metadata.controller.decision import Decision, DecisionSteps, View, step_is_full
+from metadata.controller.decision import Decision, DecisionSteps, Progress, View, step_is_full
 from metadata.image import MetadataImage, ScramKey
 from metadata.levels import Level, allows
 from metadata.records import (
@@ -36,7 +36,8 @@ def alter_credentials(
     results: dict[str, ScramResult] = {}
     for number, change in enumerate(changes):
         if step_is_full(number):
-            view = yield _with_tokens(view.image, records)
+            so_far = AlterUserScramCredentialsReply(tuple(results.values()))
+            view = yield Progress(_with_tokens(view.image, records), so_far)
             records = []
         if change.user in results:  # the first entry has decided
             continue

@@ -30,6 +30,7 @@ from metadata.controller.decision import (
     ITEMS_PER_STEP,
     Decision,
     DecisionSteps,
+    Progress,
     RandomSource,
     View,
     config_items,
@@ -188,7 +189,8 @@ class Topics:
         for topic in command.topics:
             if items >= ITEMS_PER_STEP:
                 items = 0
-                view = yield () if command.validate_only else added.records()
+                so_far = CreateTopicsReply(tuple(results))
+                view = yield () if command.validate_only else Progress(added.records(), so_far)
                 added = Additions(view)
                 created = (result.name for result in results if not result.error_code)
                 taken = TakenNames([*view.image.topics.by_name, *created], view.config.name_rules)
@@ -228,10 +230,11 @@ class Topics:
                 view = yield ()
         added = Additions(view)
         charges = MutationCharges(self._buckets, None if command.validate_only else command.quota, now)
-        results = []
+        results: list[CreatePartitionsResult] = []
         for number, topic in enumerate(command.topics):
             if step_is_full(number):
-                view = yield () if command.validate_only else added.records()
+                so_far = CreatePartitionsReply(tuple(results))
+                view = yield () if command.validate_only else Progress(added.records(), so_far)
                 added = Additions(view)
             try:
                 _check_unique(topic.name, repeated)
@@ -378,10 +381,10 @@ def _delete(view: View, command: DeleteTopics, charges: MutationCharges) -> Deci
     ]
     repeated = _repeated(topic.name for _, _, topic in found if topic is not None)
     records: list[MetadataRecord] = []
-    results = []
+    results: list[DeleteTopicResult] = []
     for number, (name, topic_id, topic) in enumerate(found):
         if step_is_full(number):
-            view = yield records
+            view = yield Progress(records, DeleteTopicsReply(tuple(results)))
             records = []
         if topic is None or topic.topic_id not in view.image.topics.by_id:
             results.append(_unknown(name, topic_id))

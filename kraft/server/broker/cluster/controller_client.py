@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import itertools
 from collections.abc import Callable, Mapping
 from typing import Any
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.turns import Turns
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError, PeerTimeout, PeerUnavailable
 from kraft.server.transport.limits import DEFAULT_LIMITS
 from metadata.calls import (
+    COMMAND_NUMBER,
     COMMAND_PREFIX,
     DESCRIBE_QUORUM,
     KNOWN_QUORUM,
@@ -28,6 +32,7 @@ from metadata.controller.commands.all_commands import (
     Command,
     CommandSpec,
     ElectLeaders,
+    RegisterBroker,
     Reply,
 )
 from metadata.controller.decision import check_items, check_nested_items
@@ -35,7 +40,11 @@ from metadata.pieces import from_pieces, is_long, to_pieces
 from metadata.serde import from_wire, to_wire
 
 RETRY_BACKOFF = 0.02
-"""Seconds between two rounds through the controllers while none of them is active."""
+LONGEST_BACKOFF = 0.25
+"""Seconds between two rounds through the controllers while none of them is active.
+
+The time doubles, so that the brokers of a large cluster do not slow an election down. `retry_now` ends it.
+"""
 MAX_FORWARDED = DEFAULT_LIMITS.calls_per_link // 4
 """Calls in flight for clients. The controller closes a link with too many calls, and may fence its broker."""
 _WITNESS_TIMEOUT = 0.5
@@ -45,6 +54,7 @@ class ControllerClient:
     """Calls the active controller. `peers` are the known controllers, which may change.
 
     `broker_epoch` is this broker's current epoch, which many commands carry; -1 before the registration.
+    A process has one client, whose numbers tell the process's commands apart.
     """
 
     def __init__(
@@ -63,6 +73,8 @@ class ControllerClient:
         self._monotonic = monotonic
         self._turns = Turns(monotonic) if turns is None else turns
         self._permits = asyncio.Semaphore(MAX_FORWARDED)
+        self._numbers = itertools.count()
+        self._news = asyncio.Event()
         self._on_active = on_active
         """Called with the active controller's id after each of its replies."""
         self.on_leader: list[Callable[[], None]] = []
@@ -71,30 +83,36 @@ class ControllerClient:
     async def call(self, command: Command, timeout: float) -> Reply:
         """Send a command to the active controller, retrying for up to `timeout` seconds.
 
-        A command is resent after a lost reply, so the controller's checks must handle duplicates. Raises the
+        A command is resent after a lost reply, and gets its first result; see `metadata.controller.repeats`.
+        Commands that carry an epoch or an incarnation for that purpose need no number. Raises the
         controller's KafkaError, or REQUEST_TIMED_OUT if no controller was active in time.
         """
         spec = COMMANDS[type(command).__name__]
         if not isinstance(command, BrokerHeartbeat):
             check_items(command)  # encoding an oversized command would hold the loops of both nodes
         urgent = isinstance(command, BrokerHeartbeat | AlterPartition)
+        number = (
+            {} if urgent or isinstance(command, RegisterBroker) else {COMMAND_NUMBER: next(self._numbers)}
+        )
         if not urgent and _needs_pieces(command):
             deadline = self._monotonic() + timeout
             try:
-                return await self._call_in_pieces(spec, command, timeout)
+                return await self._call_in_pieces(spec, command, number, timeout)
             except KafkaError as error:
                 # During a rolling upgrade, the controller may not know the method yet.
                 if error.code is not ErrorCode.UNSUPPORTED_VERSION:
                     raise
             timeout = deadline - self._monotonic()
         call = self._call_active if urgent else self._call_limited
-        value = await call(COMMAND_PREFIX + spec.name, to_wire(command), timeout)
+        value = await call(COMMAND_PREFIX + spec.name, to_wire(command) | number, timeout)
         return from_wire(spec.reply, value)
 
-    async def _call_in_pieces(self, spec: CommandSpec, command: Command, timeout: float) -> Reply:
+    async def _call_in_pieces(
+        self, spec: CommandSpec, command: Command, number: Mapping[str, int], timeout: float
+    ) -> Reply:
         await self._turns.finish(check_nested_items(command))
         pieces = await self._turns.finish(to_pieces(command))
-        value = await self._call_limited(LONG_COMMAND_PREFIX + spec.name, pieces, timeout)
+        value = await self._call_limited(LONG_COMMAND_PREFIX + spec.name, {**pieces, **number}, timeout)
         return await self._turns.finish(from_pieces(spec.reply, value))
 
     async def describe_quorum(self, timeout: float) -> QuorumDescription:
@@ -126,7 +144,9 @@ class ControllerClient:
 
     async def _call_active(self, method: str, value: Any, timeout: float) -> Any:
         deadline = self._monotonic() + timeout
+        backoff = Backoff(RETRY_BACKOFF, LONGEST_BACKOFF)
         while True:
+            news = self._news
             for peer in self._candidates():
                 left = deadline - self._monotonic()
                 if left <= 0:
@@ -154,7 +174,10 @@ class ControllerClient:
             if self._monotonic() + RETRY_BACKOFF >= deadline:
                 states = "; ".join(self._describe(peer) for _, peer in sorted(self.peers.items()))
                 raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"no active controller responded: {states}")
-            await asyncio.sleep(RETRY_BACKOFF)
+            longest = deadline - self._monotonic() - RETRY_BACKOFF / 2
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(min(backoff.next(), longest)):
+                    await news.wait()
 
     async def _is_disowned(self, refuser: Peer) -> bool:
         """Whether other controllers reply, and none of them follows `refuser`.
@@ -186,6 +209,11 @@ class ControllerClient:
     def silence(self) -> float:
         """Seconds since the last reply of an active controller."""
         return self._monotonic() - self.replied_at
+
+    def retry_now(self) -> None:
+        """End the backoff of the waiting calls, because a link is up or a controller was elected."""
+        news, self._news = self._news, asyncio.Event()
+        news.set()
 
     def note_leader(self, leader_id: int | None) -> None:
         """Record a hint about the active controller."""

@@ -175,6 +175,7 @@ class BrokerLifecycle:
     def heartbeat_now(self) -> None:
         """Send a heartbeat now, because the broker's state or the active controller has changed."""
         self._wake.set()
+        self._controller.retry_now()
 
     def report_log_dirs(self, report: LogDirsReport | None) -> None:
         """Send this report with each heartbeat, beginning now."""

@@ -1,0 +1,125 @@
+"""A command that a node sends again gets its first result, from whichever controller is active."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from kafkawire.errors import ErrorCode
+from kraft.server.broker.cluster.controller_client import ControllerClient
+from kraft.server.transport import NodeServer, Peer, PeerOptions
+from metadata.controller import repeats
+from metadata.controller.commands.all_commands import (
+    AllocateProducerIds,
+    Command,
+    CreatePartitions,
+    CreateTopics,
+    DeleteTopics,
+    NewPartitions,
+    NewTopic,
+    UnregisterBroker,
+)
+from metadata.controller.decision import ITEMS_PER_STEP
+from metadata.records import CommandId
+from tests.controller.test_controller_service import (
+    ControllerNode,
+    Quorum,
+    create,
+    endpoints_of,
+    result_of,
+    with_broker,
+)
+from tests.waiting import until
+
+FIRST, SECOND = CommandId(1, "0a", 0), CommandId(1, "0a", 1)
+NAMES = tuple(f"t{number}" for number in range(2 * ITEMS_PER_STEP + 1))
+CREATE_ALL = CreateTopics(tuple(NewTopic(name, 1, 1) for name in NAMES))
+LONG_COMMANDS = (
+    CREATE_ALL,
+    CreatePartitions(tuple(NewPartitions(name, 2) for name in NAMES)),
+    DeleteTopics(NAMES),
+)
+
+
+async def replace_controller(quorum: Quorum, node: ControllerNode) -> ControllerNode:
+    quorum.isolate(node)
+    others = [other for other in quorum.nodes if other is not node]
+    await quorum.until(lambda: any(other.service.active for other in others))
+    return next(other for other in others if other.service.active)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [create("new"), *LONG_COMMANDS[1:], UnregisterBroker(1), AllocateProducerIds(1, 3)],
+    ids=lambda command: type(command).__name__,
+)
+async def test_the_next_controller_gives_the_first_reply_and_changes_nothing(command: Command) -> None:
+    quorum, node = await with_broker()
+    await quorum.reply_of(node.service.execute(CREATE_ALL))
+    first = await quorum.reply_of(node.service.execute_once(command, FIRST))
+    offset = node.service.image.offset
+    successor = await replace_controller(quorum, node)
+    assert await quorum.reply_of(successor.service.execute_once(command, FIRST)) == first
+    assert successor.service.image.offset == offset
+
+
+@pytest.mark.parametrize("command", LONG_COMMANDS, ids=lambda command: type(command).__name__)
+async def test_the_next_controller_finishes_a_command_that_was_half_done(command: Command) -> None:
+    quorum, node = await with_broker()
+    if command is not CREATE_ALL:
+        await quorum.reply_of(node.service.execute(CREATE_ALL))
+    offset = node.service.image.offset
+    lost = node.service.execute_once(command, FIRST)
+    await quorum.until(lambda: node.service.image.offset > offset)
+    successor = await replace_controller(quorum, node)
+    assert successor.service.image.offset > offset
+    half_done = successor.service.image
+    reply: Any = await quorum.reply_of(successor.service.execute_once(command, FIRST))
+    assert [(each.name, each.error_code) for each in reply.topics] == [(n, ErrorCode.NONE) for n in NAMES]
+    assert successor.service.image.topics != half_done.topics
+    if command is CREATE_ALL:
+        topics = successor.service.image.topics
+        assert [each.topic_id for each in reply.topics] == [topics.by_name[name].topic_id for name in NAMES]
+    assert await quorum.reply_of(successor.service.execute_once(command, FIRST)) == reply
+    await quorum.until(lost.done)
+    assert lost.exception() is not None
+
+
+async def test_another_command_for_the_same_topic_is_refused() -> None:
+    quorum, node = await with_broker()
+    await quorum.reply_of(node.service.execute_once(create("orders"), FIRST))
+    second = await quorum.reply_of(node.service.execute_once(create("orders"), SECOND))
+    assert result_of(second) is ErrorCode.TOPIC_ALREADY_EXISTS
+
+
+async def test_the_oldest_outcomes_are_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(repeats, "MAX_COMMANDS", 1)
+    quorum, node = await with_broker()
+    attempts = [(create("a"), FIRST), (create("b"), SECOND)]
+    replies = [await quorum.reply_of(node.service.execute_once(*each)) for each in attempts * 2]
+    assert [result_of(each) for each in replies[2:]] == [ErrorCode.TOPIC_ALREADY_EXISTS, ErrorCode.NONE]
+
+
+@pytest.mark.parametrize("command", [create("orders"), CREATE_ALL], ids=["whole", "in pieces"])
+async def test_a_command_survives_the_loss_of_its_link(command: CreateTopics) -> None:
+    quorum, node = await with_broker()
+    server = NodeServer(node.node_id, "cluster", b"secret")
+    endpoints_of(node).register(server.handlers)
+    address = ("127.0.0.1", await server.start("127.0.0.1", 0))
+    peer = Peer(9, "cluster", b"secret", node.node_id, address).configure(PeerOptions(incarnation="0a" * 16))
+    peer.start()
+    try:
+        client = ControllerClient({node.node_id: peer}, asyncio.get_running_loop().time)
+        calling = asyncio.create_task(client.call(command, 120))
+        await until(lambda: node.service._attempts, bool)  # nothing commits while virtual time stands
+        (link,) = server.links
+        link.close()
+        await until(lambda: link.closed, bool)
+        await quorum.until(lambda: len(node.service.image.topics) == len(command.topics))
+        reply: Any = await calling
+        assert {each.error_code for each in reply.topics} == {ErrorCode.NONE}
+    finally:
+        await peer.close()
+        await server.close()
