@@ -7,15 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
-from itertools import compress, count
-from operator import is_not
 from typing import NamedTuple
 from uuid import UUID
 
 import msgspec
 
+from kafkawire.shared_map import changed_keys, keys_unlike
 from metadata.image import BrokerImage, ConfigResource, MetadataImage, PartitionImage, TopicImage, TopicsImage
 from metadata.records import CLUSTER_DEFAULT, ConfigResourceType
+from metadata.topic_index import replaced_numbers
 
 
 class PartitionDelta(msgspec.Struct, frozen=True, gc=False):
@@ -69,7 +69,7 @@ class LocalChanges(msgspec.Struct, frozen=True):
 class MetadataDelta:
     """The difference between two images, computed lazily.
 
-    The cost is proportional to the changes, plus one identity check per topic.
+    The cost follows the changes, however many batches lie between the images: it skips what they share.
     """
 
     def __init__(self, old: MetadataImage, new: MetadataImage) -> None:
@@ -80,23 +80,21 @@ class MetadataDelta:
     def brokers(self) -> Mapping[int, tuple[BrokerImage | None, BrokerImage | None]]:
         """Added, removed or changed brokers: id -> (old, new)."""
         old, new = self.old.brokers, self.new.brokers
-        if old is new:
-            return {}
-        return {
-            broker_id: (old.get(broker_id), new.get(broker_id))
-            for broker_id in sorted(old.keys() | new.keys())
-            if old.get(broker_id) != new.get(broker_id)
-        }
+        return {each: (old.get(each), new.get(each)) for each in sorted(changed_keys(old, new))}
 
     @cached_property
     def deleted_topics(self) -> tuple[TopicImage, ...]:
         """Deleted topics by id, including topics that were recreated under the same name."""
+        if self.old.topics.by_id.names is self.new.topics.by_id.names:
+            return ()
         gone = _others(self.old.topics, self.new.topics)
         return tuple(topic for topic in gone if topic.topic_id not in self.new.topics.by_id)
 
     @cached_property
     def created_topics(self) -> tuple[TopicImage, ...]:
-        return tuple(topic for topic in self._new_topics if topic.topic_id not in self.old.topics.by_id)
+        if self.old.topics.by_id.names is self.new.topics.by_id.names:
+            return ()
+        return tuple(topic for topic in self.changed_topics if topic.topic_id not in self.old.topics.by_id)
 
     @cached_property
     def grown_topics(self) -> tuple[TopicImage, ...]:
@@ -104,7 +102,7 @@ class MetadataDelta:
         old = self.old.topics.by_id
         return tuple(
             topic
-            for topic in self._new_topics
+            for topic in self.changed_topics
             if len(topic.partitions) > len(old.get(topic.topic_id, topic).partitions)
         )
 
@@ -114,12 +112,12 @@ class MetadataDelta:
         old = self.old.topics.by_id
         return tuple(
             topic
-            for topic in self._new_topics
+            for topic in self.changed_topics
             if topic.mirrored is not None and topic.mirrored != old.get(topic.topic_id, topic).mirrored
         )
 
     @cached_property
-    def _new_topics(self) -> tuple[TopicImage, ...]:
+    def changed_topics(self) -> tuple[TopicImage, ...]:
         """The new images of added or changed topics."""
         return _others(self.new.topics, self.old.topics)
 
@@ -131,22 +129,18 @@ class MetadataDelta:
     @cached_property
     def configs(self) -> frozenset[ConfigResource]:
         """Resources whose configs changed."""
-        old, new = self.old.configs.by_resource, self.new.configs.by_resource
-        if old is new:
-            return frozenset()
-        return frozenset(each for each in old.keys() | new.keys() if old.get(each) != new.get(each))
+        return frozenset(changed_keys(self.old.configs.by_resource, self.new.configs.by_resource))
 
     def _changed_partitions(self) -> Iterator[PartitionDelta]:
         known = self.old.topics.by_name
-        for topic in self._new_topics:
+        for topic in self.changed_topics:
             was = known.get(topic.name)
-            if was is None or was.topic_id != topic.topic_id:
+            if was is None or was.topic_id.int != topic.topic_id.int:
                 for index, new in enumerate(topic.partitions):
                     yield PartitionDelta(topic.name, topic.topic_id, index, None, new)
                 continue
             old = was.partitions
-            # Often one of ten thousand partitions has changed, so unchanged partitions must be cheap.
-            for index in compress(count(), map(is_not, topic.partitions, old)):
+            for index in replaced_numbers(was, topic):
                 previous, new = old[index], topic.partitions[index]
                 if previous != new:
                     yield PartitionDelta(topic.name, topic.topic_id, index, previous, new)
@@ -155,15 +149,8 @@ class MetadataDelta:
 
 
 def _others(these: TopicsImage, those: TopicsImage) -> tuple[TopicImage, ...]:
-    """The topics in `these` that are not the identical object in `those`.
-
-    Looks up by name, since names cache their hash. Hashing thousands of ids would dominate the cost of every
-    change.
-    """
-    if these is those:
-        return ()
-    known = those.by_name
-    return tuple([topic for name, topic in these.by_name.items() if known.get(name) is not topic])
+    """The topics in `these` that are not the identical object in `those`."""
+    return tuple(map(these.by_name.__getitem__, keys_unlike(these.by_name, those.by_name)))
 
 
 def local_changes(old: MetadataImage, new: MetadataImage, broker_id: int) -> LocalChanges:
@@ -210,7 +197,7 @@ def _topic_configs(delta: MetadataDelta, broker_id: int) -> tuple[str, ...]:
         topic = delta.new.topics.get(name) if kind is ConfigResourceType.TOPIC else None
         if topic is None or topic.topic_id not in delta.old.topics.by_id:
             continue
-        if any(broker_id in partition.replicas for partition in topic.partitions):
+        if delta.new.topics.numbers_of(broker_id, name):
             names.append(name)
     return tuple(names)
 

@@ -1,16 +1,17 @@
 """The immutable cluster metadata at one log offset.
 
 `metadata.replay.replay` returns a new MetadataImage, which shares all unchanged parts with its predecessor.
-So old images are cheap to keep, and `old is new` shows that a part is unchanged.
+So old images are cheap to keep, and `old is new` shows that a part is unchanged. The parts that grow with the
+cluster are `SharedMap`s, so a change costs little however large they are; see docs/design/scale.md.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum
 from types import MappingProxyType
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar, overload
 from uuid import UUID
 
 import msgspec
@@ -18,6 +19,7 @@ import msgspec
 from kafkawire.access.index import NO_ACLS, AclIndex
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.private.mirrors import MirrorState
+from kafkawire.shared_map import EMPTY_MAP, Index, IndexWriter, MapWriter, SharedMap, entries_of
 from metadata.records import (
     CLUSTER_DEFAULT,
     NO_LEADER,
@@ -46,6 +48,9 @@ from metadata.records import (
     TopicOrigin,
     UserScramCredentialRecord,
 )
+from metadata.topic_index import EMPTY_INDEX, BrokerLoad, Label, TopicIndex, TopicIndexWriter, Trait
+
+D = TypeVar("D")
 
 CONSUMER_OFFSETS: Final = "__consumer_offsets"
 TRANSACTION_STATE: Final = "__transaction_state"
@@ -249,11 +254,98 @@ class PartitionEntry(NamedTuple):
     partition: PartitionImage
 
 
-class TopicsImage(msgspec.Struct, frozen=True):
-    """All topics, by name and by id."""
+TopicPartitions = tuple[TopicImage, Sequence[int]]
+"""A topic, and some of its partition numbers in ascending order."""
 
-    by_name: Mapping[str, TopicImage] = msgspec.field(default_factory=dict)
-    by_id: Mapping[UUID, TopicImage] = msgspec.field(default_factory=dict)
+
+def folded_name(name: str) -> str:
+    """A topic's name without the differences that metrics and some file systems ignore."""
+    return name.lower().replace(".", "_")
+
+
+class _TopicsById(Mapping[UUID, TopicImage]):
+    """Looks up a topic's name, and then the topic. So a change of a partition touches only one map."""
+
+    __slots__ = ("_by_name", "names")
+
+    def __init__(self, names: SharedMap[int, str], by_name: SharedMap[str, TopicImage]) -> None:
+        self.names = names
+        """By the id as an int, which is cheaper to hash."""
+        self._by_name = by_name
+
+    def __getitem__(self, topic_id: UUID) -> TopicImage:
+        return self._by_name[self.names[topic_id.int]]
+
+    @overload
+    def get(self, topic_id: UUID, /) -> TopicImage | None: ...
+    @overload
+    def get(self, topic_id: UUID, default: TopicImage | D, /) -> TopicImage | D: ...
+    def get(self, topic_id: UUID, default: object = None, /) -> object:
+        name = self.names.get(topic_id.int)
+        return default if name is None else self._by_name[name]
+
+    def __contains__(self, topic_id: object) -> bool:
+        return isinstance(topic_id, UUID) and topic_id.int in self.names
+
+    def __len__(self) -> int:
+        return len(self.names)
+
+    def __iter__(self) -> Iterator[UUID]:
+        return (topic.topic_id for topic in self._by_name.values())
+
+
+class TopicsImage:
+    """All topics in the order of their creation: by name, by id, by broker and by `Trait`."""
+
+    __slots__ = ("_by_folded_name", "_index", "by_id", "by_name")
+
+    def __init__(
+        self,
+        by_name: SharedMap[str, TopicImage] = EMPTY_MAP,
+        names: SharedMap[int, str] = EMPTY_MAP,
+        by_folded_name: SharedMap[str, tuple[str, ...]] = EMPTY_MAP,
+        index: TopicIndex = EMPTY_INDEX,
+    ) -> None:
+        self.by_name: Final = by_name
+        self.by_id: Final = _TopicsById(names, by_name)
+        self._by_folded_name = by_folded_name
+        self._index = index
+
+    @staticmethod
+    def of(topics: Iterable[TopicImage]) -> TopicsImage:
+        return TopicsImage().changed((), topics)
+
+    def changed(self, deleted: Iterable[str], stored: Iterable[TopicImage]) -> TopicsImage:
+        """The topics without those named in `deleted`, and then with each of `stored` added or replaced."""
+        by_name, names = MapWriter(self.by_name), MapWriter(self.by_id.names)
+        folded, index = MapWriter(self._by_folded_name), TopicIndexWriter(self._index)
+        for name in deleted:
+            topic, key = by_name.result[name], folded_name(name)
+            index.change(by_name.result.page_number(name), name, topic, None)
+            by_name.remove(name)
+            names.remove(topic.topic_id.int)
+            if others := tuple(each for each in folded.result[key] if each != name):
+                folded.set(key, others)
+            else:
+                folded.remove(key)
+        for topic in stored:
+            name, old = topic.name, by_name.get(topic.name)
+            index.change(by_name.set(name, topic), name, old, topic)
+            if old is None:
+                names.set(topic.topic_id.int, name)
+                folded.set(folded_name(name), (*folded.result.get(folded_name(name), ()), name))
+        if by_name.result is self.by_name:
+            return self
+        return TopicsImage(by_name.result, names.result, folded.result, index.result())
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, TopicsImage) and self.by_name == other.by_name
+
+    def __hash__(self) -> int:
+        return len(self.by_name)
+
+    def __repr__(self) -> str:
+        return f"TopicsImage({list(self)})"
 
     def __len__(self) -> int:
         return len(self.by_name)
@@ -269,24 +361,73 @@ class TopicsImage(msgspec.Struct, frozen=True):
 
     def find(self, ref: TopicRef) -> TopicImage | None:
         """A topic by name or id, or None."""
-        return self.by_name.get(ref) if isinstance(ref, str) else self.by_id.get(UUID(bytes=ref))
+        name = ref if isinstance(ref, str) else self.by_id.names.get(int.from_bytes(ref))
+        return None if name is None else self.by_name.get(name)
 
     def partition(self, ref: TopicRef, index: int) -> PartitionImage | None:
         """A partition by its topic and its number, or None."""
         topic = self.find(ref)
         return None if topic is None else topic.partition(index)
 
-    def of_mirror(self, mirror: str) -> Iterator[tuple[TopicImage, MirroredTopicRecord]]:
-        """The topics of a mirror with their states, promoted topics included."""
-        for topic in self.by_name.values():
-            if topic.mirrored is not None and topic.mirrored.mirror == mirror:
-                yield topic, topic.mirrored
+    def names_like(self, name: str) -> tuple[str, ...]:
+        """The topics with the same `folded_name`."""
+        return self._by_folded_name.get(folded_name(name), ())
 
     def partitions(self) -> Iterator[PartitionEntry]:
-        """Every partition of every topic."""
+        """Every partition of every topic. Walk them only in steps."""
         for topic in self.by_name.values():
             for index, partition in enumerate(topic.partitions):
                 yield PartitionEntry(topic, index, partition)
+
+    # -- the index --------------------------------------------------------------------------------
+
+    def has(self, label: Label) -> bool:
+        """Whether the broker has a replica, or anything has the trait."""
+        return label in self._index.numbers
+
+    def under(self, label: Label) -> Iterator[TopicPartitions]:
+        """The partitions that have a replica on the broker, or have the trait, by topic."""
+        by_name = self.by_name
+        return ((by_name[name], numbers) for name, numbers in entries_of(self._index.numbers, label))
+
+    def partitions_of(self, label: Label) -> Iterator[PartitionEntry]:
+        """The partitions of `under`, one by one."""
+        for topic, numbers in self.under(label):
+            for number in numbers:
+                yield PartitionEntry(topic, number, topic.partitions[number])
+
+    def numbers_of(self, label: Label, name: str) -> Sequence[int]:
+        """The partitions of one existing topic that `under` lists."""
+        pages = self._index.numbers.get(label, {})
+        return pages.get(self.by_name.page_number(name), {}).get(name, ())
+
+    def load_of(self, broker_id: int) -> BrokerLoad:
+        index = self._index
+        roles = index.replicas, index.leaders, index.preferred, index.in_sync, index.eligible
+        return BrokerLoad(*[counts.get(broker_id, 0) for counts in roles])
+
+    @property
+    def partition_count(self) -> int:
+        return sum(self._index.sizes.values())
+
+    @property
+    def leaderless_count(self) -> int:
+        return self._index.leaders.get(NO_LEADER, 0)
+
+    @property
+    def most_replicas(self) -> int:
+        """The length of the longest list of replicas; 0 without partitions."""
+        return max((size for size, partitions in self._index.sizes.items() if partitions), default=0)
+
+    def restored(self) -> Iterator[tuple[TopicImage, RestoredTopicRecord]]:
+        """The topics that still need logs or objects from a backup, with their states."""
+        return ((topic, topic.restored) for topic, _ in self.under(Trait.RESTORED) if topic.restored)
+
+    def of_mirror(self, mirror: str) -> Iterator[tuple[TopicImage, MirroredTopicRecord]]:
+        """The topics of a mirror with their states, promoted topics included."""
+        for topic, _ in self.under(Trait.MIRRORED):
+            if topic.mirrored is not None and topic.mirrored.mirror == mirror:
+                yield topic, topic.mirrored
 
 
 class ConfigResource(NamedTuple):
@@ -296,10 +437,52 @@ class ConfigResource(NamedTuple):
     name: str
 
 
-class ConfigsImage(msgspec.Struct, frozen=True):
+class ConfigsImage:
     """The dynamic configs: values that were set by request, as text."""
 
-    by_resource: Mapping[ConfigResource, Mapping[str, str]] = msgspec.field(default_factory=dict)
+    __slots__ = ("_names", "by_resource")
+
+    def __init__(self, by_resource: Mapping[ConfigResource, Mapping[str, str]] = EMPTY_MAP) -> None:
+        self.by_resource: SharedMap[ConfigResource, Mapping[str, str]] = EMPTY_MAP
+        self._names: Index[tuple[ConfigResourceType, str | None], str, None] = {}
+        """The resources' names by type and key. The key None lists all of a type."""
+        self._store(by_resource)
+
+    def changed(self, values: Mapping[ConfigResource, Mapping[str, str]]) -> ConfigsImage:
+        """The configs with all values of these resources replaced. A resource without values is removed."""
+        image = ConfigsImage()
+        image.by_resource, image._names = self.by_resource, self._names
+        image._store(values)
+        return self if image.by_resource is self.by_resource else image
+
+    def _store(self, values: Mapping[ConfigResource, Mapping[str, str]]) -> None:
+        by_resource, names = MapWriter(self.by_resource), IndexWriter(self._names)
+        for resource, new in values.items():
+            if old := by_resource.get(resource):
+                for key in (None, *old):
+                    names.remove(
+                        (resource.type, key), by_resource.result.page_number(resource), resource.name
+                    )
+            if not new:
+                by_resource.remove(resource)
+                continue
+            page_number = by_resource.set(resource, new)
+            for key in (None, *new):
+                names.set((resource.type, key), page_number, resource.name, None)
+        self.by_resource, self._names = by_resource.result, names.result
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, ConfigsImage) and self.by_resource == other.by_resource
+
+    def __hash__(self) -> int:
+        return len(self.by_resource)
+
+    def __repr__(self) -> str:
+        return f"ConfigsImage({self.by_resource})"
+
+    def names(self, kind: ConfigResourceType, key: str | None = None) -> Iterator[str]:
+        """The resources of a type that have a value for `key`, or for any key."""
+        return (name for name, _ in entries_of(self._names, (kind, key)))
 
     def of(self, resource: ConfigResource) -> Mapping[str, str]:
         return self.by_resource.get(resource, _NOTHING)
@@ -347,14 +530,14 @@ class MetadataImage(msgspec.Struct, frozen=True):
     configs: ConfigsImage = msgspec.field(default_factory=ConfigsImage)
     features: Mapping[str, int] = msgspec.field(default_factory=dict)
     next_producer_id: int = 0
-    client_quotas: Mapping[QuotaEntity, Mapping[str, float]] = msgspec.field(default_factory=dict)
-    scram_credentials: Mapping[ScramKey, UserScramCredentialRecord] = msgspec.field(default_factory=dict)
+    client_quotas: Mapping[QuotaEntity, Mapping[str, float]] = EMPTY_MAP
+    scram_credentials: Mapping[ScramKey, UserScramCredentialRecord] = EMPTY_MAP
     metadata_id: UUID = NO_METADATA_ID
     leader_epoch_floor: int = 0
     unregistered_brokers: Mapping[int, int] = msgspec.field(default_factory=dict)
     """The last epoch of each broker that was unregistered and has not rejoined."""
     acls: AclIndex = NO_ACLS
-    delegation_tokens: Mapping[str, DelegationTokenRecord] = msgspec.field(default_factory=dict)
+    delegation_tokens: Mapping[str, DelegationTokenRecord] = EMPTY_MAP
     autopilot: AutopilotRecord = IDLE_AUTOPILOT
     admitted_nodes: Mapping[int, PeerEndpoint] = msgspec.field(default_factory=dict)
     """The address of each node that has got its id by joining, and has not registered yet."""
@@ -366,11 +549,11 @@ class MetadataImage(msgspec.Struct, frozen=True):
     bucket: BucketRecord = NO_BUCKET
     restore: RestoreRecord = NO_RESTORE
     fresh_ids: FreshIdsRecord = NEVER_RESTORED
-    iceberg_tables: Mapping[str, IcebergTableRecord] = msgspec.field(default_factory=dict)
+    iceberg_tables: Mapping[str, IcebergTableRecord] = EMPTY_MAP
     """By folder, with the tables that have ended and still have files."""
     kept_points: Mapping[str, KeptPointRecord] = msgspec.field(default_factory=dict)
     """By catalog, with the latest releases and the points in earlier buckets."""
-    last_cleanings: Mapping[tuple[bytes, int], LastCleaningRecord] = msgspec.field(default_factory=dict)
+    last_cleanings: Mapping[tuple[bytes, int], LastCleaningRecord] = EMPTY_MAP
     """By topic id and partition, for topics that were compacted once."""
     deleted_topics: tuple[UUID, ...] = ()
     """The ids of the latest deletions. They tell a deleted topic from one that these metadata have lost."""
@@ -379,6 +562,12 @@ class MetadataImage(msgspec.Struct, frozen=True):
         """Whether a catalog has expired or was released, so that its objects may go at any time."""
         point = self.kept_points.get(catalog)
         return self.bucket.has_expired(catalog, number) or (point is not None and point.is_released)
+
+    def topics_with(self, key: str) -> Iterator[tuple[TopicImage, Mapping[str, str]]]:
+        """The topics that override a config, each with all of its overrides."""
+        for name in self.configs.names(ConfigResourceType.TOPIC, key):
+            if (topic := self.topics.get(name)) is not None:
+                yield topic, self.configs.topic(name)
 
     def live_iceberg_tables(self) -> dict[UUID, IcebergTableRecord]:
         """The Iceberg table of each existing topic that has one, by the topic's id."""

@@ -8,8 +8,9 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
+from kafkawire.shared_map import changed_keys
 from metadata.delta import MetadataDelta
-from metadata.image import EMPTY_IMAGE, MetadataImage, TopicsImage
+from metadata.image import EMPTY_IMAGE, MetadataImage
 from metadata.log import CommittedBatch
 from metadata.replay import replay
 from metadata.serde import MalformedError, decode_record
@@ -87,9 +88,11 @@ class MetadataLoader:
 
 def _sharing(image: MetadataImage, known: MetadataImage) -> MetadataImage:
     """An equal image that reuses the unchanged topics and configs of `known`. Deltas skip shared parts."""
-    old = known.topics.by_name
-    shared = [old[topic.name] if old.get(topic.name) == topic else topic for topic in image.topics]
-    topics = TopicsImage({topic.name: topic for topic in shared}, {topic.topic_id: topic for topic in shared})
-    return replace(
-        image, topics=topics, configs=known.configs if known.configs == image.configs else image.configs
-    )
+    if not known.topics:
+        return image
+    old, new = known.topics, image.topics
+    deleted = [topic.name for topic in old if topic.topic_id not in new.by_id]
+    topics = old.changed(deleted, (topic for topic in new if old.get(topic.name) != topic))
+    resources = changed_keys(known.configs.by_resource, image.configs.by_resource)
+    configs = known.configs.changed({each: image.configs.of(each) for each in resources})
+    return replace(image, topics=topics, configs=configs)

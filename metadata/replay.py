@@ -1,4 +1,4 @@
-"""Applies records to an image. Each batch copies only the parts that it changes, once."""
+"""Applies records to an image. The cost of a batch follows its records, and not the image."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from uuid import UUID
 from msgspec.structs import replace
 
 from kafkawire.access.acls import Acl
+from kafkawire.shared_map import MapWriter
 from metadata.image import (
     BrokerImage,
     BrokerState,
     ConfigResource,
-    ConfigsImage,
     MetadataImage,
     PartitionImage,
     ScramKey,
@@ -151,7 +151,7 @@ def _or(value: V | None, otherwise: V) -> V:
 
 
 class _Lazy(Generic[K, V]):
-    """A mapping that is copied at its first change."""
+    """A small mapping, which is copied whole at its first change. Large mappings have a `MapWriter`."""
 
     __slots__ = ("_copied", "_values")
 
@@ -179,6 +179,67 @@ class _Lazy(Generic[K, V]):
         return self._copied
 
 
+class _TopicsDraft:
+    """The topics while a batch is replayed. Its maps have the ids as ints, which are cheaper to hash."""
+
+    def __init__(self, base: TopicsImage) -> None:
+        self._base = base
+        self._deleted: dict[str, None] = {}
+        """The names of the base's topics that are gone."""
+        self._added: set[str] = set()
+        self._changed: dict[int, TopicImage] = {}
+        self._partitions: dict[int, list[PartitionImage]] = {}
+        """The partitions of the changed topics, where they differ from those in `_changed`."""
+
+    def _find(self, topic_id: UUID) -> TopicImage | None:
+        topic = self._changed.get(topic_id.int)
+        if topic is None:
+            topic = self._base.by_id.get(topic_id)
+            return None if topic is None or topic.name in self._deleted else topic
+        return topic
+
+    def get(self, topic_id: UUID) -> TopicImage:
+        topic = self._find(topic_id)
+        if topic is None:
+            raise ValueError(f"no topic has the id {topic_id}")
+        return topic
+
+    def add(self, topic: TopicImage) -> None:
+        is_old_name = topic.name in self._base and topic.name not in self._deleted
+        if is_old_name or topic.name in self._added or self._find(topic.topic_id) is not None:
+            raise ValueError(f"topic {topic.name} ({topic.topic_id}) exists already")
+        self._added.add(topic.name)
+        self.put(topic)
+
+    def put(self, topic: TopicImage) -> None:
+        self._changed[topic.topic_id.int] = topic
+
+    def remove(self, topic_id: UUID) -> TopicImage:
+        topic = self.get(topic_id)
+        self._changed.pop(topic_id.int, None)
+        self._partitions.pop(topic_id.int, None)
+        if topic.name in self._added:
+            self._added.remove(topic.name)
+        else:
+            self._deleted[topic.name] = None
+        return topic
+
+    def partitions(self, topic_id: UUID) -> list[PartitionImage]:
+        """A topic's partitions, to be changed in place."""
+        partitions = self._partitions.get(topic_id.int)
+        if partitions is None:
+            topic = self._changed[topic_id.int] = self.get(topic_id)
+            partitions = self._partitions[topic_id.int] = list(topic.partitions)
+        return partitions
+
+    def finish(self) -> TopicsImage:
+        if not self._changed and not self._deleted:
+            return self._base
+        for key, partitions in self._partitions.items():
+            self._changed[key] = replace(self._changed[key], partitions=tuple(partitions))
+        return self._base.changed(self._deleted, self._changed.values())
+
+
 _SecurityRecord = (
     UserScramCredentialRecord
     | RemoveUserScramCredentialRecord
@@ -198,26 +259,25 @@ class _Draft:
         self._image = image
         self._brokers = _Lazy(image.brokers)
         self._unregistered = _Lazy(image.unregistered_brokers)
-        self._by_name = _Lazy(image.topics.by_name)
-        self._by_id = _Lazy(image.topics.by_id)
-        self._partitions: dict[UUID, list[PartitionImage]] = {}
-        self._configs = _Lazy(image.configs.by_resource)
+        self._topics = _TopicsDraft(image.topics)
+        self._configs: dict[ConfigResource, dict[str, str]] = {}
+        """All values of each changed resource."""
         self._features = _Lazy(image.features)
         self._next_producer_id = image.next_producer_id
         self._metadata_id = image.metadata_id
         self._epoch_floor = image.leader_epoch_floor
         self._is_floor_for_mirror = image.is_floor_for_mirror
         self._mirrors = _Lazy(image.mirrors)
-        self._iceberg_tables = _Lazy(image.iceberg_tables)
+        self._iceberg_tables = MapWriter(image.iceberg_tables)
         self._kept_points = _Lazy(image.kept_points)
-        self._last_cleanings = _Lazy(image.last_cleanings)
+        self._last_cleanings = MapWriter(image.last_cleanings)
         self._deleted_topics = image.deleted_topics
         self._bucket = image.bucket
         self._restore = image.restore
         self._fresh_ids = image.fresh_ids
-        self._quotas = _Lazy(image.client_quotas)
-        self._scram = _Lazy(image.scram_credentials)
-        self._tokens = _Lazy(image.delegation_tokens)
+        self._quotas = MapWriter(image.client_quotas)
+        self._scram = MapWriter(image.scram_credentials)
+        self._tokens = MapWriter(image.delegation_tokens)
         self._autopilot = image.autopilot
         self._admitted = _Lazy(image.admitted_nodes)
         self._join_token = image.join_token
@@ -235,7 +295,7 @@ class _Draft:
             case PartitionsRecord():
                 self._add_partitions(record)
             case TopicRecord():
-                self._add_topic(record)
+                self._topics.add(TopicImage(record.name, record.topic_id, origin=record.origin))
             case RemoveTopicRecord():
                 self._remove_topic(record)
             case RegisterBrokerRecord():
@@ -283,9 +343,9 @@ class _Draft:
             case TopicPlacementRecord():
                 self._place(record)
             case RestoreEndRecord():
-                self._put_topic(replace(self._topic(record.topic_id), restored_ms=record.time_ms))
+                self._topics.put(replace(self._topics.get(record.topic_id), restored_ms=record.time_ms))
             case WantedReplicasRecord():
-                self._put_topic(replace(self._topic(record.topic_id), wanted_replicas=record.replicas))
+                self._topics.put(replace(self._topics.get(record.topic_id), wanted_replicas=record.replicas))
             case NoOpRecord():
                 pass
             case _:
@@ -298,7 +358,7 @@ class _Draft:
             case RemoveMirrorRecord():
                 self._mirrors.remove(record.name)
             case MirroredTopicRecord():
-                self._put_topic(replace(self._topic(record.topic_id), mirrored=record))
+                self._topics.put(replace(self._topics.get(record.topic_id), mirrored=record))
 
     def _replay_bucket(
         self, record: BucketRecord | RestoredTopicRecord | FreshIdsRecord | RestoreRecord
@@ -312,7 +372,7 @@ class _Draft:
                 self._fresh_ids = record
             case RestoredTopicRecord():
                 restored = record if record.needs_logs or record.needs_objects else None
-                self._put_topic(replace(self._topic(record.topic_id), restored=restored))
+                self._topics.put(replace(self._topics.get(record.topic_id), restored=restored))
 
     def _replay_security(self, record: _SecurityRecord) -> None:
         match record:
@@ -335,21 +395,12 @@ class _Draft:
 
     def finish(self, offset: int) -> MetadataImage:
         """The image at `offset`. Unchanged parts are shared with the old image."""
-        for topic_id, partitions in self._partitions.items():
-            topic = replace(self._topic(topic_id), partitions=tuple(partitions))
-            self._by_id.set(topic_id, topic)
-            self._by_name.set(topic.name, topic)
         old = self._image
-        topics, configs = old.topics, old.configs
-        if self._by_id.result is not topics.by_id:
-            topics = TopicsImage(self._by_name.result, self._by_id.result)
-        if self._configs.result is not configs.by_resource:
-            configs = ConfigsImage(self._configs.result)
         return MetadataImage(
             offset=offset,
             brokers=self._brokers.result,
-            topics=topics,
-            configs=configs,
+            topics=self._topics.finish(),
+            configs=old.configs.changed(self._configs) if self._configs else old.configs,
             features=self._features.result,
             next_producer_id=self._next_producer_id,
             client_quotas=self._quotas.result,
@@ -423,35 +474,21 @@ class _Draft:
         else:
             self._marks.set(record.node_id, record)
 
-    def _add_topic(self, record: TopicRecord) -> None:
-        if self._by_name.get(record.name) is not None or self._by_id.get(record.topic_id) is not None:
-            raise ValueError(f"topic {record.name} ({record.topic_id}) exists already")
-        topic = TopicImage(record.name, record.topic_id, origin=record.origin)
-        self._by_name.set(record.name, topic)
-        self._by_id.set(record.topic_id, topic)
-
     def _place(self, record: TopicPlacementRecord) -> None:
-        topic = self._topic(record.topic_id)
+        topic = self._topics.get(record.topic_id)
         placed = frozenset(record.placed) if record.is_released else topic.placed.union(record.placed)
-        self._put_topic(replace(topic, origin=_or(record.origin, topic.origin), placed=placed))
-
-    def _put_topic(self, topic: TopicImage) -> None:
-        self._by_name.set(topic.name, topic)
-        self._by_id.set(topic.topic_id, topic)
+        self._topics.put(replace(topic, origin=_or(record.origin, topic.origin), placed=placed))
 
     def _remove_topic(self, record: RemoveTopicRecord) -> None:
-        topic = self._topic(record.topic_id)
-        self._by_id.remove(topic.topic_id)
-        self._by_name.remove(topic.name)
-        partitions = self._partitions.pop(topic.topic_id, topic.partitions)
+        partitions, topic = self._topics.partitions(record.topic_id), self._topics.remove(record.topic_id)
         for index in range(len(partitions)) if self._last_cleanings.result else ():
             self._last_cleanings.remove((topic.topic_id.bytes, index))
         if (self._features.get(CLUSTER_VERSION) or 0) >= Level.RESTORABLE_TABLES:
             self._deleted_topics = (*self._deleted_topics, topic.topic_id)[-REMEMBERED_DELETIONS:]
-        self._configs.remove(ConfigResource(ConfigResourceType.TOPIC, topic.name))
+        self._configs[ConfigResource(ConfigResourceType.TOPIC, topic.name)] = {}
 
     def _add_partition(self, record: PartitionRecord) -> None:
-        partitions = self._partitions_of(record.topic_id)
+        partitions = self._topics.partitions(record.topic_id)
         if record.partition_id != len(partitions):
             raise ValueError(f"partition {record.partition_id} of topic {record.topic_id} is out of sequence")
         partitions.append(
@@ -476,7 +513,7 @@ class _Draft:
         states = list(map(_new_partition, record.states, unclean, offline))
         begin = 0
         for topic_id, first, count in zip(record.topics, record.firsts, record.counts, strict=True):
-            present = self._partitions_of(topic_id)
+            present = self._topics.partitions(topic_id)
             if first != len(present):
                 raise ValueError(f"partition {first} of topic {topic_id} is out of sequence")
             present += [states[state_index] for state_index in record.partitions[begin : begin + count]]
@@ -486,7 +523,7 @@ class _Draft:
         changed: dict[int, tuple[PartitionImage, PartitionImage]] = {}
         begin = 0
         for topic_id, count in zip(record.topics, record.counts, strict=True):
-            partitions = self._partitions_of(topic_id)
+            partitions = self._topics.partitions(topic_id)
             for number in record.partitions[begin : begin + count]:
                 if not 0 <= number < len(partitions):
                     raise ValueError(f"topic {topic_id} has no partition {number}")
@@ -498,36 +535,22 @@ class _Draft:
             begin += count
 
     def _change_partition(self, record: PartitionChangeRecord) -> None:
-        partitions = self._partitions_of(record.topic_id)
+        partitions = self._topics.partitions(record.topic_id)
         if not 0 <= record.partition_id < len(partitions):
             raise ValueError(f"topic {record.topic_id} has no partition {record.partition_id}")
         partitions[record.partition_id] = changed_partition(
             partitions[record.partition_id], record, self._epoch_floor
         )
 
-    def _partitions_of(self, topic_id: UUID) -> list[PartitionImage]:
-        partitions = self._partitions.get(topic_id)
-        if partitions is None:
-            partitions = self._partitions[topic_id] = list(self._topic(topic_id).partitions)
-        return partitions
-
-    def _topic(self, topic_id: UUID) -> TopicImage:
-        topic = self._by_id.get(topic_id)
-        if topic is None:
-            raise ValueError(f"no topic has the id {topic_id}")
-        return topic
-
     def _set_config(self, record: ConfigRecord) -> None:
         resource = ConfigResource(record.resource_type, record.resource_name)
-        values = dict(self._configs.get(resource) or {})
+        values = self._configs.get(resource)
+        if values is None:
+            values = self._configs[resource] = dict(self._image.configs.of(resource))
         if record.value is None:
             values.pop(record.name, None)
         else:
             values[record.name] = record.value
-        if values:
-            self._configs.set(resource, values)
-        else:
-            self._configs.remove(resource)
 
     def _set_quota(self, record: ClientQuotaRecord) -> None:
         values = dict(self._quotas.get(record.entity) or {})

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.shared_map import keys_unlike
 from logstore.config import LogConfig
 from logstore.disk.storage import StorageFullError
 from logstore.log import Log
@@ -317,10 +318,9 @@ class Replicas:
             else:
                 due = self._due.want(key, self._urgency(known))
                 due.image, due.gone = change.new, False
-        if image.last_cleanings is not old.last_cleanings:
-            for key, cleaning in image.last_cleanings.items():
-                if key in self._by_key and old.last_cleanings.get(key) != cleaning:
-                    self._note_last_cleaning(self._by_key[key])
+        for key in keys_unlike(image.last_cleanings, old.last_cleanings):
+            if key in self._by_key and old.last_cleanings.get(key) != image.last_cleanings[key]:
+                self._note_last_cleaning(self._by_key[key])
         if delta.brokers:
             self._to_reconsider = deque(self._by_key.values())
         counts = {

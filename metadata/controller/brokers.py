@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Generator, Sequence
 from typing import Final, assert_never
 
-from msgspec.structs import replace
-
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.calls import copied_from, other_metadata
 from metadata.controller.commands.all_commands import (
@@ -23,7 +21,6 @@ from metadata.controller.partitions.partitions import leads_anything, on_broker_
 from metadata.controller.partitions.reported_logs import offline_directories
 from metadata.controller.sessions import Sessions
 from metadata.controller.settings.cluster_version import check_broker_level
-from metadata.controller.stalled_brokers import others_can_take_over
 from metadata.image import BrokerImage, BrokerState, MetadataImage
 from metadata.levels import Level, require
 from metadata.machines import machines_of
@@ -61,8 +58,8 @@ def check_machine(image: MetadataImage, command: RegisterBroker) -> None:
         return
     require(image, Level.QUEUES, "--processes")
     if existing is None and broker_id in image.unregistered_brokers:
-        for topic, number, partition in image.topics.partitions():
-            if broker_id in partition.replicas and machine in machines_of(image.brokers, partition.replicas):
+        for topic, number, partition in image.topics.partitions_of(broker_id):
+            if machine in machines_of(image.brokers, partition.replicas):
                 raise _refusal(
                     f"{topic.name}-{number} would have two replicas on machine {machine}. "
                     f"Move its replica off the unregistered broker {broker_id} first"
@@ -182,8 +179,6 @@ def heartbeat(
     """
     broker = check_epoch(view, command.broker_id, command.broker_epoch)
     sessions.record_heartbeat(broker.broker_id, broker.epoch, command.current_metadata_offset, now)
-    if command.limps and others_can_take_over(view, broker.broker_id):
-        command = replace(command, want_fence=True)
     caught_up = command.current_metadata_offset >= broker.epoch
     target, may_stop = _target(view, sessions, broker, command, led=led)
     records: list[MetadataRecord] = []

@@ -332,12 +332,12 @@ class Controller:
             view = yield from self._withdraw(view, frozenset({broker.broker_id}))
         decision = brokers.heartbeat(view, self._sessions, command, now, led=led)
         self._copies.note(command)
-        has_many = broker.fenced and bool(decision.records) and has_many_leaderless(view)
+        has_many = broker.fenced and bool(decision.records) and has_many_leaderless(view, broker.broker_id)
         if decision.records and (has_many or command.log_ends):
             view = yield decision.records
             decision = Decision((), decision.reply)
         if has_many:
-            view = yield from elect_for_leaderless(view)
+            view = yield from elect_for_leaderless(view, broker.broker_id)
         if elected := self._copies.elect(view, command, lambda each: self._sessions.occupied(each, now)):
             view = yield elected
         if not self._links.confirmed:
@@ -355,10 +355,11 @@ class Controller:
             self._stalled.pop(command.broker_id, None)
             return view, command
         self._stalled[command.broker_id] = command.broker_epoch
+        view, can_be_spared = yield from others_can_take_over(view, command.broker_id)
+        if can_be_spared:
+            return view, replace(command, want_fence=True)
         if not view.image.is_active(command.broker_id):
             return view, command
-        if others_can_take_over(view, command.broker_id):
-            return view, replace(command, want_fence=True)
         return (yield from leave_spared(view, command.broker_id)), command
 
     def _register(

@@ -39,23 +39,24 @@ def _check_places(image: MetadataImage, drain: DrainedBroker, drains: Sequence[D
     takers = {each for each, broker in image.brokers.items() if takes_new_replicas(image, broker)} - leaving
     if not takers:
         raise _refusal("no other broker can receive replicas. Add a broker first.")
+    if len(machines_of(image.brokers, takers)) >= image.topics.most_replicas:
+        return
     checked = set[tuple[int, ...]]()
-    for topic in image.topics:
-        for number, partition in enumerate(topic.partitions):
-            if partition.replicas in checked or (number in topic.placed and not drain.moves_placed):
-                continue
-            if not partition.removing:
-                checked.add(partition.replicas)
-            replicas = assignment_of(partition).target
-            left = takers.union(replicas) - leaving
-            places = len(machines_of(image.brokers, left))
-            if drain.broker_id in replicas and places < len(replicas):
-                noun = "broker" if places == len(left) else "machine"
-                raise _refusal(
-                    f"{topic.name}-{number} has {len(replicas)} replicas, and only {places} "
-                    f"{noun}{'s' * (places > 1)} would be left. Add a {noun} first, or lower the replication "
-                    "factor with `kraft reassign plan`."
-                )
+    for topic, number, partition in image.topics.partitions_of(drain.broker_id):
+        if partition.replicas in checked or (number in topic.placed and not drain.moves_placed):
+            continue
+        if not partition.removing:
+            checked.add(partition.replicas)
+        replicas = assignment_of(partition).target
+        left = takers.union(replicas) - leaving
+        places = len(machines_of(image.brokers, left))
+        if drain.broker_id in replicas and places < len(replicas):
+            noun = "broker" if places == len(left) else "machine"
+            raise _refusal(
+                f"{topic.name}-{number} has {len(replicas)} replicas, and only {places} "
+                f"{noun}{'s' * (places > 1)} would be left. Add a {noun} first, or lower the replication "
+                "factor with `kraft reassign plan`."
+            )
 
 
 def _refusal(reason: str) -> KafkaError:

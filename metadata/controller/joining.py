@@ -80,8 +80,9 @@ def _check_no_only_copy(image: MetadataImage, node_id: int, endpoint: PeerEndpoi
         ipaddress.ip_address(endpoint.host)
     except ValueError:
         return  # a name stands for one node, as in a StatefulSet
-    for topic in image.topics:
-        for index, each in enumerate(topic.partitions):
+    processes = [each for each, broker in image.brokers.items() if broker.process_of == node_id]
+    for broker_id in (node_id, *processes):
+        for topic, index, each in image.topics.partitions_of(broker_id):
             complete = (*each.isr, *each.elr, *each.unclean_elr) or each.last_known_elr or each.replicas
             if machines_of(image.brokers, complete) == {node_id}:
                 raise KafkaError(

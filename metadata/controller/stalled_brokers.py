@@ -2,24 +2,32 @@
 
 from __future__ import annotations
 
+from collections.abc import Generator, Sequence
+
 from metadata.controller.decision import View
+from metadata.controller.partitions.bulk_changes import EFFORT_PER_STEP, TOPIC_COST
+from metadata.records import MetadataRecord
 
 
-def others_can_take_over(view: View, broker_id: int) -> bool:
-    """Whether each partition of this broker has `min.insync.replicas` in sync elsewhere.
+def others_can_take_over(
+    view: View, broker_id: int
+) -> Generator[Sequence[MetadataRecord], View, tuple[View, bool]]:
+    """Whether each partition of this broker has `min.insync.replicas` in sync elsewhere, and the latest view.
 
     False if the broker has an unreplicated partition, which the page cache may still serve, or no partition.
     """
-    configured = {resource.name for resource in view.image.configs.by_resource}
-    # Partitions that are alike are checked once. The empty name stands for all topics without configs.
-    states = {
-        (partition.replicas, partition.isr, topic.name if topic.name in configured else "")
-        for topic in view.image.topics
-        for partition in topic.partitions
-        if broker_id in partition.replicas
-    }
-    others = {each for each in view.image.brokers if each != broker_id and view.is_active(each)}
-    return bool(states) and all(
-        len(others.intersection(isr)) >= min(view.rules(topic).min_isr, len(replicas))
-        for replicas, isr, topic in states
-    )
+    topics, effort = view.image.topics, 0
+    for listed, numbers in topics.under(broker_id):
+        if effort >= EFFORT_PER_STEP:
+            view, effort = (yield ()), 0
+        effort += TOPIC_COST + len(numbers)
+        topic = view.image.topics.by_id.get(listed.topic_id)
+        if topic is None:
+            continue
+        min_isr = view.rules(topic.name).min_isr
+        # Partitions that are alike are checked once.
+        states = {(topic.partitions[each].replicas, topic.partitions[each].isr) for each in numbers}
+        for replicas, isr in states:
+            if sum(each != broker_id and view.is_active(each) for each in isr) < min(min_isr, len(replicas)):
+                return view, False
+    return view, topics.has(broker_id)

@@ -197,12 +197,7 @@ class _Steering:
         drains = tuple(
             each
             for each in image.autopilot.drains
-            if each.broker_id in image.brokers
-            or any(
-                each.broker_id in partition.replicas
-                for topic in image.topics
-                for partition in topic.partitions
-            )
+            if each.broker_id in image.brokers or image.topics.has(each.broker_id)
         )
         moves, lowered = tuple(self._moves.values()), tuple(self._lowered.values())
         return AutopilotRecord(drains, moves, lowered, rate if moves else 0)

@@ -403,15 +403,11 @@ def test_broken_transitions_are_noticed(base):
 
     def with_partition(**changes: object) -> MetadataImage:
         changed = replace(topic, partitions=(replace(topic.partitions[0], **changes), topic.partitions[1]))  # type: ignore[arg-type]
-        topics = replace(
-            base.topics,
-            by_name={**base.topics.by_name, "t": changed},
-            by_id={**base.topics.by_id, T: changed},
-        )
+        topics = base.topics.changed((), [changed])
         return replace(base, topics=topics)
 
     shrunk = replace(topic, partitions=topic.partitions[:1])
-    topics = replace(base.topics, by_name={"t": shrunk}, by_id={T: shrunk})
+    topics = base.topics.changed((), [shrunk])
     for new, problem in (
         (replace(base, next_producer_id=0), "producer ids"),
         (replace(base, brokers={**base.brokers, 1: replace(base.brokers[1], epoch=-1)}), "broker 1"),

@@ -23,7 +23,7 @@ def with_partition(image: MetadataImage, **changes: object) -> MetadataImage:
     topic = image.topics.by_name["t"]
     changed = replace(topic.partitions[0], partition_epoch=topic.partitions[0].partition_epoch + 1, **changes)
     new = TopicImage("t", topic.topic_id, (changed,))
-    return replace(image, offset=image.offset + 1, topics=TopicsImage({"t": new}, {topic.topic_id: new}))
+    return replace(image, offset=image.offset + 1, topics=TopicsImage.of([new]))
 
 
 def test_each_replica_takes_its_role(bench: Any) -> None:

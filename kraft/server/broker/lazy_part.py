@@ -57,7 +57,7 @@ class LazyPart(Part, Generic[Group]):
         self._received = EMPTY_IMAGE
         self._is_loaded = asyncio.Event()
 
-    def is_needed(self, before: MetadataImage, image: MetadataImage) -> bool:
+    def is_needed(self, image: MetadataImage) -> bool:
         """Whether a new image calls for the parts."""
         raise NotImplementedError
 
@@ -82,8 +82,8 @@ class LazyPart(Part, Generic[Group]):
 
     def metadata_received(self, image: MetadataImage) -> None:
         """See `Part`."""
-        before, self._received = self._received, image
-        if self.loaded is None and self.is_needed(before, image):
+        self._received = image
+        if self.loaded is None and self.is_needed(image):
             self._load()
 
     def register(self, handlers: Handlers) -> None:

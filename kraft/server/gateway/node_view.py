@@ -8,12 +8,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from kafkawire.shared_map import keys_unlike
 from kraft.admin.console.handover import MAX_ELECTIONS, NAMED_PARTITIONS, RememberedElection
 from kraft.process.clock import Clock
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.config import Address
 from kraft.server.controller.quorum_member import QuorumMember
 from metadata.image import MetadataImage, TopicsImage
+from metadata.topic_index import replaced_numbers
 
 COMPARISON_DELAY: Final = 0.25
 """Seconds between a change and the comparison of images, which must not prolong a failover."""
@@ -60,11 +62,12 @@ class ElectionMemory:
 
     def _moves(self, topics: TopicsImage) -> dict[tuple[int, int], list[tuple[str, int, int]]]:
         moves = defaultdict(list)
-        for topic in () if topics is self._topics else topics:
-            was = self._topics.get(topic.name)
-            if was is None or was is topic or was.topic_id != topic.topic_id:
+        for name in keys_unlike(topics.by_name, self._topics.by_name):
+            was, topic = self._topics.get(name), topics.by_name[name]
+            if was is None or was.topic_id != topic.topic_id:
                 continue
-            for index, (old, new) in enumerate(zip(was.partitions, topic.partitions, strict=False)):
+            for index in replaced_numbers(was, topic):
+                old, new = was.partitions[index], topic.partitions[index]
                 if old.leader != new.leader:
                     moves[old.leader, new.leader].append((topic.name, index, new.leader_epoch))
         return moves

@@ -145,7 +145,7 @@ def _restore_one(
     if is_repeated_command:
         return view, ()
     check_not_internal(topic.name)
-    check_new_name(image, topic.name, TakenNames(image.topics.by_name, view.config.name_rules))
+    check_new_name(image, topic.name, TakenNames(image.topics, view.config.name_rules))
     if source.urls[0] != image.bucket.url or image.has_given_up(source.catalog, source.number):
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"The restore point {source.number} has expired.")
     added = Additions(view, image.leader_epochs_end)  # above each epoch in the restored batches

@@ -19,7 +19,7 @@ def expire_catalogs(image: MetadataImage, command: ExpireCatalogs) -> list[Bucke
     """
     bucket = image.bucket
     check_is_current_url(bucket, command.url)
-    if any(topic.restored for topic in image.topics):
+    if any(image.topics.restored()):
         raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "A topic is being restored.")
     if not set(bucket.revivals) <= set(command.revivals):
         raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "A new restore point may need older objects.")

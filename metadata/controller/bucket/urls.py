@@ -8,11 +8,13 @@
 
 from __future__ import annotations
 
+from itertools import chain
+
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.bucket_damage import ALL_TOPICS
 from metadata.configs.bucket_keys import STORE_URL
 from metadata.configs.store_urls import StoreUrl
-from metadata.controller.settings.tiering import is_tiered
+from metadata.controller.settings.tiering import tiered_topics
 from metadata.image import MetadataImage
 from metadata.levels import Level, allows
 from metadata.records import BucketRecord, RestoredTopicRecord
@@ -39,10 +41,8 @@ def check_is_current_url(bucket: BucketRecord, url: str) -> None:
 
 def dependent_topic(image: MetadataImage) -> str | None:
     """A topic whose records may be only in the cluster's bucket."""
-    for topic in image.topics if image.bucket.url else ():
-        if is_tiered(image.configs.topic(topic.name)) or topic.restored is not None:
-            return topic.name
-    return None
+    dependent = chain(tiered_topics(image), (topic for topic, _ in image.topics.restored()))
+    return next((topic.name for topic in dependent), None) if image.bucket.url else None
 
 
 def move_target(image: MetadataImage) -> str:
@@ -58,7 +58,7 @@ def check_move(image: MetadataImage, url: str) -> None:
     bucket, topic = image.bucket, dependent_topic(image)
     if plain_url(url) == bucket.url or topic is None:
         return
-    restoring = next((other.name for other in image.topics if other.restored is not None), None)
+    restoring = next((other.name for other, _ in image.topics.restored()), None)
     if restoring is not None:
         reason = f"the topic '{restoring}' is being restored or moved"
     elif not url.strip():
@@ -85,7 +85,7 @@ def moved_topics(image: MetadataImage) -> list[RestoredTopicRecord]:
     bucket = image.bucket
     if not bucket.catalog:  # no record has left a disk yet
         return []
-    tiered = (topic.topic_id for topic in image.topics if is_tiered(image.configs.topic(topic.name)))
+    tiered = (topic.topic_id for topic in tiered_topics(image))
     return [
         RestoredTopicRecord(
             topic_id, (bucket.url,), bucket.catalog, topic_id, needs_logs=False, needs_objects=True

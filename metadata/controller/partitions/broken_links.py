@@ -137,7 +137,7 @@ def route_around(
     def begin(now: View) -> BulkChanges:
         return BulkChanges(now, lambda partition, rules: _change(now, partition, rules), now.is_active)
 
-    view, selected = yield from find_in_steps(view, pick)
+    view, selected = yield from find_in_steps(view, pick, view.image.topics.under(reporter))
     return (yield from change_in_steps(view, selected, pick, begin))
 
 

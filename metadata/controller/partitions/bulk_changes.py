@@ -6,14 +6,16 @@ Partitions in the same state share one computed change.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterable, Sequence
-from itertools import accumulate, chain
+from collections import defaultdict
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from itertools import chain
 from typing import Final
 
+from kafkawire.steps import Done, Steps, advance, run_to_end
 from metadata.controller.decision import TopicRules, View
 from metadata.controller.partitions.election import Change, change_partition
 from metadata.controller.partitions.former_isr import Brokers
-from metadata.image import PartitionImage, TopicImage
+from metadata.image import PartitionImage, TopicImage, TopicPartitions
 from metadata.partition_records import NO_TOPIC, SameChange, SharedChanges
 from metadata.records import MetadataRecord
 
@@ -27,6 +29,8 @@ AT_ONCE: Final = EFFORT_PER_STEP // (1 + NEW_STATE_COST + TOPIC_COST)
 
 SEARCHED_PER_STEP: Final = 10_000
 """Partitions after which a search pauses, at the end of a topic."""
+SEARCHED_TOPIC_COST: Final = 10
+"""The cost of looking up a topic, in searched partitions."""
 
 PARTITIONS_PER_TURN: Final = 128
 """Partitions of a topic that change before the next topic's. Every node copies each topic of a step."""
@@ -105,48 +109,52 @@ SelectedPartitions = list[tuple[int, str]]
 """Partitions, each by its number and the name of its topic."""
 
 Pick = Callable[[Sequence[PartitionImage]], list[int]]
-"""Selects partitions by position. Runs over the whole cluster, so keep it to one comprehension."""
+"""Selects partitions by position. Runs over thousands of partitions, so keep it to one comprehension."""
 
 
-def find(view: View, pick: Pick, among: Iterable[TopicImage] | None = None) -> SelectedPartitions:
-    """The selected partitions of the topics `among`, by default of all topics.
+def on_brokers(view: View, broker_ids: Iterable[int]) -> Iterator[TopicPartitions]:
+    """The partitions with a replica on any of these brokers, each partition once."""
+    earlier: set[int] = set()
+    for broker_id in sorted(broker_ids):
+        for topic, numbers in view.image.topics.under(broker_id):
+            if earlier:
+                yield topic, [each for each in numbers if earlier.isdisjoint(topic.partitions[each].replicas)]
+            else:
+                yield topic, numbers
+        earlier.add(broker_id)
+
+
+def find(pick: Pick, among: Iterable[TopicPartitions]) -> SelectedPartitions:
+    """The selected partitions, from a part of the image's index (`TopicsImage.under`).
 
     Every topic's first partitions precede a large topic's last partitions, so that large topics do not delay
     small topics.
     """
-    topics = list(view.image.topics if among is None else among)
-    by_topic = [topic.partitions for topic in topics]
-    starts = list(accumulate(map(len, by_topic), initial=0))
-    found = []
-    owner = 0
-    for position in pick(list(chain.from_iterable(by_topic))):
-        while position >= starts[owner + 1]:
-            owner += 1
-        found.append((position - starts[owner], topics[owner].name))
-    return _in_turns(found)
-
-
-def _in_turns(selected: SelectedPartitions) -> SelectedPartitions:
-    turns = [number // PARTITIONS_PER_TURN for number, _ in selected]
-    return [selected[position] for position in sorted(range(len(turns)), key=turns.__getitem__)]
+    return run_to_end(_search(pick, among))
 
 
 def find_in_steps(
-    view: View, pick: Pick
+    view: View, pick: Pick, among: Iterable[TopicPartitions]
 ) -> Generator[Sequence[MetadataRecord], View, tuple[View, SelectedPartitions]]:
     """Like `find`, in steps. Returns the latest view, and the partitions selected in the first view."""
-    found: SelectedPartitions = []
-    topics: list[TopicImage] = []
-    size = 0
-    latest = view
-    for topic in view.image.topics:
-        topics.append(topic)
-        size += len(topic.partitions)
-        if size >= SEARCHED_PER_STEP:
-            found += find(view, pick, topics)
-            topics, size = [], 0
-            latest = yield ()
-    return latest, _in_turns(found + find(view, pick, topics))
+    steps = _search(pick, among)
+    while not isinstance(step := advance(steps), Done):
+        view = yield ()
+    return view, step.result
+
+
+def _search(pick: Pick, among: Iterable[TopicPartitions]) -> Steps[SelectedPartitions]:
+    turns: defaultdict[int, SelectedPartitions] = defaultdict(list)
+    effort = 0
+    for topic, numbers in among:
+        if effort >= SEARCHED_PER_STEP:
+            effort = 0
+            yield
+        effort += SEARCHED_TOPIC_COST + len(numbers)
+        for position in pick(list(map(topic.partitions.__getitem__, numbers))):
+            number = numbers[position]
+            turns[number // PARTITIONS_PER_TURN].append((number, topic.name))
+    return list(chain.from_iterable(turns[turn] for turn in sorted(turns)))
 
 
 def change_in_steps(

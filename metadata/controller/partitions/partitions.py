@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator, Sequence
+from itertools import islice
 from typing import Final
 
 from kafkawire.errors import ErrorCode
@@ -31,12 +32,14 @@ from metadata.controller.partitions.bulk_changes import (
     change_in_steps,
     find,
     find_in_steps,
+    on_brokers,
 )
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import brokers_of
-from metadata.image import PartitionImage
+from metadata.image import PartitionImage, TopicPartitions
 from metadata.partition_records import gathered
 from metadata.records import NO_LEADER, MetadataRecord, PartitionChangeRecord
+from metadata.topic_index import Label, Trait
 
 MAX_ELECTIONS_PER_BALANCE: Final = 1000
 """Leaderships that one round of balancing moves (Kafka's MAX_ELECTIONS_PER_IMBALANCE)."""
@@ -45,7 +48,7 @@ MAX_ELECTIONS_PER_BALANCE: Final = 1000
 def remove_brokers(view: View, leaving: frozenset[int], *, lost: bool = False) -> list[MetadataRecord]:
     """Remove brokers from every ISR and leadership. `lost` brokers also leave every ELR."""
     changes = _removal(view, leaving, lost=lost)
-    for number, name in find(view, _held_by(view, leaving, lost=lost)):
+    for number, name in find(_held_by(view, leaving, lost=lost), _holdings(view, leaving, lost=lost)):
         changes.change(view.image.topics.by_name[name], number)
     return changes.records()
 
@@ -58,10 +61,21 @@ def withdraw(
     The view must mark the brokers as leaving, or a leader could add them back to its ISR.
     """
     held = _held_by(view, leaving, lost=lost)
-    view, selected = yield from find_in_steps(view, held)
-    if len(selected) <= AT_ONCE:
+    latest, selected = yield from find_in_steps(view, held, _holdings(view, leaving, lost=lost))
+    is_search_short = latest is view  # `remove_brokers` repeats the search, unless nothing is left
+    if is_search_short and len(selected) <= AT_ONCE:
         return view
-    return (yield from change_in_steps(view, selected, held, lambda now: _removal(now, leaving, lost=lost)))
+    return (yield from change_in_steps(latest, selected, held, lambda now: _removal(now, leaving, lost=lost)))
+
+
+def _holdings(view: View, brokers: frozenset[int], *, lost: bool) -> Iterator[TopicPartitions]:
+    """The partitions among which `_held_by` may select any."""
+
+    def may_hold(broker_id: int) -> bool:
+        load = view.image.topics.load_of(broker_id)
+        return bool(load.in_sync or (lost and load.eligible) or view.image.leader_epoch_floor)
+
+    return on_brokers(view, filter(may_hold, brokers))
 
 
 def _held_by(view: View, brokers: frozenset[int], *, lost: bool) -> Pick:
@@ -96,22 +110,34 @@ def on_broker_unfenced(view: View, broker_id: int) -> list[MetadataRecord]:
     Does one step; `elect_for_leaderless` handles the remaining partitions.
     """
     changes = elections(view, lambda other: other == broker_id or view.is_active(other))
-    for number, name in find(view, _leaderless):
+    for number, name in find(
+        _leaderless, islice(view.image.topics.under(_to_elect(view, broker_id)), AT_ONCE)
+    ):
         if changes.is_full:
             break
         changes.change(view.image.topics.by_name[name], number)
     return changes.records()
 
 
-def elect_for_leaderless(view: View) -> Generator[Sequence[MetadataRecord], View, View]:
-    """Elect leaders for all leaderless partitions where possible, in steps."""
-    selected = find(view, _leaderless)
+def elect_for_leaderless(
+    view: View, broker_id: int | None = None
+) -> Generator[Sequence[MetadataRecord], View, View]:
+    """Elect leaders where possible, in steps: for all leaderless partitions, or for those of a broker."""
+    label = Trait.LEADERLESS if broker_id is None else _to_elect(view, broker_id)
+    view, selected = yield from find_in_steps(view, _leaderless, view.image.topics.under(label))
     return (yield from change_in_steps(view, selected, _leaderless, elections))
 
 
-def has_many_leaderless(view: View) -> bool:
-    """Whether the elections for leaderless partitions need several steps."""
-    return len(find(view, _leaderless)) > AT_ONCE
+def has_many_leaderless(view: View, broker_id: int) -> bool:
+    """Whether the elections for the leaderless partitions of a broker may need several steps."""
+    topics = view.image.topics
+    return min(topics.leaderless_count, topics.load_of(broker_id).replicas) > AT_ONCE
+
+
+def _to_elect(view: View, broker_id: int) -> Label:
+    """The shorter of two lists, each of which has all leaderless partitions of the broker."""
+    topics = view.image.topics
+    return Trait.LEADERLESS if topics.leaderless_count <= topics.load_of(broker_id).replicas else broker_id
 
 
 def _leaderless(partitions: Sequence[PartitionImage]) -> list[int]:
@@ -131,29 +157,21 @@ def _election(rules: TopicRules) -> Election:
 
 def leads_anything(view: View, broker_id: int) -> bool:
     """Whether the broker leads a partition."""
-    return any(partition.leader == broker_id for topic in view.image.topics for partition in topic.partitions)
+    return view.image.topics.load_of(broker_id).leaders > 0
 
 
 def balance_leaders(view: View) -> tuple[list[MetadataRecord], bool]:
     """Elect up to MAX_ELECTIONS_PER_BALANCE preferred leaders, and report whether more may remain."""
-
-    def misplaced(partitions: Sequence[PartitionImage]) -> list[int]:
-        return [
-            number
-            for number, each in enumerate(partitions)
-            if each.leader != each.replicas[0]
-            and each.replicas[0] in each.isr
-            and view.is_active(each.replicas[0])
-            and is_reached_by_replicas(view, each, each.replicas[0])
-        ]
-
     changes = BulkChanges(
         view, lambda partition, _: Change(partition.isr, Election.PREFERRED), view.is_active
     )
-    for number, name in find(view, misplaced):
+    for topic, number, partition in view.image.topics.partitions_of(Trait.PREFERRED_FOLLOWS):
+        preferred = partition.preferred_leader
+        if not (view.is_active(preferred) and is_reached_by_replicas(view, partition, preferred)):
+            continue
         if changes.is_full or changes.changed == MAX_ELECTIONS_PER_BALANCE:
             return changes.records(), True
-        changes.change(view.image.topics.by_name[name], number)
+        changes.change(topic, number)
     return changes.records(), False
 
 

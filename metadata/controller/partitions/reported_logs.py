@@ -96,7 +96,9 @@ def note_missing_logs(
             records.insert(0, BrokerRegistrationChangeRecord(broker_id, previous.epoch, fenced=True))
         view = yield records
     view, selected = yield from find_in_steps(
-        view, lambda partitions: [at for at, each in enumerate(partitions) if each.former_isr or each.offline]
+        view,
+        lambda partitions: [at for at, each in enumerate(partitions) if each.former_isr or each.offline],
+        view.image.topics.under(broker_id),
     )
     return (yield from _revise_all(view, broker_id, selected, revise))
 

@@ -33,7 +33,7 @@ def leave_spared(view: View, broker_id: int) -> Generator[Sequence[MetadataRecor
     def begin(now: View) -> BulkChanges:
         return BulkChanges(now, lambda partition, rules: _change(now, partition, rules), now.is_active)
 
-    view, selected = yield from find_in_steps(view, pick)
+    view, selected = yield from find_in_steps(view, pick, view.image.topics.under(broker_id))
     return (yield from change_in_steps(view, selected, pick, begin))
 
 

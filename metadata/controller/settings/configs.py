@@ -51,7 +51,12 @@ from metadata.controller.decision import (
 from metadata.controller.partitions.bulk_changes import AT_ONCE
 from metadata.controller.partitions.partitions import elect_for_leaderless
 from metadata.controller.settings.iceberg import check_iceberg_table, wants_iceberg_table
-from metadata.controller.settings.min_isr import MIN_ISR, clear_elrs_ahead, outdated_elrs, with_cleared_elrs
+from metadata.controller.settings.min_isr import (
+    MIN_ISR,
+    clear_elrs_ahead,
+    count_outdated_elrs,
+    with_cleared_elrs,
+)
 from metadata.controller.settings.tiering import (
     check_left_out,
     check_tiered,
@@ -89,9 +94,9 @@ def min_isr_records(view: View) -> list[MetadataRecord]:
         text = format_value(value_of(broker_key(MIN_ISR), ConfigLayers(static=view.config.static)))
         configs.append(ConfigRecord(ConfigResourceType.BROKER, CLUSTER_DEFAULT, MIN_ISR, text))
     configs += [
-        ConfigRecord(resource.type, resource.name, MIN_ISR, None)
-        for resource, values in view.image.configs.by_resource.items()
-        if resource.type is ConfigResourceType.BROKER and resource.name and MIN_ISR in values
+        ConfigRecord(ConfigResourceType.BROKER, name, MIN_ISR, None)
+        for name in view.image.configs.names(ConfigResourceType.BROKER, MIN_ISR)
+        if name != CLUSTER_DEFAULT
     ]
     return with_cleared_elrs(view, configs)
 
@@ -117,16 +122,16 @@ def alter_configs(
             records = _alter(view, target, resource, command)
             if command.validate_only:
                 records = []
-            outdated = outdated_elrs(view, records)
-            if len(outdated) > AT_ONCE:
+            outdated = count_outdated_elrs(view, records)
+            if outdated > AT_ONCE:
                 view = yield with_cleared_elrs(view, configs)
                 configs = []
-                view = yield from clear_elrs_ahead(view, records, outdated)
+                view = yield from clear_elrs_ahead(view, records)
                 # Other commands may have changed or deleted the resource meanwhile.
                 target = _target(view, resource, controllers)
                 records = _alter(view, target, resource, command)
             configs += records
-            items += len(outdated)
+            items += ITEMS_PER_STEP if outdated > AT_ONCE else outdated
             may_elect |= any(record.name == _UNCLEAN_ELECTION for record in records)
         except KafkaError as error:
             results.append(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.bucket_keys import STORE_URL
@@ -10,12 +10,16 @@ from metadata.configs.iceberg_keys import ICEBERG_ENABLE
 from metadata.configs.keys import TOPIC_KEYS, ConfigLayers, value_of
 from metadata.controller.decision import View
 from metadata.controller.settings.tiering import has_bucket
-from metadata.image import INTERNAL_TOPICS
+from metadata.image import INTERNAL_TOPICS, MetadataImage, TopicImage
 
 
 def wants_iceberg_table(overrides: Mapping[str, str]) -> bool:
     """Whether a topic with these valid overrides has `iceberg.enable=true`."""
     return ICEBERG_ENABLE in overrides and bool(value_of(TOPIC_KEYS[ICEBERG_ENABLE], ConfigLayers(overrides)))
+
+
+def topics_wanting_tables(image: MetadataImage) -> Iterator[TopicImage]:
+    return (topic for topic, overrides in image.topics_with(ICEBERG_ENABLE) if wants_iceberg_table(overrides))
 
 
 def check_iceberg_table(view: View, topic: str) -> None:

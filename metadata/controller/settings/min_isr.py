@@ -6,60 +6,47 @@ than in the batch of the new value. Clearing the ELR earlier is safe, and can be
 
 from __future__ import annotations
 
-from collections.abc import Generator, Sequence
+from collections.abc import Generator, Iterator, Sequence
+from itertools import islice
 from typing import Final
 
 from metadata.controller.decision import View
-from metadata.controller.partitions.bulk_changes import SelectedPartitions, change_in_steps, find
+from metadata.controller.partitions.bulk_changes import AT_ONCE, change_in_steps, find_in_steps
 from metadata.controller.partitions.partitions import elections
-from metadata.image import PartitionImage
+from metadata.image import PartitionImage, TopicPartitions
 from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, MetadataRecord
 from metadata.replay import replay
+from metadata.topic_index import WithElr
 
 MIN_ISR: Final = "min.insync.replicas"
 
 
-def outdated_elrs(view: View, configs: Sequence[ConfigRecord]) -> SelectedPartitions:
+def count_outdated_elrs(view: View, configs: Sequence[ConfigRecord]) -> int:
+    """The number of partitions whose ELR `configs` outdate. The count may stop once it exceeds AT_ONCE."""
+    return sum(len(numbers) for _, numbers in islice(_outdated(view, configs), AT_ONCE + 1))
+
+
+def _outdated(view: View, configs: Sequence[ConfigRecord]) -> Iterator[TopicPartitions]:
     """The partitions that have an ELR, and enough in-sync replicas once `configs` apply."""
-    selected = []
+    topics, overrides = view.image.topics, view.image.configs.topic
     for record in configs:
-        if record.name == MIN_ISR:
-            selected += _outdated_by(view, record)
-    return selected
-
-
-def _outdated_by(view: View, record: ConfigRecord) -> SelectedPartitions:
-    by_name = view.image.topics.by_name
-    if record.resource_type is ConfigResourceType.TOPIC:
-        topics = [by_name[record.resource_name]]
-    elif record.resource_name == CLUSTER_DEFAULT:
-        overriding = {
-            name
-            for (kind, name), values in view.image.configs.by_resource.items()
-            if MIN_ISR in values and kind is ConfigResourceType.TOPIC
-        }
-        inheriting = dict(by_name)
-        for name in overriding:
-            inheriting.pop(name, None)
-        topics = list(inheriting.values())
-    else:
-        return []
-    enough = view.rules_with({} if record.value is None else {MIN_ISR: record.value}).min_isr
-
-    def outdated(partitions: Sequence[PartitionImage]) -> list[int]:
-        return [
-            number
-            for number, each in enumerate(partitions)
-            if (each.elr or each.unclean_elr) and len(each.isr) >= enough
-        ]
-
-    return find(view, outdated, topics)
+        if record.name != MIN_ISR:
+            continue
+        enough = view.rules_with({} if record.value is None else {MIN_ISR: record.value}).min_isr
+        name = record.resource_name
+        for label in map(WithElr, range(enough, topics.most_replicas)):
+            if record.resource_type is ConfigResourceType.TOPIC:
+                if numbers := topics.numbers_of(label, name):
+                    yield topics.by_name[name], numbers
+            elif name == CLUSTER_DEFAULT:
+                yield from (each for each in topics.under(label) if MIN_ISR not in overrides(each[0].name))
 
 
 def clear_elrs_ahead(
-    view: View, configs: Sequence[ConfigRecord], selected: SelectedPartitions
+    view: View, configs: Sequence[ConfigRecord]
 ) -> Generator[Sequence[MetadataRecord], View, View]:
-    """Clear the `outdated_elrs` in steps, before `configs` are written."""
+    """Clear the outdated ELRs in steps, before `configs` are written."""
+    view, selected = yield from find_in_steps(view, _led_with_elr, _outdated(view, configs))
     return (
         yield from change_in_steps(view, selected, _led_with_elr, lambda now: elections(_after(now, configs)))
     )
@@ -72,12 +59,13 @@ def _led_with_elr(partitions: Sequence[PartitionImage]) -> list[int]:
 
 
 def with_cleared_elrs(view: View, configs: Sequence[ConfigRecord]) -> list[MetadataRecord]:
-    """The records, followed by the changes of the `outdated_elrs`."""
+    """The records, followed by the changes of the ELRs that they outdate."""
     if all(record.name != MIN_ISR for record in configs):
         return [*configs]
     after = _after(view, configs)
     changes = elections(after)
-    for number, name in dict.fromkeys(outdated_elrs(after, configs)):
+    outdated = ((topic.name, each) for topic, numbers in _outdated(after, configs) for each in numbers)
+    for name, number in dict.fromkeys(outdated):
         changes.change(after.image.topics.by_name[name], number)
     return [*configs, *changes.records()]
 

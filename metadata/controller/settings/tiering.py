@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.bucket_keys import STORE_URL
@@ -10,12 +10,20 @@ from metadata.configs.keys import TOPIC_KEYS, ConfigLayers, value_of
 from metadata.configs.topic_keys import BACKUP_ENABLE, COPY_DISABLE, DELETE_ON_DISABLE, REMOTE_STORAGE
 from metadata.configs.types import invalid_value
 from metadata.controller.decision import View
-from metadata.image import INTERNAL_TOPICS
+from metadata.image import INTERNAL_TOPICS, MetadataImage, TopicImage
 
 
 def is_tiered(overrides: Mapping[str, str]) -> bool:
     """Whether a topic with these valid overrides is tiered."""
     return REMOTE_STORAGE in overrides and bool(_number(REMOTE_STORAGE, ConfigLayers(overrides)))
+
+
+def tiered_topics(image: MetadataImage) -> Iterator[TopicImage]:
+    return (topic for topic, overrides in image.topics_with(REMOTE_STORAGE) if is_tiered(overrides))
+
+
+def left_out_topics(image: MetadataImage) -> Iterator[TopicImage]:
+    return (topic for topic, overrides in image.topics_with(BACKUP_ENABLE) if is_left_out(overrides))
 
 
 def is_left_out(overrides: Mapping[str, str]) -> bool:

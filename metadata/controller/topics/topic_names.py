@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
-from metadata.image import INTERNAL_TOPICS
+from metadata.image import INTERNAL_TOPICS, TopicsImage, folded_name
 
 MAX_NAME_LENGTH: Final = 249
 """Leaves room for the partition number in the name of its directory."""
@@ -58,13 +57,13 @@ def check_name(name: str) -> None:
 
 
 class TakenNames:
-    """Existing topic names, scanned once for any number of collision checks."""
+    """The names of the existing `topics`, and those that one command has reserved."""
 
-    def __init__(self, names: Collection[str], rules: NameRules = ANY_NAMES) -> None:
-        self._names = names
+    def __init__(self, topics: TopicsImage, rules: NameRules = ANY_NAMES) -> None:
+        self.topics = topics
         self._rules = rules
-        self._by_lower_case = {each.lower(): each for each in names} if rules.ignores_case else {}
-        self._by_plain: dict[str, str] | None = None
+        self._reserved: dict[str, list[str]] = {}
+        """By `folded_name`."""
 
     def check(self, name: str) -> None:
         """Raise KafkaError(INVALID_TOPIC_EXCEPTION) if another name differs only by '.' and '_'.
@@ -73,33 +72,18 @@ class TakenNames:
         """
         if problem := self._rules.device_problem(name):
             raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION, f"Topic name is invalid: {problem}")
-        if twin := self._by_lower_case.get(name.lower()):
-            raise KafkaError(
-                ErrorCode.INVALID_TOPIC_EXCEPTION,
-                f"Topic '{name}' collides with existing topic: {twin}. This cluster's disks ignore case.",
-            )
-        if not _is_ambiguous(name):
-            return
-        if self._by_plain is None:
-            self._by_plain = {
-                each.replace(".", "_"): each for each in self._names if "." in each or "_" in each
-            }
-        other = self._by_plain.get(name.replace(".", "_"))
-        if other is not None:
-            raise KafkaError(
-                ErrorCode.INVALID_TOPIC_EXCEPTION, f"Topic '{name}' collides with existing topic: {other}"
-            )
+        for other in (*self.topics.names_like(name), *self._reserved.get(folded_name(name), ())):
+            collision = f"Topic '{name}' collides with existing topic: {other}"
+            if self._rules.ignores_case and other.lower() == name.lower():
+                raise KafkaError(
+                    ErrorCode.INVALID_TOPIC_EXCEPTION, f"{collision}. This cluster's disks ignore case."
+                )
+            if other.replace(".", "_") == name.replace(".", "_"):
+                raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION, collision)
 
     def add(self, name: str) -> None:
         """Reserve a checked name."""
-        if self._rules.ignores_case:
-            self._by_lower_case[name.lower()] = name
-        if self._by_plain is not None and _is_ambiguous(name):
-            self._by_plain[name.replace(".", "_")] = name
-
-
-def _is_ambiguous(name: str) -> bool:
-    return "." in name or "_" in name
+        self._reserved.setdefault(folded_name(name), []).append(name)
 
 
 def check_not_internal(name: str) -> None:

@@ -180,7 +180,7 @@ class Topics:
         placed = dict(zip(sizes, placements, strict=True))
         if len(command.topics) > ITEMS_PER_STEP:
             view = yield ()  # validation and placement used up a step
-        taken = TakenNames(view.image.topics.by_name, view.config.name_rules)
+        taken = TakenNames(view.image.topics, view.config.name_rules)
         configs = _ShownConfigs(view)
         charges = MutationCharges(self._buckets, None if command.validate_only else command.quota, now)
         added = Additions(view)
@@ -192,8 +192,7 @@ class Topics:
                 so_far = CreateTopicsReply(tuple(results))
                 view = yield () if command.validate_only else Progress(added.records(), so_far)
                 added = Additions(view)
-                created = (result.name for result in results if not result.error_code)
-                taken = TakenNames([*view.image.topics.by_name, *created], view.config.name_rules)
+                taken.topics = view.image.topics
             items += 1 + config_items(value for _, value in topic.configs)
             try:
                 _check_unique(topic.name, repeated)

@@ -14,7 +14,7 @@ from metadata.image import PartitionImage, TopicImage, TopicsImage
 
 def led_by(*leaders: int, name: str = "t", topic_id: int = 1, epoch: int = 7) -> TopicsImage:
     partitions = tuple(PartitionImage((1, 2), (1, 2), leader, epoch, 0) for leader in leaders)
-    return TopicsImage({name: TopicImage(name, UUID(int=topic_id), partitions)})
+    return TopicsImage.of([TopicImage(name, UUID(int=topic_id), partitions)])
 
 
 def test_partitions_that_move_alike_are_one_election() -> None:

@@ -38,7 +38,7 @@ BODY = b"".join(
 
 
 TOPIC = TopicImage("t", UUID(int=7), (PartitionImage((1,), (1,), 1, 0, 0),))
-TOPICS = TopicsImage({"t": TOPIC}, {TOPIC.topic_id: TOPIC})
+TOPICS = TopicsImage.of([TOPIC])
 
 
 class Connection:

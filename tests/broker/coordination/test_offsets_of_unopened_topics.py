@@ -81,7 +81,7 @@ class Broker:
 
     def take(self, *topics: TopicImage) -> None:
         self._offset += 1
-        found = TopicsImage({each.name: each for each in topics}, {each.topic_id: each for each in topics})
+        found = TopicsImage.of(topics)
         self.changes.metadata_received(MetadataImage(offset=self._offset, topics=found))
 
     async def ask(self, question: Callable[[GroupShard], R]) -> R:

@@ -19,7 +19,7 @@ from kraft.server.broker.metadata.cache import MetadataCache
 from metadata.image import EMPTY_IMAGE, MetadataImage, PartitionImage, TopicImage, TopicsImage
 
 NEW = TopicImage("new", UUID(int=1), (PartitionImage((1,), (1,), 1, 1, 1),))
-TOPICS = TopicsImage({"new": NEW}, {NEW.topic_id: NEW})
+TOPICS = TopicsImage.of([NEW])
 
 
 class Coordinator:

@@ -11,7 +11,7 @@ WHOLE = 10
 
 
 def image(offset: int, *topics: TopicImage) -> MetadataImage:
-    found = TopicsImage({each.name: each for each in topics}, {each.topic_id: each for each in topics})
+    found = TopicsImage.of(topics)
     return MetadataImage(offset=offset, topics=found, next_producer_id=offset * 1000)
 
 

@@ -625,7 +625,7 @@ def test_a_group_gets_topics_that_are_shown_one_by_one(host: Any) -> None:
     def image(*names: str) -> MetadataImage:
         partition = PartitionImage((1,), (1,), 1, 0, 0)
         topics = [TopicImage(name, IDS[name], (partition,)) for name in names]
-        found = TopicsImage({each.name: each for each in topics}, {each.topic_id: each for each in topics})
+        found = TopicsImage.of(topics)
         return MetadataImage(offset=10, topics=found)
 
     host.topics.changed(MetadataDelta(MetadataImage(), image("old")))

@@ -65,11 +65,11 @@ class Bucket(LazyPart["BucketService"]):
         self._base = base
         self._overdue_erasures = overdue_erasures
 
-    def is_needed(self, before: MetadataImage, image: MetadataImage) -> bool:
+    def is_needed(self, image: MetadataImage) -> bool:
         """Whether the cluster has a bucket, or a topic that was restored from one."""
         if image.bucket.url or STORE_URL in self._base.configuration.store_settings(image):
             return True
-        return image.topics is not before.topics and any(topic.restored for topic in image.topics)
+        return any(image.topics.restored())
 
     def remote_reader(self, log: Log, key: TopicIdPartition) -> RemoteReader:
         """See `PendingWork.remote_reader`."""

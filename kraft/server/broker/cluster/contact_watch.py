@@ -48,8 +48,6 @@ class ContactWatch(Part):
         self._down_for: dict[int, float] = {}
         """Running time without a link, by the other broker's epoch."""
         self._ticked_at = -inf
-        self._replicates: tuple[int, bool] = (-1, False)
-        """Whether the image at an offset has a replicated partition."""
         self.is_aside = False
         self._events = Events("broker")
 
@@ -64,7 +62,7 @@ class ContactWatch(Part):
         self._report_links(image, ran)
         disconnected = self._isolation.disconnected_because(now, ran)
         reason = disconnected or self._unreachable_because(image)
-        is_aside = reason is not None and self._has_replicated_partitions(image)
+        is_aside = reason is not None and image.topics.most_replicas > 1
         was_disconnected = self._replicas.is_disconnected
         self._replicas.set_disconnected(is_aside and disconnected is not None)
         if is_aside and not self.is_aside:
@@ -95,8 +93,3 @@ class ContactWatch(Part):
             return None
         address = f"{own.node_endpoint.host}:{own.node_endpoint.port}"
         return f"brokers {', '.join(map(str, others))} cannot reach this broker at {address}"
-
-    def _has_replicated_partitions(self, image: MetadataImage) -> bool:
-        if self._replicates[0] != image.offset:
-            self._replicates = image.offset, any(topic.is_replicated for topic in image.topics)
-        return self._replicates[1]

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.bucket import Bucket
 from kraft.server.broker.lazy_part import LazyPart, PartHost
-from metadata.controller.settings.iceberg import wants_iceberg_table
+from metadata.controller.settings.iceberg import topics_wanting_tables
 from metadata.image import MetadataImage
 from replication.holds import NO_LIMIT
 from replication.partition import LocalReplica
@@ -33,9 +33,6 @@ class Iceberg(LazyPart["IcebergService"]):
         """The offset from which a table still needs the replica's records."""
         return NO_LIMIT if self.loaded is None else self.loaded.tables.hold.deletable_end(replica)
 
-    def is_needed(self, before: MetadataImage, image: MetadataImage) -> bool:
+    def is_needed(self, image: MetadataImage) -> bool:
         """Whether a topic has a table, or wants one."""
-        if image.iceberg_tables:
-            return True
-        has_new_configs = image.configs is not before.configs
-        return has_new_configs and any(map(wants_iceberg_table, image.configs.by_resource.values()))
+        return bool(image.iceberg_tables) or any(topics_wanting_tables(image))

@@ -8,9 +8,9 @@ from kafkawire.private.iceberg import TableSettings
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.iceberg.settings import table_settings
 from kraft.server.broker.part import Part
-from metadata.controller.settings.iceberg import wants_iceberg_table
+from metadata.controller.settings.iceberg import topics_wanting_tables
 from metadata.image import EMPTY_IMAGE, MetadataImage, TopicImage
-from metadata.records import ConfigResourceType, IcebergTableRecord
+from metadata.records import IcebergTableRecord
 from replication.holds import NO_LIMIT, Hold
 from replication.partition import LocalReplica
 
@@ -51,11 +51,7 @@ class Tables(Part):
     def metadata_received(self, image: MetadataImage) -> None:
         """See `Part`."""
         if image.configs is not self.image.configs:
-            self._enabled_names = {
-                name
-                for (kind, name), overrides in image.configs.by_resource.items()
-                if kind is ConfigResourceType.TOPIC and wants_iceberg_table(overrides)
-            }
+            self._enabled_names = {topic.name for topic in topics_wanting_tables(image)}
         self.image, records = image, image.live_iceberg_tables()
         topics = (*map(image.topics.get, self._enabled_names), *map(image.topics.by_id.get, records))
         self.by_id = {

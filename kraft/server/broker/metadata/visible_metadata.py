@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from metadata.image import MetadataImage, TopicsImage
+from metadata.image import MetadataImage
 
 
 def without_unopened(
@@ -17,17 +17,16 @@ def without_unopened(
     `published` is the published image. The result has the offset of `complete`, the last image that was
     published whole. Code that treats a missing topic as deleted therefore waits for a newer image.
     """
-    by_name, by_id = dict(image.topics.by_name), dict(image.topics.by_id)
+    hidden, shortened = [], []
     for name in unopened:
-        topic = by_name.pop(name)
-        del by_id[topic.topic_id]
-        known = published.topics.by_name.get(name)
+        topic, known = image.topics.by_name[name], published.topics.get(name)
         if known is not None and known.topic_id == topic.topic_id:
-            topic = replace(topic, partitions=topic.partitions[: len(known.partitions)])
-            by_id[topic.topic_id] = by_name[name] = topic
+            shortened.append(replace(topic, partitions=topic.partitions[: len(known.partitions)]))
+        else:
+            hidden.append(name)
     return replace(
         image,
         offset=complete.offset,
         next_producer_id=complete.next_producer_id,
-        topics=TopicsImage(by_name, by_id),
+        topics=image.topics.changed(hidden, shortened),
     )

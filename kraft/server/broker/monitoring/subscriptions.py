@@ -14,7 +14,7 @@ from coordinator.work import Work
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.client_metrics_keys import CLIENT_METRICS_KEYS
 from metadata.configs.keys import resolve_client_metrics
-from metadata.image import ConfigsImage
+from metadata.image import ConfigResource, ConfigsImage
 from metadata.records import ConfigResourceType
 
 ALL_METRICS: Final = "*"
@@ -49,9 +49,7 @@ class MetricsSubscriptions:
         """The values of each subscription."""
         if configs is not self._configs:
             self._configs, wanted = configs, ConfigResourceType.CLIENT_METRICS
-            self._found = [
-                values for (kind, _), values in configs.by_resource.items() if kind == wanted and values
-            ]
+            self._found = [configs.of(ConfigResource(wanted, name)) for name in configs.names(wanted)]
         return self._found
 
 

@@ -49,9 +49,7 @@ class BuildReports(Part):
             return
         were_restoring = self._restoring
         self._topics = image.topics
-        self._restoring = {
-            topic.topic_id for topic in image.topics if topic.restored and topic.restored.needs_logs
-        }
+        self._restoring = {topic.topic_id for topic, state in image.topics.restored() if state.needs_logs}
         self._ended += sum(topic_id in image.topics.by_id for topic_id in were_restoring - self._restoring)
         if self._restoring:
             self._due.set()

@@ -18,7 +18,7 @@ from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import Remains
 from kraft.server.object_store.reading import list_catalogs, read_catalog
 from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
-from metadata.controller.settings.tiering import is_tiered
+from metadata.controller.settings.tiering import tiered_topics
 from metadata.image import MetadataImage
 from replication.backups.catalog import Catalog, encode_catalog
 
@@ -59,7 +59,7 @@ async def earlier_catalog(access: BucketAccess, image: MetadataImage) -> Catalog
 def check_covers(earlier: Catalog | None, image: MetadataImage, remains: Mapping[int, Remains]) -> None:
     """Raise BucketError if going on from `earlier` could leave a gap in a tiered topic."""
     lost = f"{image.bucket.catalog} is damaged or missing. Put the object back, or"
-    for topic in (topic for topic in image.topics if is_tiered(image.configs.topic(topic.name))):
+    for topic in tiered_topics(image):
         for index, partition in enumerate(topic.partitions):
             key = topic.topic_id.bytes, index
             remote = earlier.remote_log(key) if earlier else None

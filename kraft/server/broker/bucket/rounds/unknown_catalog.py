@@ -93,7 +93,7 @@ async def _read_unless_lost(access: BucketAccess, name: str) -> Catalog | None:
 
 def _has_offloaded_beyond(own: Catalog, image: MetadataImage, remains: Mapping[int, Remains]) -> bool:
     """Whether a disk proves that this cluster has committed later catalogs, which its metadata have lost."""
-    restored = {topic.topic_id.bytes for topic in image.topics if topic.restored}
+    restored = {topic.topic_id.bytes for topic, _ in image.topics.restored()}
     return any(
         key[0] not in restored and start > own.restored_log(key).end_offset
         for reply in remains.values()

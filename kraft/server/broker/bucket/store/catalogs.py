@@ -15,7 +15,7 @@ from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.pace import apply_in_turns
 from logstore.remote.extents import BucketError
 from logstore.remote.remote_log import RemoteLog
-from metadata.controller.settings.tiering import is_left_out
+from metadata.controller.settings.tiering import left_out_topics
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from metadata.records import RestoredTopicRecord
 from replication.backups.catalog import Catalog
@@ -59,7 +59,7 @@ class CatalogFollower:
         """Follow an image, before the replicas do."""
         before, self._image = self._image, image
         if image.topics is not before.topics:
-            records = (topic.restored for topic in image.topics if topic.restored)
+            records = (record for _, record in image.topics.restored())
             self._restored = {record.topic_id.bytes: record for record in records if record.needs_objects}
             if self._restored.keys() != self._sources.keys():
                 self._sources_due.set()
@@ -70,11 +70,8 @@ class CatalogFollower:
                 replica.log.remote = None
             self._logs_due.set()
         if image.configs is not before.configs:
-            self._once_left_out = {
-                topic.topic_id.bytes
-                for topic in image.topics
-                if topic.topic_id.bytes in self._once_left_out or is_left_out(image.configs.topic(topic.name))
-            }
+            self._once_left_out = {each for each in self._once_left_out if image.topics.find(each)}
+            self._once_left_out.update(topic.topic_id.bytes for topic in left_out_topics(image))
         if image.bucket != before.bucket or image.configs is not before.configs:
             self._take_offered()
             self._own_due.set()

@@ -78,7 +78,7 @@ class Expiry:
             interval_ms = base.configuration.current(image, BACKUP_INTERVAL)
             delay_ms = min(delay_ms, max(retention_ms // PERIODS_PER_RETENTION, 2 * interval_ms))
         is_due = self._next_catalog_ms is not None and self._next_catalog_ms + delay_ms <= kept_from_ms
-        must_wait = base.directories.expiry.is_held or any(topic.restored for topic in image.topics)
+        must_wait = base.directories.expiry.is_held or any(image.topics.restored())
         has_new_catalog = image.bucket.catalog != self._seen_catalog
         self._seen_catalog = image.bucket.catalog
         if is_due and not must_wait:

@@ -176,7 +176,7 @@ class Keeping(Part):
         if counts != self._counts:
             self._counts = counts
             self.restart_schedule()
-        is_restoring = any(topic.restored for topic in image.topics)
+        is_restoring = any(image.topics.restored())
         if newest is None or is_restoring or not allows(image, Level.CHECKED_BACKUPS):
             return
         periods = [kept_points.scheduled_name(name, newest.time_ms) for name in counts if counts[name]]

@@ -64,7 +64,7 @@ class Repacking:
     async def survey_if_due(self) -> None:
         """Raises BucketError. No request is made while the catalog is the one of the last survey."""
         access, catalog = self._access, self._access.catalog
-        if catalog is None or self.has_work or any(topic.restored for topic in access.image.topics):
+        if catalog is None or self.has_work or any(access.image.topics.restored()):
             return
         now_ms = access.base.directories.expiry.now_ms()
         # A time in the future stems from a wrong clock, and must not put the repacking off.

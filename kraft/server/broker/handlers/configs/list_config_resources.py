@@ -57,4 +57,4 @@ def _names(image: MetadataImage, kind: ConfigResourceType) -> Iterable[str]:
         return image.topics.by_name
     if kind in (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER):
         return [str(broker.broker_id) for broker in image.active_brokers()]
-    return [resource.name for resource in image.configs.by_resource if resource.type is kind]
+    return list(image.configs.names(kind))

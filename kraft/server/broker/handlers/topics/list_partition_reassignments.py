@@ -15,6 +15,7 @@ from kafkawire.steps import Steps
 from kraft.server.broker.context import AdminContext
 from kraft.server.broker.network.dispatch import Request
 from metadata.image import MetadataImage, TopicImage
+from metadata.topic_index import Trait
 
 _Topic = ListPartitionReassignmentsResponse.OngoingTopicReassignment
 
@@ -62,5 +63,5 @@ def _asked(
     topics: list[ListPartitionReassignmentsRequest.ListPartitionReassignmentsTopics] | None,
 ) -> Iterator[tuple[TopicImage | None, Sequence[int]]]:
     if topics is None:
-        return ((topic, range(len(topic.partitions))) for topic in image.topics)
+        return image.topics.under(Trait.REASSIGNING)
     return ((image.topics.get(each.name), each.partition_indexes) for each in topics)

@@ -19,6 +19,7 @@ from kraft.server.broker.shares.leader.driver import SharePartitionDriver
 from metadata.delta import MetadataDelta
 from metadata.image import SHARE_GROUP_STATE
 from metadata.levels import Level, allows
+from metadata.records import ConfigResourceType
 
 _DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
 _EVENTS: Final = Events("shares")
@@ -108,7 +109,8 @@ class SharePartitionManager:
         broker, image = self.context.broker, self.context.broker.metadata.image
         if SHARE_GROUP_STATE not in image.topics or not allows(image, Level.QUEUES):
             return SparedRecords({}, is_complete=image.offset >= 0)
-        if not any(each.get(_DEAD_LETTER_TOPIC) for each in image.configs.by_resource.values()):
+        groups = image.configs.names(ConfigResourceType.GROUP, _DEAD_LETTER_TOPIC)
+        if not any(image.configs.group(each)[_DEAD_LETTER_TOPIC] for each in groups):
             return SparedRecords({})
         archiving, is_complete = await self.context.persister.find_archiving()
         if not is_complete and not image.topics.by_name[SHARE_GROUP_STATE].is_restoring:
