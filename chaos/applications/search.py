@@ -143,6 +143,7 @@ async def _send_and_read(_: Simulation) -> None:
         await topic.send(0)
         async with topic.read(group="warm-up") as records:
             await anext(records)
+            await records.commit()
         async with client.transaction() as transaction:
             await transaction.send(topic, 1)
         async for step in topic.process(group="warm-up"):

@@ -51,7 +51,7 @@ def test_orders_get_receipts_until_a_broken_record_ends_the_service(kafka: Clust
         k.topic("orders").send(b"not an order")
         log = server.communicate(timeout=60)[1]
         assert "the handler of orders has died" in log
-        with k.topic("orders").read(group="receipts") as records:
+        with k.topic("orders").read(group="receipts", enable_auto_commit=False) as records:
             assert next(records).value == b"not an order"  # the first order is committed
 
 

@@ -8,7 +8,7 @@ from functools import partial
 from threading import current_thread
 from typing import TYPE_CHECKING, Generic, Self
 
-from kraft.sdk.reading.holders import watched
+from kraft.sdk.reading.loops import watched
 from kraft.sdk.typed_topic import K, V
 from kraft.sync.background import BackgroundHandler, start_in_background
 from kraft.sync.handlers import BlockingHandling

@@ -10,7 +10,8 @@ from functools import partial
 from threading import current_thread
 from typing import TYPE_CHECKING, Generic, Literal, Self, TypeVar
 
-from kraft.sdk.reading.holders import BlockStart, FailedLoop, LoopTracer, watched
+from kraft.sdk.reading.holders import BlockStart, FailedLoop
+from kraft.sdk.reading.loops import LoopEndings, LoopTracer, watched
 from kraft.sdk.typed_topic import K, V
 from kraft.sync.background import BackgroundHandler, start_in_background
 from kraft.sync.handlers import BlockingHandling
@@ -19,9 +20,12 @@ from kraft.sync.loop_thread import IN_CALLBACK, LoopThread
 if TYPE_CHECKING:
     from kraft.client.consuming.offset_lookup import TopicPartition
     from kraft.sdk.flows.durations import Duration
+    from kraft.sdk.reading.handout import Handout
     from kraft.sdk.reading.options import ReadOptions
     from kraft.sdk.reading.reader import TopicReader
     from kraft.sdk.reading.records import ConsumerRecord, ConsumerRecords
+    from kraft.sdk.runtime import ClientRuntime
+    from kraft.sync.threads import Lock
 
 T = TypeVar("T")
 
@@ -35,6 +39,12 @@ def with_blocking_callbacks(loop: LoopThread, options: ReadOptions) -> ReadOptio
     return options
 
 
+def _fail(runtime: ClientRuntime, busy: Lock, handout: Handout[K, V], loop: FailedLoop) -> None:
+    if not runtime.is_forked:
+        with busy:
+            handout.fail(loop)
+
+
 class SyncReader(Generic[K, V]):
     """The records of some topics: `with topic.read() as records`, then `for record in records`.
 
@@ -45,6 +55,8 @@ class SyncReader(Generic[K, V]):
     def __init__(self, loop: LoopThread, twin: TopicReader[K, V]) -> None:
         self._loop = loop
         self._twin = twin
+        self._endings = twin._endings
+        self._endings.on_failure = partial(_fail, twin.runtime, loop.busy, twin._handout)
         self._closing: asyncio.Task[None] | None = None
         self._block = BlockStart()
 
@@ -76,16 +88,11 @@ class SyncReader(Generic[K, V]):
         if self._twin._opens_itself:
             bare = self._in_own_block(lambda: self)
             return watched(bare, bare.__next__, current_thread(), None, self._twin._feed.trace_loop)
-        return watched(self, self.__next__, current_thread(), self._fail, self._twin._feed.trace_loop)
+        return watched(self, self.__next__, current_thread(), self._endings, self._twin._feed.trace_loop)
 
     def _in_own_block(self, items: Callable[[], Iterator[T]]) -> Iterator[T]:
         with self:
             yield from iter(items().__next__, None)
-
-    def _fail(self, loop: FailedLoop) -> None:
-        if not self._twin.runtime.is_forked:
-            with self._loop.busy:
-                self._twin._handout.fail(loop)
 
     def __next__(self) -> ConsumerRecord[K, V]:
         if not self._twin.runtime.is_forked:
@@ -100,7 +107,7 @@ class SyncReader(Generic[K, V]):
             bare, trace = self._in_own_block(partial(self.batches, max_records)), self._twin._feed.trace_loop
             return bare if trace is None else _Batches(bare.__next__, None, trace)
         batches = self._loop.apply(self._twin.batches, max_records)
-        return _Batches(partial(self._loop.next_of, batches), self._fail, self._twin._feed.trace_loop)
+        return _Batches(partial(self._loop.next_of, batches), self._endings, self._twin._feed.trace_loop)
 
     def poll(self, max_wait: float = 1.0, max_records: int | None = None) -> list[ConsumerRecord[K, V]]:
         """Return up to `max_records` records, or an empty list after `max_wait` seconds without any."""
@@ -238,15 +245,15 @@ class _Batches(Generic[K, V]):
     def __init__(
         self,
         next_batch: Callable[[], ConsumerRecords[K, V]],
-        on_failure: Callable[[FailedLoop], None] | None,
+        endings: LoopEndings | None,
         trace: LoopTracer | None,
     ) -> None:
         self._trace = trace
         self._next_batch = next_batch
-        self._on_failure = on_failure
+        self._endings = endings
 
     def __iter__(self) -> Iterator[ConsumerRecords[K, V]]:
-        return watched(self, self._next_batch, current_thread(), self._on_failure, self._trace)
+        return watched(self, self._next_batch, current_thread(), self._endings, self._trace)
 
     def __next__(self) -> ConsumerRecords[K, V]:
         return self._next_batch()

@@ -9,7 +9,8 @@ from threading import current_thread
 from typing import TYPE_CHECKING, Generic, Self
 
 from kraft.sdk.outgoing import HeadersLike
-from kraft.sdk.reading.holders import BlockStart, watched
+from kraft.sdk.reading.holders import BlockStart
+from kraft.sdk.reading.loops import watched
 from kraft.sdk.typed_topic import K, V
 from kraft.sync.background import BackgroundHandler, start_in_background
 from kraft.sync.handlers import BlockingHandling
@@ -94,10 +95,7 @@ class SyncProcessor(Generic[K, V]):
         self._twin._check_looping()
         trace = self._twin._feed.trace_loop
         if self._is_entered:
-            iterator = watched(self, self.__next__, current_thread(), self._twin._fail, trace)
-            if iterator is self:
-                self._twin._warn_of_indirect_loop()
-            return iterator
+            return watched(self, self.__next__, current_thread(), self._twin._endings, trace)
         bare = self._without_block()
         return watched(bare, bare.__next__, current_thread(), None, trace)
 

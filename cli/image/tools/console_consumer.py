@@ -56,6 +56,8 @@ def main(arguments: list[str]) -> int:
             keywords = _reader_keywords(options, settings)
             async with target.client.read([options.topic], **keywords) as reader:
                 await _print_records(reader, options, formatting)
+                if reader.group is not None and keywords["enable_auto_commit"]:
+                    await reader.commit()
 
     return run_tool(work)
 

@@ -30,6 +30,7 @@ def _consume(case: Case) -> None:
         client.topic(case.topic, value=str).read(group=case.group) as records,
     ):
         expect("value", next(iter(records)).value, case.value)
+        records.commit()
 
 
 if __name__ == "__main__":

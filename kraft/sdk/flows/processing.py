@@ -30,8 +30,8 @@ from kraft.sdk.reading.holders import (
     current_holder,
     failure_of,
     is_running,
-    watched,
 )
+from kraft.sdk.reading.loops import LoopEndings, watched
 from kraft.sdk.reading.options import FAILURE_OPTIONS, ReadOptions, reader_options
 from kraft.sdk.reading.records import Record
 from kraft.sdk.runtime import ClientRuntime
@@ -140,9 +140,9 @@ class AsyncProcessor(Generic[K, V]):
     """The loop of `Topic.process`: `async for tx in processor`, optionally inside `async with processor`.
 
     A record is finished when the loop asks for the next record, at `tx.commit()`, or when the loop's own task
-    leaves the `with` block without an exception. The output of an unfinished record is dropped, and the group
-    gets the record again. An exception that leaves the loop leaves its record unfinished. Without the block,
-    so does `break`. For retries and dead letters, pass a function to `handle` instead of looping.
+    leaves a `for` loop directly over the processor with `break`, and then the `with` block without an
+    exception. The output of any other record is dropped, and the group gets the record again. For retries and
+    dead letters, pass a function to `handle` instead of looping.
     """
 
     def __init__(
@@ -164,7 +164,7 @@ class AsyncProcessor(Generic[K, V]):
         self._holder: RecordHolder | None = None
         self._is_stopped = False
         self._is_bare = False
-        self._has_indirect_loop = False
+        self._endings = LoopEndings(self._hand_of, self._fail)
         self._block = BlockStart()
 
     async def __aenter__(self) -> Self:
@@ -198,18 +198,20 @@ class AsyncProcessor(Generic[K, V]):
         await self._flow.close(failing=error is not None)
 
     def _leave_record(self, caller: RecordHolder, error: BaseException | None) -> None:
-        if (current := self._current) is not None:
-            if error is None and caller is self._holder and not self._block.is_cancelled(caller):
-                current._finish()
-            elif current._end() and (error is None or isinstance(error, GeneratorExit)):
-                advice = "to keep the output at a break, call tx.commit() first"
-                if isinstance(self._holder, FailedLoop):
-                    advice = "to keep the output after an exception, call tx.commit() in the except clause"
-                elif error is None:
-                    advice = "to finish the record at a shutdown, call stop() and wait for the loop"
-                _log.warning(
-                    "the loop was left at %r, which the group gets again; %s", current.record, advice
-                )
+        if (current := self._current) is None or current._has_ended:
+            return
+        is_orderly = error is None and caller is self._holder and not self._block.is_cancelled(caller)
+        if is_orderly and self._endings.has_broken_off(caller):
+            current._finish()
+            return
+        has_output = bool(current._end())
+        if is_orderly or (has_output and (error is None or isinstance(error, GeneratorExit))):
+            advice = "to finish the last record, call tx.commit() first"
+            if isinstance(self._holder, FailedLoop):
+                advice = "to keep the output after an exception, call tx.commit() in the except clause"
+            elif error is None and not is_orderly:
+                advice = "to finish the record at a shutdown, call stop() and wait for the loop"
+            _log.warning("the loop was left at %r, which the group gets again; %s", current.record, advice)
 
     async def handle(
         self,
@@ -295,23 +297,12 @@ class AsyncProcessor(Generic[K, V]):
         self._check_looping()
         trace = self._feed.trace_loop
         if self._flow is not None:
-            iterator = watched(self, self.__anext__, current_holder(), self._fail, trace)
-            if iterator is self:
-                self._warn_of_indirect_loop()
-            return iterator
+            return watched(self, self.__anext__, current_holder(), self._endings, trace)
         bare = self._without_block()
         return watched(bare, bare.__anext__, current_holder(), None, trace)
 
-    def _warn_of_indirect_loop(self) -> None:
-        """Warn once of a loop that gets its records through another iterator, which hides its exceptions."""
-        if not self._has_indirect_loop:
-            self._has_indirect_loop = True
-            _log.warning(
-                "the processor of group %s cannot detect exceptions in this loop: if one is caught inside "
-                "the `with` block, the failed record counts as finished. Iterate directly over the "
-                "processor, or use handle()",
-                self._feed.settings["group_id"],
-            )
+    def _hand_of(self, holder: RecordHolder) -> object:
+        return self._current if holder is self._holder else None
 
     def _fail(self, loop: FailedLoop) -> None:
         if self._holder is loop.owner:

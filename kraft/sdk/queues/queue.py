@@ -15,7 +15,8 @@ from kraft.sdk.queues.handling import TaskHandling, checked_limit
 from kraft.sdk.queues.options import QueueOptions, queue_options
 from kraft.sdk.queues.tasks import QueueTask
 from kraft.sdk.reading.background import BackgroundHandler
-from kraft.sdk.reading.holders import RecordHolder, current_holder, is_running, watched
+from kraft.sdk.reading.holders import RecordHolder, current_holder, is_running
+from kraft.sdk.reading.loops import watched
 from kraft.sdk.settings.from_text import switch_from_text
 from kraft.sdk.typed_topic import K, TypedTopic, V
 

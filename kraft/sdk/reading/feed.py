@@ -39,7 +39,7 @@ from kraft.sdk.typed_topic import K, TypedTopic, V
 
 if TYPE_CHECKING:
     from kraft.client.consuming.offset_lookup import TopicPartition
-    from kraft.sdk.reading.holders import LoopTracer
+    from kraft.sdk.reading.loops import LoopTracer
     from kraft.sdk.telemetry.operations import ClientTelemetry
     from kraft.sdk.telemetry.reading import ReadObserver
 

@@ -1,13 +1,14 @@
 """The holder of a record is the task or thread that asked for the record.
 
-Only the holder finishes a record: by asking for more, by a commit, or by leaving the reader's block without
-an exception. The end of the block in another task says nothing about the record, and neither does `close`.
+Only the holder finishes a record: by asking for more, by a commit, or by `break` followed by the end of the
+reader's block without an exception. The end of the block alone says nothing about the record, because the
+holder may have caught the record's exception. Neither does `close`.
 
 A holder may end with a record in its hand. A task that has returned leaves the record to the next caller
 that asks for more or commits. After any other end, the record is read again.
 
-An exception that leaves a `for` loop hands the loop's record to a `FailedLoop`, a holder that has failed. So
-the record is read again, even if the task catches the exception and goes on.
+A loop that may have failed hands its record to a `FailedLoop`, a holder that has failed. So the record is
+read again, even if the task catches the exception and goes on. `loops` watches the loops.
 """
 
 from __future__ import annotations
@@ -15,19 +16,17 @@ from __future__ import annotations
 import asyncio
 import sys
 import threading
-from collections.abc import Callable
 from contextvars import ContextVar
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeAlias
 
-from kraft.sdk.reading.unwinding import WatchedLoop, begins_loop, is_in_finally
+from kraft.sdk.reading.unwinding import is_in_finally
 
 if TYPE_CHECKING:
     AnyThread = threading.Thread
 else:  # gevent replaces the class by a subclass, to which the threads of its greenlets do not belong
     AnyThread = next(each for each in threading.Thread.__mro__ if each.__module__ == "threading")
 
-T = TypeVar("T")
 RecordHolder: TypeAlias = "asyncio.Task[Any] | threading.Thread | FailedLoop"
 
 WAITING_THREAD = ContextVar[threading.Thread | None]("kraft.waiting_thread", default=None)
@@ -35,49 +34,12 @@ WAITING_THREAD = ContextVar[threading.Thread | None]("kraft.waiting_thread", def
 
 
 class FailedLoop:
-    """A loop that an exception has left. `owner` is the task or thread that ran the loop."""
+    """A loop that has not finished its last record. `owner` is the task or thread that ran the loop."""
 
-    def __init__(self, owner: RecordHolder, *, was_cancelled: bool) -> None:
+    def __init__(self, owner: RecordHolder, reason: str, *, was_cancelled: bool = False) -> None:
         self.owner = owner
+        self.reason = reason
         self.was_cancelled = was_cancelled
-
-
-class TracedStep(Protocol):
-    """The step of a loop, which keeps a span open in the loop's body."""
-
-    def __call__(self) -> object: ...
-
-    def end(self, error: str | None = None) -> None: ...
-
-
-LoopTracer: TypeAlias = Callable[[Callable[[], object]], TracedStep]
-
-
-def watched(
-    iterator: T,
-    step: Callable[[], object],
-    owner: RecordHolder,
-    on_failure: Callable[[FailedLoop], None] | None,
-    trace: LoopTracer | None = None,
-) -> T:
-    """The result of `__iter__` or `__aiter__`, which must call this directly. `step` gives the next item.
-
-    A `for` statement gets an iterator of its own, which reports an exception that leaves the loop.
-    """
-    frame, before = sys._getframe(1).f_back, _cancellations(owner)
-    if frame is None or not begins_loop(frame) or (on_failure is None and trace is None):
-        return iterator
-
-    traced = None if trace is None else trace(step)
-
-    def report() -> None:
-        was_cancelled = _cancellations(owner) > before
-        if on_failure is not None:
-            on_failure(FailedLoop(owner, was_cancelled=was_cancelled))
-        if traced is not None:  # an iterator cannot see the exception
-            traced.end("CancelledError" if was_cancelled else "_OTHER")
-
-    return cast("T", WatchedLoop(frame, traced or step, report))
 
 
 def current_holder() -> RecordHolder:
@@ -98,7 +60,7 @@ def is_running(holder: RecordHolder) -> bool:
 def failure_of(holder: RecordHolder) -> str | None:
     """The failure of an ended holder, or None for a task that has returned. A thread keeps no outcome."""
     if isinstance(holder, FailedLoop):
-        return f"{'a timeout or cancellation' if holder.was_cancelled else 'an exception'} has left the loop"
+        return holder.reason
     if isinstance(holder, AnyThread):
         return f"thread {holder.name} has ended without a commit"
     if holder.cancelled() or holder.cancelling():
@@ -122,7 +84,7 @@ class BlockStart:
 
     def __init__(self) -> None:
         self._holder = current_holder()
-        self._cancellations = _cancellations(self._holder)
+        self._cancellations = cancellations_of(self._holder)
         self._outer_error = sys.exception()
 
     def error(self, passed: BaseException | None = None) -> BaseException | None:
@@ -141,8 +103,9 @@ class BlockStart:
 
     def is_cancelled(self, caller: RecordHolder) -> bool:
         """Whether the caller was cancelled in the block, even if the caller has caught the CancelledError."""
-        return _cancellations(caller) > (self._cancellations if caller is self._holder else 0)
+        return cancellations_of(caller) > (self._cancellations if caller is self._holder else 0)
 
 
-def _cancellations(holder: RecordHolder) -> int:
+def cancellations_of(holder: RecordHolder) -> int:
+    """The number of pending requests to cancel the holder."""
     return 0 if isinstance(holder, AnyThread | FailedLoop) else holder.cancelling()

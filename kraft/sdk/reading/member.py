@@ -18,7 +18,7 @@ from kraft.client.group_consumer import GroupConsumer, Partitions
 from kraft.sdk.closing import CloseLimit, cleanup_timeout, close_timeout
 from kraft.sdk.errors import CommitFailedError, explained
 from kraft.sdk.reading.handout import Handout
-from kraft.sdk.reading.holders import AnyThread
+from kraft.sdk.reading.holders import AnyThread, RecordHolder
 from kraft.sdk.reading.options import RebalanceCallback, reader_fetch_options, reader_group_options
 from kraft.sdk.settings import ClientSettings
 from kraft.sdk.typed_topic import K, TypedTopic, V
@@ -151,6 +151,12 @@ class ReadingMember(Generic[K, V]):
             self._watch_hands()
             if self.auto_commit and self.consumer.group_metadata.member_id:
                 await self._try_commit()
+
+    def warn_of_unfinished(self, holder: RecordHolder) -> None:
+        """Warn if the last automatic commit stops before records that the holder may have handled."""
+        if self.auto_commit and (held := self.handout.in_hand.get(holder)):
+            text = "group %s gets %r again; to finish the records that you took last, call commit()"
+            _log.warning(text, self._group, held[0])
 
     def warn_of_other_threads(self) -> None:
         """Warn once if `commit()` stops before another thread's records, as after a poll in a thread pool."""

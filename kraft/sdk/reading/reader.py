@@ -23,15 +23,8 @@ from kraft.sdk.outgoing import epoch_ms
 from kraft.sdk.reading.background import BackgroundHandler
 from kraft.sdk.reading.ends import FeedUntilEnd
 from kraft.sdk.reading.feed import RecordFeed
-from kraft.sdk.reading.holders import (
-    BlockStart,
-    CallSite,
-    FailedLoop,
-    LoopTracer,
-    RecordHolder,
-    current_holder,
-    watched,
-)
+from kraft.sdk.reading.holders import BlockStart, CallSite, RecordHolder, current_holder
+from kraft.sdk.reading.loops import LoopEndings, LoopTracer, watched
 from kraft.sdk.reading.member import ReadingMember
 from kraft.sdk.reading.options import FAILURE_OPTIONS, ReadOptions, reader_options
 from kraft.sdk.reading.records import ConsumerRecord, ConsumerRecords
@@ -48,10 +41,10 @@ _CHECK_INTERVAL = 0.02
 class TopicReader(Generic[K, V]):
     """The records of some topics: `async with topic.read() as records`, then `async for record in records`.
 
-    A record counts as handled when the task that took the record asks for more, calls `commit`, or leaves the
-    block without an exception. A record whose exception leaves the loop is read again. Only handled records
-    are committed. Methods take partitions as `TopicPartition` or as numbers, and apply to all assigned
-    partitions if none is given.
+    A record counts as handled when the task that took the record asks for more, calls `commit`, or leaves its
+    `for` loop over the reader with `break` and then the block without an exception. Any other record is read
+    again. Methods take partitions as `TopicPartition` or as numbers, and apply to all assigned partitions if
+    none is given.
     """
 
     def __init__(
@@ -65,6 +58,7 @@ class TopicReader(Generic[K, V]):
         self.options = options = reader_options(options)
         self._feed = RecordFeed(runtime, topics, topic_named, options)
         self._handout = self._feed.handout
+        self._endings = LoopEndings(self._handout.in_hand.get, self._handout.fail)
         self._fetcher = self._feed.consumer.fetcher
         self.settings = self._feed.settings
         self._policy = FailurePolicy(options, topics, self.group)
@@ -105,7 +99,10 @@ class TopicReader(Generic[K, V]):
 
     async def _leave(self, caller: RecordHolder, *, failing: bool) -> None:
         if not failing and not self._block.is_cancelled(caller):
-            self._handout.in_hand.pop(caller, None)
+            if self._endings.has_broken_off(caller):
+                del self._handout.in_hand[caller]
+            elif self._feed.member is not None:
+                self._feed.member.warn_of_unfinished(caller)
         try:
             await (self._handling or self._feed).close(failing=failing)
         finally:
@@ -159,7 +156,7 @@ class TopicReader(Generic[K, V]):
         if self._opens_itself:
             bare = self._in_own_block(self)
             return watched(bare, bare.__anext__, current_holder(), None, self._feed.trace_loop)
-        return watched(self, self.__anext__, current_holder(), self._handout.fail, self._feed.trace_loop)
+        return watched(self, self.__anext__, current_holder(), self._endings, self._feed.trace_loop)
 
     @property
     def _opens_itself(self) -> bool:
@@ -210,7 +207,7 @@ class TopicReader(Generic[K, V]):
             return self._handout.take_batch(caller, most)
 
         trace = self._feed.trace_loop
-        batches = _Batches(next_batch, self._handout.fail, trace)
+        batches = _Batches(next_batch, self._endings, trace)
         if not self._opens_itself:
             return batches
         bare: Any = self._in_own_block(batches)
@@ -543,15 +540,15 @@ class _Batches(AsyncIterator[ConsumerRecords[K, V]]):
     def __init__(
         self,
         next_batch: Callable[[RecordHolder], Coroutine[Any, Any, ConsumerRecords[K, V]]],
-        on_failure: Callable[[FailedLoop], None] | None,
+        endings: LoopEndings | None,
         trace: LoopTracer | None,
     ) -> None:
         self._trace = trace
         self._next_batch = next_batch
-        self._on_failure = on_failure
+        self._endings = endings
 
     def __aiter__(self) -> AsyncIterator[ConsumerRecords[K, V]]:
-        return watched(self, self.__anext__, current_holder(), self._on_failure, self._trace)
+        return watched(self, self.__anext__, current_holder(), self._endings, self._trace)
 
     def __anext__(self) -> Coroutine[Any, Any, ConsumerRecords[K, V]]:
         return self._next_batch(current_holder())

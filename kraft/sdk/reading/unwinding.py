@@ -4,7 +4,7 @@
   before `sys.exception()` shows anything. But `break` and `return` have an instruction of their own.
 - Whether an exception is in a `finally` clause or in an `except` clause. Only `except` tests or drops it.
 
-Both are read from CPython's bytecode. Bytecode that is not recognised counts as `break`, and as `except`.
+Both are read from CPython's bytecode. Bytecode that is not recognised is no `break`, and no `finally`.
 """
 
 from __future__ import annotations
@@ -13,42 +13,35 @@ import dis
 import sys
 from collections.abc import Callable
 from functools import lru_cache
-from inspect import CO_ASYNC_GENERATOR, CO_GENERATOR
 from types import CodeType, FrameType
 from typing import Any, Final
 
 _LOOP_HEADS: Final = (("GET_ITER", "FOR_ITER"), ("GET_AITER", "GET_ANEXT"))
-_WITHOUT_EXCEPTION: Final = frozenset({"POP_TOP", "POP_ITER", "FOR_ITER", "END_FOR", "END_ASYNC_FOR"})
-"""The instructions at which a loop releases its iterator after `break`, `return` or the last item."""
+_BREAKS: Final = frozenset({"POP_TOP", "POP_ITER"})
+"""The instructions at which a loop releases its iterator after `break` or `return`."""
 _TESTS_OF_EXCEPT: Final = frozenset({"CHECK_EXC_MATCH", "CHECK_EG_MATCH"})
 _FILLERS: Final = frozenset({"CACHE", "EXTENDED_ARG", "NOP"})
 
 
 def begins_loop(frame: FrameType) -> bool:
-    """Whether the frame is asking for the iterator of its `for` statement.
-
-    The loop of a generator does not count: `break` in the generator's user arrives there as an exception.
-    """
-    code = frame.f_code
-    return not code.co_flags & (CO_GENERATOR | CO_ASYNC_GENERATOR) and _at(code, frame.f_lasti) in _LOOP_HEADS
+    """Whether the frame is asking for the iterator of its `for` statement."""
+    return _at(frame.f_code, frame.f_lasti) in _LOOP_HEADS
 
 
 class WatchedLoop:
-    """The iterator of one `for` statement. `on_exception` is called if an exception leaves the loop."""
+    """The iterator of one `for` statement. `on_end` is told whether `break` or `return` has left the loop."""
 
-    __slots__ = ("__anext__", "__next__", "_code", "_on_exception")
+    __slots__ = ("__anext__", "__next__", "_code", "_on_end")
 
-    def __init__(self, frame: FrameType, step: Callable[[], Any], on_exception: Callable[[], None]) -> None:
+    def __init__(self, frame: FrameType, step: Callable[[], Any], on_end: Callable[[bool], None]) -> None:
         self.__anext__ = self.__next__ = step  # as slots, they add no call to each record
         self._code = frame.f_code
-        self._on_exception = on_exception
+        self._on_end = on_end
 
     def __del__(self) -> None:
         frame = sys._getframe().f_back
-        if frame is None or frame.f_code is not self._code:
-            return
-        if dis.opname[self._code.co_code[frame.f_lasti]] not in _WITHOUT_EXCEPTION:
-            self._on_exception()
+        if frame is not None and frame.f_code is self._code:
+            self._on_end(dis.opname[self._code.co_code[frame.f_lasti]] in _BREAKS)
 
 
 def is_in_finally(error: BaseException) -> bool:

@@ -126,8 +126,9 @@ async def test_the_output_of_an_expelled_member_is_dropped(sim: Simulation, prot
             with pytest.raises(kraft.CommitFailedError):
                 await stale.commit()
             await orders.send(1)
-            tx = await anext(slow)
-            await tx.send(invoices, tx.record.value)
+            async for tx in slow:
+                await tx.send(invoices, tx.record.value)
+                break
         await sim.elapse(0.5)
         assert await sim.values(invoices) == [0, 1]
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from itertools import islice
 
 import pytest
 
@@ -129,7 +128,8 @@ async def test_misuse_is_explained(bootstrap, orders, name) -> None:
 async def test_a_block_that_outlives_its_client_does_not_pretend_to_commit(bootstrap, orders, name) -> None:
     async def close_too_early() -> None:
         async with kraft.connect(bootstrap) as k, k.topic(name).process(group=name) as processor:
-            await anext(processor)
+            async for _ in processor:
+                break
             await k.close()
 
     await orders.send(1)
@@ -147,31 +147,3 @@ async def test_a_second_bare_loop_does_not_finish_the_failed_record(orders, name
         aiter(processor)
     await processor._flow.close(failing=True)  # a second member would have to wait for a heartbeat
     assert [tx.record.value async for tx in orders.process(group=name, until_end=True)] == [0, 1]
-
-
-async def test_only_an_indirect_loop_causes_a_warning(orders, name, caplog) -> None:
-    await orders.send_many(range(3))
-    async with orders.process(group=name, until_end=True) as processor:
-
-        async def values_of_records():
-            async for tx in processor:
-                yield tx.record.value
-
-        async for _ in processor:
-            break
-        assert "cannot detect exceptions" not in caplog.text
-        assert [value async for value in values_of_records()] == [1, 2]
-    assert f"group {name} cannot detect exceptions" in caplog.text
-
-
-async def test_repeated_indirect_loops_cause_one_warning(bootstrap, orders, name, caplog) -> None:
-    def process() -> list[int]:
-        with (
-            kraft.sync.connect(bootstrap) as k,
-            k.topic(name).process(group=name, until_end=True) as processor,
-        ):
-            return [tx.record.offset for _ in range(2) for tx in islice(processor, 2)]
-
-    await orders.send_many(range(4))
-    assert await asyncio.to_thread(process) == [0, 1, 2, 3]
-    assert caplog.text.count("cannot detect exceptions") == 1

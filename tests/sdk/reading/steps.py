@@ -22,9 +22,15 @@ class Order:
 
 
 async def take(reader: kraft.Reader[Any, Any], count: int) -> list[Any]:
-    """The next values."""
+    """The next values, from a loop that ends with `break`."""
+    values = []
     async with asyncio.timeout(PATIENCE):
-        return [(await anext(reader)).value for _ in range(count)]
+        async for record in reader:
+            values.append(record.value)
+            if len(values) == count:
+                break
+    assert len(values) == count
+    return values
 
 
 async def serve(*readers: kraft.Reader[Any, Any], until: Callable[[], object]) -> None:

@@ -8,6 +8,7 @@ import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack, suppress
+from itertools import islice
 
 import pytest
 
@@ -127,6 +128,7 @@ async def test_a_call_that_runs_in_a_new_task_counts_for_its_caller(numbers: Num
         await asyncio.shield(records.commit())
         assert await stored(numbers) == 3
         await asyncio.ensure_future(anext(records))
+        await records.commit()
     assert await stored(numbers) == 4
 
 
@@ -227,7 +229,8 @@ async def test_a_block_in_the_cleanup_of_a_cancelled_task_finishes_its_record(nu
             await asyncio.Event().wait()
         finally:
             async with getattr(numbers, way)(group=numbers.name) as records:
-                await anext(records)
+                async for _ in records:
+                    break
 
     await asyncio.wait([asyncio.create_task(service())])
     assert await stored(numbers) == 1
@@ -304,6 +307,67 @@ async def test_the_next_loop_gets_the_record_of_a_failed_loop(numbers: Numbers, 
                         raise LookupError
     assert (seen, await stored(numbers)) == ([0, 1, 1, 2], 2)
     assert "is read again: an exception has left the loop" in caplog.text
+
+
+async def passed_on(items):
+    async for item in items:
+        yield item
+
+
+@each_loop
+@pytest.mark.parametrize("taking", ["anext", "generator"])
+@pytest.mark.parametrize("commits", [False, True], ids=["caught", "committed"])
+async def test_an_unseen_ending_leaves_the_record_unfinished(numbers, way, taking, commits, caplog) -> None:
+    async with opened(numbers, way) as source:
+        items = items_of(source, way) if taking == "anext" else passed_on(items_of(source, way))
+        with suppress(LookupError):
+            while offset_of(item := await anext(items)) < 2:
+                pass
+            await (item if way == "process" else source).commit() if commits else fail()
+    assert (await stored(numbers), "commit()" in caplog.text) == ((3, False) if commits else (2, True))
+
+
+async def test_a_caught_exception_leaves_a_whole_poll_unfinished(numbers: Numbers) -> None:
+    async with numbers.read(group=numbers.name) as records:
+        await records.poll(PATIENCE, 2)
+        with suppress(LookupError):
+            for _ in await records.poll(PATIENCE, 3):
+                fail()
+    assert await stored(numbers) == 2
+
+
+@each_loop
+async def test_an_earlier_break_does_not_finish_a_later_record(numbers: Numbers, way: str) -> None:
+    async with opened(numbers, way) as source:
+        async for _ in items_of(source, way):
+            break
+        await anext(items_of(source, way))
+    assert await stored(numbers) == 1
+
+
+@each_loop
+async def test_a_generator_that_breaks_has_finished_its_record(numbers: Numbers, way: str, caplog) -> None:
+    async def first(items):
+        async for item in items:
+            yield offset_of(item)
+            break
+
+    async with opened(numbers, way) as source:
+        assert [each for _ in range(3) async for each in first(items_of(source, way))] == [0, 1, 2]
+    assert (await stored(numbers), caplog.text) == (3, "")
+
+
+@each_loop
+async def test_the_next_loop_gets_the_record_of_a_generator(numbers: Numbers, way: str) -> None:
+    seen = []
+    async with opened(numbers, way) as source:
+        for last in (1, 2):
+            with suppress(LookupError):
+                async for item in passed_on(items_of(source, way)):
+                    seen.append(offset_of(item))
+                    if seen[-1] == last:
+                        fail()
+    assert (seen, await stored(numbers)) == ([0, 1, 1, 2], 2)
 
 
 async def test_a_body_that_catches_its_exception_goes_on(numbers: Numbers) -> None:
@@ -434,3 +498,50 @@ def test_a_caught_exception_is_no_break_of_a_blocking_loop(blocking, way, ending
             if ending == "skip":
                 commit()
     assert next_offset(blocking) == committed
+
+
+each_wrapper = pytest.mark.parametrize(
+    "wrap",
+    [lambda items: islice(items, 100), lambda items: (item for _, item in enumerate(items)), iter],
+    ids=["islice", "enumerate", "iter"],
+)
+
+
+@each_loop
+@each_wrapper
+def test_a_wrapped_loop_never_skips_a_failed_record(blocking, way: str, wrap) -> None:
+    seen = []
+    with opened(blocking, way) as source:
+        for last in (1, 2):
+            with suppress(LookupError):
+                for item in wrap(items_of(source, way)):
+                    seen.append(offset_of(item))
+                    if seen[-1] == last:
+                        fail()
+    assert (seen, next_offset(blocking)) == ([0, 1, 1, 2], 2)
+
+
+@pytest.mark.parametrize("way", ["read", "process"])
+def test_a_wrapped_loop_that_reaches_the_end_commits_all_in_silence(blocking, way: str, caplog) -> None:
+    with getattr(blocking, way)(group=blocking.name, until_end=True) as source:
+        assert len(list(enumerate(source))) == 10
+    blocking.send(10)
+    assert (caplog.text, next_offset(blocking)) == ("", 10)
+
+
+def test_one_iterator_goes_on_through_several_loops(blocking, caplog) -> None:
+    with blocking.read(group=blocking.name) as records:
+        rest = iter(records)
+        seen = [next(rest).value, *(each.value for _ in range(2) for each in islice(rest, 2))]
+        for record in rest:
+            seen.append(record.value)
+            break
+    assert (seen, caplog.text, next_offset(blocking)) == ([0, 1, 2, 3, 4, 5], "", 6)
+
+
+def test_the_body_of_a_loop_may_take_further_records(blocking, caplog) -> None:
+    with blocking.read(group=blocking.name, until_end=True) as records:
+        parts = []
+        for head in records:
+            parts += [[each.value for each in (head, *islice(records, 4))]]
+    assert (parts, caplog.text) == ([[0, 1, 2, 3, 4], [5, 6, 7, 8, 9]], "")

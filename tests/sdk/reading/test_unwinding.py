@@ -10,7 +10,8 @@ from textwrap import indent
 
 import pytest
 
-from kraft.sdk.reading.holders import current_holder, watched
+from kraft.sdk.reading.holders import current_holder
+from kraft.sdk.reading.loops import LoopEndings, watched
 from kraft.sdk.reading.unwinding import is_in_finally
 
 RUNS = 20
@@ -22,12 +23,17 @@ class Items:
 
     def __init__(self) -> None:
         self.failures = []
+        self.endings = LoopEndings(lambda _: None, self._fail)
+
+    def _fail(self, loop) -> None:
+        if loop.reason.endswith("has left the loop"):
+            self.failures.append(loop)
 
     def __iter__(self):
-        return watched(self, self.__next__, current_holder(), self.failures.append)
+        return watched(self, self.__next__, current_holder(), self.endings)
 
     def __aiter__(self):
-        return watched(self, self.__anext__, current_holder(), self.failures.append)
+        return watched(self, self.__anext__, current_holder(), self.endings)
 
     def __next__(self) -> int:
         return 0

@@ -61,6 +61,7 @@ def patched_first() -> None:
     def first() -> int:
         with numbers.read(group=f"{TOPIC}.first", on_assigned=lambda _: joined.put(None)) as records:
             record = next(records)
+            records.commit()
             records.close()
             return record.value
 

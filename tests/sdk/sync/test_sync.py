@@ -104,7 +104,9 @@ def test_callbacks_run_on_the_reading_thread_and_may_use_the_reader(numbers: Num
     with numbers.read(
         group=name, enable_auto_commit=False, on_assigned=assigned, on_revoked=lambda _: records.commit()
     ) as records:
-        assert next(records).value == 7
+        for record in records:
+            assert record.value == 7
+            break
     assert threads == [threading.current_thread()]
     assert first(numbers, 1, name) == [8]
 

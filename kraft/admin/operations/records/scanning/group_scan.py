@@ -99,6 +99,7 @@ class GroupScan(TopicsScan):
                     records = await self._matching(polled)
                     self.matched += len(records)
                     yield records
+                await reader.commit()
         for scan in self.scans:
             scan.is_over = True
         yield []

@@ -1,0 +1,143 @@
+"""Finds out whether the application has finished the last record of a loop. If in doubt, it has not.
+
+A `for` statement directly over a reader shows its ending: `break`, or an exception. Any other loop, such as
+one over `enumerate(records)`, shows nothing. Its last record stays unfinished until the application commits,
+or asks the same iterator for more. A new loop gets that record again, since a program that retries after an
+error begins a new loop.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from inspect import CO_ASYNC_GENERATOR, CO_GENERATOR
+from types import FrameType
+from typing import Any, Final, Protocol, TypeAlias, TypeVar, cast
+
+from kraft.sdk.reading.holders import (
+    FailedLoop,
+    RecordHolder,
+    cancellations_of,
+    current_holder,
+    failure_of,
+    is_running,
+)
+from kraft.sdk.reading.unwinding import WatchedLoop, begins_loop
+
+T = TypeVar("T")
+
+_UNSEEN_ENDING: Final = (
+    "an exception may have left the previous loop, which ran through another iterator. "
+    "To finish the last record of such a loop, call commit()"
+)
+
+
+class TracedStep(Protocol):
+    """The step of a loop, which keeps a span open in the loop's body."""
+
+    def __call__(self) -> object: ...
+
+    def end(self, error: str | None = None) -> None: ...
+
+
+LoopTracer: TypeAlias = Callable[[Callable[[], object]], TracedStep]
+
+
+class LoopEndings:
+    """The endings of the loops over one reader or processor.
+
+    `hand_of` gives a holder's unfinished records, as an object that is replaced with each new record.
+    """
+
+    def __init__(
+        self, hand_of: Callable[[RecordHolder], object], on_failure: Callable[[FailedLoop], None]
+    ) -> None:
+        self.on_failure = on_failure
+        self._hand_of = hand_of
+        self._hand_at_break: object = None
+        self._unseen: dict[RecordHolder, None] = {}
+        """The holders whose latest loop may end unseen."""
+        self._in_statement: set[RecordHolder] = set()
+        """The holders in a loop that shows its failure. That loop also stands for the loops in its body."""
+
+    def has_broken_off(self, holder: RecordHolder) -> bool:
+        """Whether the holder has left a loop with `break` or `return`, and has taken no record since."""
+        return self._hand_at_break is not None and self._hand_of(holder) is self._hand_at_break
+
+    def note_start(self, owner: RecordHolder, *, shows_failure: bool) -> None:
+        """Note a new loop, and fail the earlier loops that have ended unseen."""
+        for earlier in [each for each in self._unseen.copy() if each is owner or not is_running(each)]:
+            self._unseen.pop(earlier, None)
+            has_failed = earlier is not owner and failure_of(
+                earlier
+            )  # the next request for records sees that
+            if not has_failed and not self.has_broken_off(earlier):
+                self.on_failure(FailedLoop(earlier, _UNSEEN_ENDING))
+        if shows_failure:
+            self._in_statement.add(owner)
+        elif owner not in self._in_statement:
+            self._unseen[owner] = None
+
+    def note_end(self, owner: RecordHolder, *, is_break: bool) -> None:
+        """Note the end of a `for` statement. `is_break` tells whether `break` or `return` has left it."""
+        self._in_statement.discard(owner)
+        if is_break:
+            self._hand_at_break = self._hand_of(owner)
+
+
+def watched(
+    iterator: T,
+    step: Callable[[], object],
+    owner: RecordHolder,
+    endings: LoopEndings | None,
+    trace: LoopTracer | None = None,
+) -> T:
+    """The result of `__iter__` or `__aiter__`, which must call this directly. `step` gives the next item.
+
+    A `for` statement gets an iterator of its own, which reports the ending of the loop.
+    """
+    frame, before = sys._getframe(1).f_back, cancellations_of(owner)
+    is_statement = frame is not None and begins_loop(frame)
+    # `break` in the user of a generator arrives in the generator as an exception, and perhaps much later.
+    shows_failure = is_statement and not _is_generator(frame)
+    if endings is not None and not isinstance(iterator, _HandedIterator):
+        endings.note_start(owner, shows_failure=shows_failure)
+        iterator = cast("T", _HandedIterator(step, endings, trace))
+    if frame is None or not is_statement or (endings is None and trace is None):
+        return iterator
+
+    traced = trace(step) if trace is not None and shows_failure else None
+
+    def report(is_break: bool) -> None:
+        if endings is not None:
+            endings.note_end(owner, is_break=is_break)
+        if is_break or not shows_failure:
+            return
+        was_cancelled = cancellations_of(owner) > before
+        if endings is not None:
+            reason = f"{'a timeout or cancellation' if was_cancelled else 'an exception'} has left the loop"
+            endings.on_failure(FailedLoop(owner, reason, was_cancelled=was_cancelled))
+        if traced is not None:  # an iterator cannot see the exception
+            traced.end("CancelledError" if was_cancelled else "_OTHER")
+
+    return cast("T", WatchedLoop(frame, traced or step, report))
+
+
+def _is_generator(frame: FrameType | None) -> bool:
+    return frame is not None and bool(frame.f_code.co_flags & (CO_GENERATOR | CO_ASYNC_GENERATOR))
+
+
+class _HandedIterator:
+    """The result of `iter(records)` or `aiter(records)`. All loops over this object are one iteration."""
+
+    __slots__ = ("__anext__", "__next__", "_endings", "_trace")
+
+    def __init__(self, step: Callable[[], Any], endings: LoopEndings, trace: LoopTracer | None) -> None:
+        self.__anext__ = self.__next__ = step
+        self._endings = endings
+        self._trace = trace
+
+    def __iter__(self) -> _HandedIterator:
+        return watched(self, self.__next__, current_holder(), self._endings, self._trace)
+
+    __aiter__ = __iter__
