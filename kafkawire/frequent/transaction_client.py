@@ -36,6 +36,7 @@ class TxnOffset(NamedTuple):
     partition: int
     offset: int
     leader_epoch: int
+    metadata: str = ""
 
 
 class TxnOffsetCommitRequest(NamedTuple):

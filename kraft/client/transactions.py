@@ -235,8 +235,13 @@ class TransactionalProducer:
                 )
                 self._added.add(partition)
 
-    async def send_offsets(self, offsets: Mapping[TopicPartition, int | Found], group: GroupMetadata) -> None:
-        """Commit a group's offsets with the transaction.
+    async def send_offsets(
+        self,
+        offsets: Mapping[TopicPartition, int | Found],
+        group: GroupMetadata,
+        metadata: Mapping[TopicPartition, str] | None = None,
+    ) -> None:
+        """Commit a group's offsets with the transaction. `metadata` has texts to store beside offsets.
 
         `group` is the consumer's `group_metadata`. The coordinator uses it to reject a member that has lost
         its partitions (KIP-447).
@@ -255,7 +260,7 @@ class TransactionalProducer:
         found = {
             each: Found(offset) if isinstance(offset, int) else offset for each, offset in offsets.items()
         }
-        request = requests.offsets_request(self.transactional_id, self._producer, group, found)
+        request = requests.offsets_request(self.transactional_id, self._producer, group, found, metadata)
         await self._step(
             coordinator.ask(
                 ApiKey.TXN_OFFSET_COMMIT,

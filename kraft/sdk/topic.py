@@ -268,24 +268,32 @@ class AsyncTopic(TypedTopic[K, V]):
         return Processor(self, cast("ReadOptions", options), until_end=until_end)
 
     async def replay(
-        self, *, to: str | None = None, group: str | None = None, origins: Iterable[str] | None = None
+        self,
+        *,
+        to: str | None = None,
+        group: str | None = None,
+        origins: Iterable[str] | None = None,
+        again: bool = False,
     ) -> int:
         """Send each dead letter of this topic back once, and return the number of records sent.
 
         A record goes to the partition in which it failed, or else `to` another topic. `group` remembers the
-        replayed records, and is "kraft-replay." and this topic's name by default. With `origins`, dead
-        letters from other topics are skipped. A cluster with ACLs needs `origins`, unless this topic is named
-        after the dead letters' origin, or after a queue whose only topic is that origin.
+        replayed records, and is by default "kraft-replay." and this topic's name, as for the commands and
+        the console. `again` also sends the replayed records. With `origins`, dead letters from other topics
+        wait for a later replay. A cluster with ACLs needs `origins`, unless this topic is named after the
+        dead letters' origin, or after a queue whose only topic is that origin.
         """
-        from kraft.sdk.flows.processing import replay
+        from kraft.sdk.flows.replay.marks import replay_group
+        from kraft.sdk.flows.replay.whole_topic import replay_topic
 
         if isinstance(origins, str) or (origins is not None and to is not None):
             raise UsageError(f"origins={origins!r} is wrong. Pass a list of topics, and leave out to=.")
-        return await replay(
+        return await replay_topic(
             self,
-            group or f"kraft-replay.{self.name}",
+            group or replay_group(self.name),
             None if to is None else checked_name(to),
             None if origins is None else [checked_name(each) for each in origins],
+            again=again,
         )
 
     async def deliver_delayed(self) -> None:

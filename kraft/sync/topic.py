@@ -162,10 +162,15 @@ class SyncTopic(SyncTypedTopic[K, V]):
         return Processor(self._loop, processor)
 
     def replay(
-        self, *, to: str | None = None, group: str | None = None, origins: Iterable[str] | None = None
+        self,
+        *,
+        to: str | None = None,
+        group: str | None = None,
+        origins: Iterable[str] | None = None,
+        again: bool = False,
     ) -> int:
         """Send each dead letter of this topic back once, and return the number of records sent."""
-        return self._loop.call(self.twin.replay, to=to, group=group, origins=origins)
+        return self._loop.call(self.twin.replay, to=to, group=group, origins=origins, again=again)
 
     def deliver_delayed(self) -> None:
         """Deliver the records of `send(after=...)` when they are due, until Ctrl-C or the client's end."""

@@ -97,7 +97,7 @@ REQUESTS: dict[ApiKey, st.SearchStrategy[Any]] = {
         INT32,
         TEXT,
         OPTIONAL,
-        st.lists(st.builds(TxnOffset, NAMES, INT32, INT64, INT32), max_size=4),
+        st.lists(st.builds(TxnOffset, NAMES, INT32, INT64, INT32, TEXT), max_size=4),
     ),
 }
 
@@ -152,7 +152,7 @@ def as_message(key: ApiKey, version: int, request: Any) -> Any:
                         partition_index=each.partition,
                         committed_offset=each.offset,
                         committed_leader_epoch=each.leader_epoch,
-                        committed_metadata="",
+                        committed_metadata=each.metadata,
                     )
                     for each in offsets
                 ],

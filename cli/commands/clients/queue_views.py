@@ -212,7 +212,7 @@ def dead_letters_view(page: DeadLetterPage) -> Iterator[Block]:
             format_time(each.timestamp),
             f"{each.topic}-{each.partition}@{each.offset}" if each.topic else None,
             count(each.deliveries),
-            each.error or each.reason,
+            f"(replayed) {each.error or each.reason}" if each.replayed else each.error or each.reason,
             text(each.key),
             text(each.value),
         )
@@ -232,5 +232,7 @@ def replay_view(plan: LetterReplay, *, executed: bool) -> Iterator[Block]:
         yield f"{plan.topic} has no dead letter to replay"
     for topic, tasks in plan.destinations.items():
         yield f"{send} {counted(tasks, 'task')} to {topic} again"
+    if plan.replayed and not plan.again:
+        yield f"{counted(plan.replayed, 'dead letter')} replayed before; --again repeats a replay"
     if plan.removed:
         yield f"{remove} {counted(plan.removed, 'dead letter')} from {plan.topic}"

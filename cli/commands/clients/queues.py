@@ -20,6 +20,7 @@ from cli.commands.clients.queue_views import (
     replay_view,
     scheduled_view,
 )
+from cli.commands.records.options import AgainOption
 from cli.commands.records.rendering import SCREEN_TEXT
 from cli.commands.records.written import counted_when_interrupted
 from cli.frame.changes import Impact
@@ -374,6 +375,7 @@ async def replay(
     *,
     limit: Annotated[int | None, typer.Option(metavar="N", help="Only the oldest N dead letters")] = None,
     keep: Annotated[bool, typer.Option("--keep", help="Leave the dead letters in their topic")] = False,
+    again: AgainOption = False,
     topics: Annotated[
         list[str] | None,
         typer.Option(
@@ -392,14 +394,17 @@ async def replay(
         await dead_letters.require_one_topic(session.target, queue)
     plan = session.previewed(
         await dead_letters.plan_dead_letter_replay(
-            session.target, queue, limit=limit, keeps_letters=keep, only=topics or ()
+            session.target, queue, limit=limit, keeps_letters=keep, again=again, only=topics or ()
         )
     )
     session.warn(*plan.notes)
-    if plan.count and session.proceeds(f"replay {counted(plan.count, 'dead letter')} of queue {queue}"):
+    verb, letters = ("replay", plan.count) if plan.count else ("remove", plan.removed)
+    if letters and session.proceeds(f"{verb} {counted(letters, 'dead letter')} of queue {queue}"):
+        warned = plan.notes
         with counted_when_interrupted(session), session.progress("replaying", plan.count) as bar:
             plan = await dead_letters.apply_dead_letter_replay(session.target, plan, bar.update)
         session.done(f"replayed {counted(plan.count, 'dead letter')}")
+        session.warn(*plan.notes[len(warned) :])
     session.show(plan, lambda: replay_view(plan, executed=not session.is_preview), [queue])
 
 

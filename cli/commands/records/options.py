@@ -106,6 +106,9 @@ KeyFormatOption = Annotated[
         rich_help_panel=_DECODING,
     ),
 ]
+AgainOption = Annotated[
+    bool, typer.Option("--again", help="Also send the dead letters that were replayed before")
+]
 PartitionerOption = Annotated[
     str | None,
     typer.Option(

@@ -18,7 +18,9 @@ from cli.frame.options import TopicPattern
 from cli.terminal.tables import Block, Fields, Table
 from kraft.admin.operations.records.partitioners import parse_partitioner
 from kraft.admin.operations.records.query import RecordQuery, parse_position
-from kraft.admin.operations.records.replay import HeaderChanges, ReplayPlan, apply_replay, plan_replay
+from kraft.admin.operations.records.replay.planning import plan_replay, require_known_origins
+from kraft.admin.operations.records.replay.plans import HeaderChanges, ReplayPlan
+from kraft.admin.operations.records.replay.running import apply_replay
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_size, format_time
 
@@ -29,7 +31,7 @@ _Destination = Annotated[
     typer.Option(
         "--to",
         metavar="TOPIC",
-        help="The topic to write to (default: the same topic)",
+        help="The topic to write to (default: a dead letter's origin, or else the same topic)",
         autocompletion=complete_topics,
     ),
 ]
@@ -48,7 +50,7 @@ _Dropped = Annotated[
     typer.Option(
         "--drop-header",
         metavar="NAME",
-        help="Remove these headers, like 'kraft.failure.*'; can be repeated",
+        help="Remove these headers, like 'trace*'; can be repeated",
     ),
 ]
 _Added = Annotated[
@@ -63,7 +65,7 @@ _Added = Annotated[
     examples=[
         "kraft replay orders --from '1h ago' --field status=paid",
         "kraft replay orders --last 1 --execute",
-        "kraft replay orders.dead-letters --to orders --execute  # needs a topic of dead letters",
+        "kraft replay orders.failed --execute  # needs a topic of dead letters",
     ],
 )
 async def replay(
@@ -87,8 +89,12 @@ async def replay(
     dropped: _Dropped = None,
     added: _Added = None,
     rate: options.RateOption = None,
+    again: options.AgainOption = False,
 ) -> None:
-    """Send records again, with the same keys, values and headers. Shows a preview without --execute."""
+    """Send records again, with the same keys, values and headers. Shows a preview without --execute.
+
+    Dead letters return to their origin, without the headers of their failure, and each dead letter only once.
+    """
     refuse_empty("--to", destination)
     refuse_empty("--value", *value or ())
     changes = HeaderChanges(
@@ -109,11 +115,12 @@ async def replay(
         plan = await plan_replay(
             session.target,
             query,
-            destination or topic,
+            destination,
             keep_partitions=keep_partitions,
             keep_timestamps=keep_timestamps,
             partitioner=None if partitioner is None else parse_partitioner(partitioner),
             header_changes=changes,
+            again=again,
             on_progress=lambda scan: bar.update(scan.done, scan.total),
         )
     await _preview_or_apply(session, session.previewed(plan), rate)
@@ -121,8 +128,13 @@ async def replay(
 
 async def _preview_or_apply(session: Invocation, plan: ReplayPlan, rate: float | None) -> None:
     session.warn(*plan.notes)
+    if plan.letters and plan.letters.replayed and not plan.letters.again:
+        replayed = counted(plan.letters.replayed, "dead letter")
+        session.note(f"Left out: {replayed} replayed before. --again repeats a replay.")
+    if not session.is_preview:
+        await require_known_origins(session.target, plan)
     if session.is_preview and not plan.count:
-        session.note("No record matches.")
+        session.note("No other record matches." if plan.letters else "No record matches.")
     elif session.proceeds(f"replay {counted(plan.count, 'record')} to {plan.destination}"):
         await _apply(session, plan, rate)
         return
@@ -131,14 +143,15 @@ async def _preview_or_apply(session: Invocation, plan: ReplayPlan, rate: float |
 
 async def _apply(session: Invocation, plan: ReplayPlan, rate: float | None) -> None:
     with counted_when_interrupted(session), session.progress("replaying", plan.count) as bar:
-        report = await apply_replay(
-            session.target, plan, rate=rate, on_progress=lambda scan: bar.update(scan.matched)
-        )
+        report = await apply_replay(session.target, plan, rate=rate, on_progress=bar.update)
+    session.warn(*(each for each in report.notes if each not in plan.notes))
     show_written(session, report)
 
 
 def _preview(plan: ReplayPlan) -> Iterator[Block]:
+    is_returning = plan.letters is not None and plan.letters.returning
     changes = [
+        *(["without those of the failure"] if is_returning else []),
         *(f"without {each}" for each in plan.header_changes.drop),
         *(f"with {name}={text}" for name, text in plan.header_changes.add),
     ]

@@ -19,7 +19,7 @@ from kraft.admin.operations.units import format_size, format_time
 
 MAX_TEXT: Final = 100_000
 """Characters of a key or a value that are shown. All headers together have the same limit."""
-REPLAY_ADVICE: Final = "Into the same topic, or add --to TOPIC. A preview comes first."
+REPLAY_ADVICE: Final = "Into the same topic or the origin, or add --to TOPIC. A preview comes first."
 
 
 def replay_action(go: Navigator, record: FoundRecord) -> KeyAction:

@@ -96,6 +96,13 @@ DEEDS = (
         "admin/queues/test_queue_commands.py::test_with_acls_the_user_names_the_topics_of_a_replay",
     ),
     Deed(
+        "command",
+        "`kraft replay --execute` sends a dead letter that a client wrote",
+        "goes only to a topic that `--to` or the dead letter topic's name identifies",
+        "admin/records/test_dead_letter_replay.py::"
+        "test_with_acls_a_header_alone_chooses_no_topic_and_marks_need_their_rights",
+    ),
+    Deed(
         "command, console",
         "every other change, such as `kraft replay`, `copy` and `apply`",
         "uses the user's own login, and writes to the topics that the user names",

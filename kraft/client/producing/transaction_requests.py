@@ -72,8 +72,10 @@ def offsets_request(
     producer: Producer,
     group: GroupMetadata,
     offsets: Mapping[TopicPartition, Found],
+    metadata: Mapping[TopicPartition, str] | None = None,
 ) -> TxnOffsetCommitRequest:
     """Commit a group's offsets when the transaction is committed."""
+    texts = metadata or {}
     return TxnOffsetCommitRequest(
         transactional_id,
         group.group_id,
@@ -81,7 +83,7 @@ def offsets_request(
         group.generation,
         group.member_id,
         group.instance_id,
-        [TxnOffset(*partition, *found) for partition, found in sorted(offsets.items())],
+        [TxnOffset(*each, *found, texts.get(each, "")) for each, found in sorted(offsets.items())],
     )
 
 

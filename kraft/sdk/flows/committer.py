@@ -79,8 +79,6 @@ class ProgressCommitter:
         retry_timeout: float,
         measured: Callable[[], AbstractContextManager[None]],
     ) -> None:
-        self.written = 0
-        """The number of committed output records."""
         self._consumer = consumer
         self._writer = writer
         self._interval = interval
@@ -167,7 +165,6 @@ class ProgressCommitter:
             await self._commit(progress)
             self._stored |= progress.offsets
             self._writing = None
-            self.written += len(progress.output)
             self._attempted.set()
 
     def _next_commit(self) -> float:

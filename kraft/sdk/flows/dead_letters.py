@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import re
 import traceback
+from collections.abc import Iterable
+from typing import NamedTuple
 
+from kafkawire.records import DecodedRecord
 from kraft.client.producing.outbox import HeaderList
-from kraft.sdk.errors import UsageError
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.typed_topic import K, V
@@ -13,11 +16,14 @@ from kraft.sdk.typed_topic import K, V
 _PREFIX = "kraft.failure."
 _OF_QUEUES = "__dlq.errors."
 """The start of the headers with which a broker sets a queue's task aside (KIP-1191)."""
+_TOPIC_NAME = re.compile(rb"[\w.-]{1,249}")
 _LONGEST_TEXT = 2000
 """Characters of one header."""
 
 REASON_BYTES = 64 * 1024
 """An upper bound for the headers that a dead letter adds."""
+
+_Headers = Iterable[tuple[str, bytes | None]]
 
 
 def dead_letter(
@@ -36,24 +42,41 @@ def dead_letter(
         "offset": record.offset,
         "timestamp": record.timestamp,
     }
-    headers = _own_headers(record)
+    headers = own_headers(record.headers)
     for name, content in reason.items():
         headers.append((_PREFIX + name, str(content)[:_LONGEST_TEXT].encode(errors="replace")))
     return EncodedRecord(topic, record.raw_value, record.raw_key, headers)
 
 
-def original_record(dead_letter: ConsumerRecord[K, V], target: str | None) -> EncodedRecord:
-    """Restore the failed record for the `target` topic, or else for the partition in which it failed."""
-    headers = _own_headers(dead_letter)
-    if target is not None:
-        return EncodedRecord(target, dead_letter.raw_value, dead_letter.raw_key, headers)
+class Origin(NamedTuple):
+    """The place of a failed record, as its dead letter's headers name it."""
+
+    topic: str
+    partition: int
+    offset: int | None
+
+
+def origin_of(headers: _Headers) -> Origin | None:
+    """The origin of a reader's or a queue's dead letter. None for any other record."""
+    found = dict(headers)
     # A reader drops the record's own headers of both kinds. A broker drops only those of its own kind.
-    prefix = _OF_QUEUES if dead_letter.header(_OF_QUEUES + "topic") else _PREFIX
-    topic, partition = dead_letter.header(prefix + "topic"), dead_letter.header(prefix + "partition")
-    if not topic or not topic.isascii() or not partition or not partition.isdigit():
-        raise UsageError(f"Cannot replay {dead_letter!r}: its headers name no origin. Pass a topic as to=.")
-    return EncodedRecord(topic.decode(), dead_letter.raw_value, dead_letter.raw_key, headers, int(partition))
+    prefix = _OF_QUEUES if found.get(_OF_QUEUES + "topic") else _PREFIX
+    topic, partition = found.get(prefix + "topic"), _number(found.get(prefix + "partition"))
+    if not topic or not _TOPIC_NAME.fullmatch(topic) or partition is None:
+        return None
+    return Origin(topic.decode(), partition, _number(found.get(prefix + "offset")))
 
 
-def _own_headers(record: ConsumerRecord[K, V]) -> HeaderList:
-    return [(name, content) for name, content in record.headers if not name.startswith((_PREFIX, _OF_QUEUES))]
+def _number(text: bytes | None) -> int | None:
+    return int(text) if text and text.isdigit() and len(text) < 19 else None
+
+
+def is_bare(dead_letter: DecodedRecord) -> bool:
+    """Whether a queue's dead letter may lack its task's key and value, as by Kafka's default."""
+    is_empty = dead_letter.key is None and dead_letter.value is None
+    return is_empty and any(name == _OF_QUEUES + "topic" for name, _ in dead_letter.headers)
+
+
+def own_headers(headers: _Headers) -> HeaderList:
+    """The headers without those that a dead letter adds."""
+    return [(name, content) for name, content in headers if not name.startswith((_PREFIX, _OF_QUEUES))]

@@ -67,11 +67,6 @@ class RecordFlow(Generic[K, V]):
         member.auto_commit = False
         member.add_callbacks(None, self._revoked, self._lost)
 
-    @property
-    def written(self) -> int:
-        """The number of committed output records."""
-        return 0 if self._committer is None else self._committer.written
-
     def _progress(self) -> dict[TopicPartition, int]:
         """The first unfinished offset of each assigned partition."""
         handout = self._feed.handout

@@ -10,13 +10,11 @@ from typing import Any, Generic, Self
 
 from kafkawire.errors import KafkaError
 from kraft.sdk.errors import BufferFullError, UsageError
-from kraft.sdk.flows.dead_letters import original_record
 from kraft.sdk.flows.durations import Duration
 from kraft.sdk.flows.failure_policy import FailurePolicy
 from kraft.sdk.flows.flow import RecordFlow
 from kraft.sdk.flows.handling import Attempt, KeyedHandling, checked_timeout
 from kraft.sdk.flows.relay import relay_beside
-from kraft.sdk.flows.replay_origins import ReplayOrigins
 from kraft.sdk.flows.transactions import AsyncTransaction
 from kraft.sdk.flows.writer import encoded_size
 from kraft.sdk.outgoing import EncodedRecord
@@ -145,11 +143,8 @@ class AsyncProcessor(Generic[K, V]):
     dead letters, pass a function to `handle` instead of looping.
     """
 
-    def __init__(
-        self, topic: TypedTopic[K, V], options: ReadOptions, *, until_end: bool, copies: bool = False
-    ) -> None:
+    def __init__(self, topic: TypedTopic[K, V], options: ReadOptions, *, until_end: bool) -> None:
         options = reader_options(options)
-        self._copies = copies
         self._runtime = topic.runtime
         self._feed = RecordFeed(topic.runtime, [topic.name], lambda _: topic, options)
         if self._feed.member is None:
@@ -170,7 +165,7 @@ class AsyncProcessor(Generic[K, V]):
     async def __aenter__(self) -> Self:
         await self._open_feed()
         self._block = BlockStart()
-        self._flow = RecordFlow(self._runtime, self._feed, transactional=True, copies=self._copies)
+        self._flow = RecordFlow(self._runtime, self._feed, transactional=True, copies=False)
         try:
             if self._until_end:
                 await self._flow.stop_at_end()
@@ -337,23 +332,6 @@ class AsyncProcessor(Generic[K, V]):
         """End the loop or `handle` after the started records. Any task or signal handler may call this."""
         self._is_stopped = True
         self._runtime.call_soon(self._feed.limit_waits)
-
-
-async def replay(
-    topic: TypedTopic[K, V], group: str, target: str | None, origins: Sequence[str] | None
-) -> int:
-    """Move the dead letters that `group` has not replayed yet, and return their number."""
-    options = ReadOptions(
-        group=group, auto_offset_reset="earliest", isolation_level="read_committed", deliver_delayed=False
-    )
-    allowed = ReplayOrigins(topic.runtime, topic.name, origins)
-    async with Processor(topic, options, until_end=True, copies=True) as processor:
-        async for transaction in processor:
-            record = original_record(transaction.record, target)
-            if target is not None or await allowed.admits(record.topic):
-                await topic.runtime.lookup.partition_count(record.topic, record.partition)
-                await transaction._add(record)
-    return processor._flow.written if processor._flow else 0
 
 
 RecordTransaction = AsyncRecordTransaction

@@ -12,6 +12,7 @@ from kraft.client.consuming.membership import GroupMetadata
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.errors import AbortableTransactionError, FatalTransactionError, OutcomeUnknownError
 from kraft.client.producing.batches import headers_size, record_size
+from kraft.client.producing.lanes import Acknowledged
 from kraft.client.transactions import Broken, Open, TransactionalProducer, TransactionOptions
 from kraft.sdk.closing import cleanup_timeout, close_timeout
 from kraft.sdk.errors import explain, explained
@@ -82,9 +83,16 @@ class TransactionWriter:
     """
 
     def __init__(
-        self, runtime: ClientRuntime, transactional_id: str, timeout_ms: int, *, copies: bool = False
+        self,
+        runtime: ClientRuntime,
+        transactional_id: str,
+        timeout_ms: int,
+        *,
+        copies: bool = False,
+        on_acknowledged: Callable[[Acknowledged], None] | None = None,
     ) -> None:
         self._runtime = runtime
+        self._on_acknowledged = on_acknowledged
         self._settings = runtime.settings.copy()
         if copies:
             self._settings.setdefault("compression_type", "gzip")
@@ -106,7 +114,9 @@ class TransactionWriter:
 
     def _new_producer(self) -> TransactionalProducer:
         options = producer_options(self._settings)
-        return TransactionalProducer(self._runtime.cluster, self._id, options, self._options)
+        return TransactionalProducer(
+            self._runtime.cluster, self._id, options, self._options, on_acknowledged=self._on_acknowledged
+        )
 
     @property
     def is_ready(self) -> bool:
@@ -142,6 +152,7 @@ class TransactionWriter:
         records: Sequence[EncodedRecord],
         offsets: tuple[Mapping[TopicPartition, int], GroupMetadata] | None = None,
         check_offsets: Callable[[], Awaitable[None]] | None = None,
+        metadata: Mapping[TopicPartition, str] | None = None,
     ) -> None:
         """Commit records and a group's offsets as one transaction. The writer must be ready."""
         now = asyncio.get_running_loop().time
@@ -149,7 +160,7 @@ class TransactionWriter:
         self.producer.begin()
         try:
             if offsets is not None:  # first, so that an expelled member writes no record
-                await self.producer.send_offsets(*offsets)
+                await self.producer.send_offsets(*offsets, metadata)
             if check_offsets is not None:
                 await check_offsets()
             for record in records:

@@ -10,6 +10,7 @@ from kraft.admin.console.permissions import ConsoleUser, ResourceAction
 from kraft.admin.console.routes import ROUTES
 from kraft.admin.operations.target import Target
 from tests.admin.console.calling import ApiClient, console_of
+from tests.admin.records.stored import fill_with_dead_letters
 
 
 class Security:
@@ -45,6 +46,18 @@ async def test_every_route_needs_a_login(security: Security) -> None:
         for route in ROUTES:
             async with api.http.request(route.method, route.path) as response:
                 assert (response.status, response.headers["WWW-Authenticate"]) == (401, "Name")
+
+
+async def test_a_replay_needs_write_on_the_origin_and_marks_only_with_the_group(
+    api: ApiClient, security: Security, target: Target, topic: str
+) -> None:
+    await fill_with_dead_letters(target, topic, 1)
+    replay = f"topics/{topic}.failed/replay"
+    security.denied = {f"WRITE on TOPIC {topic}"}
+    await api.post(replay, 403)
+    security.denied = {f"READ on GROUP kraft-replay.{topic}.failed"}
+    assert "READ on the group" in (await api.apply(await api.post(replay)))["notes"][0]
+    assert (await api.post(replay))["plan"]["count"] == 1
 
 
 async def test_routes_need_the_permissions_of_kafkas_requests(api: ApiClient, security: Security) -> None:

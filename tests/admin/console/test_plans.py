@@ -11,6 +11,7 @@ from kraft.admin.console.plans import MAX_PLANS, MAX_RUNNING_PLANS, PLAN_SECONDS
 from kraft.admin.operations.groups.offsets import commit_offsets
 from kraft.admin.operations.target import Target
 from tests.admin.console.calling import ApiClient, console_of
+from tests.admin.records.stored import fill_with_dead_letters
 
 
 async def test_a_replay_writes_the_previewed_records_once(api: ApiClient, topic: str) -> None:
@@ -21,6 +22,18 @@ async def test_a_replay_writes_the_previewed_records_once(api: ApiClient, topic:
     first, second = await asyncio.gather(api.apply(preview), api.apply(preview))
     assert first == second == await api.apply(preview)
     assert await api.values(topic) == ["failed 1", "paid", "failed 2", "failed 1"]
+
+
+async def test_two_previews_of_the_same_dead_letters_send_them_once(
+    api: ApiClient, target: Target, topic: str
+) -> None:
+    await fill_with_dead_letters(target, topic, 2)
+    previews = [await api.post(f"topics/{topic}.failed/replay") for _ in range(2)]
+    assert [each["plan"]["destination"] for each in previews] == [topic, topic]
+    assert [(await api.apply(each))["count"] for each in previews] == [2, 0]
+    assert await api.values(topic) == ["0", "1"]
+    records = (await api.get(f"topics/{topic}.failed/records"))["records"]
+    assert [(each["origin"], each["replayed"]) for each in records] == [(topic, True)] * 2
 
 
 async def test_a_reset_goes_to_the_previewed_offsets(api: ApiClient, topic: str) -> None:

@@ -171,12 +171,29 @@ async def test_a_replay_reads_bare_dead_letters_from_the_topic_and_removes_only_
     assert [note.split(" will ")[0] for note in rest["notes"]] == [
         "1 record of other queues",
         "2 dead letters",
-        "1 replayed dead letter",
         "1 other group",
     ]
     assert [value for _, value, _ in (await stored(target, queue))[5:]] == ["task-3", "task-4", "copied"]
     assert len(await stored(target, dead_letter_topic)) == 4
     assert len(await stored(target, other)) == 1
+    later = await cli.run_json("queues replay --execute", queue)
+    assert (later["count"], later["replayed"]) == (0, 1), "the dead letter that had to stay is not sent twice"
+
+
+@only_kraft
+async def test_the_command_and_the_sdk_know_each_others_replays(cli, target, queue):
+    letters = target.client.topic(f"dlq.{queue}")
+    await fill_tasks(target, queue, 3)
+    await create_queue(target, queue, queue, letters.name)
+    await alter_share_offsets(target, queue, {(queue, 0): 0})
+    await produce_records(target, letters.name, [dead_letter(queue, queue, each) for each in range(3)])
+    assert (await cli.run_json("queues replay --keep --limit 1 --execute", queue))["count"] == 1
+    assert (await cli.run("queues dead-letters", queue)).stdout.count("(replayed)") == 1
+    assert await letters.replay() == 2
+    assert (await cli.run_json("queues replay --keep --again --limit 1 --execute", queue))["count"] == 1
+    last = await cli.run_json("queues replay --execute", queue)
+    assert (last["count"], last["removed"]) == (0, 3)
+    assert [value for _, value, _ in (await stored(target, queue))[3:]] == [f"task-{n}" for n in (0, 1, 2, 0)]
 
 
 @only_kraft

@@ -80,7 +80,7 @@ async def test_the_api_shows_and_replays_only_what_the_user_may(target, queue):
             return (line["depth"], line["dead_letters"]["count"]) == (4, 1)
 
         async def has_grown() -> bool:
-            return (await api.get(f"queues/{queue}"))["queue"]["depth"] == 5
+            return (await api.get(f"queues/{queue}"))["queue"]["depth"] == 6  # a task, and its marker
 
         await until(is_listed)
         for denied in (f"DESCRIBE on TOPIC {dead_letter_topic}", f"DESCRIBE_CONFIGS on GROUP {queue}"):
@@ -148,7 +148,7 @@ async def test_the_console_shows_a_queue_and_replays_its_dead_letters(target, qu
         await gestures.preview(dialog)
         await gestures.confirm(dialog, "Replay")
         await expect(gestures.figure(page, "Dead letters")).to_have_text("0")
-        await figures(target, queue, lambda each: each.depth == 5)
+        await figures(target, queue, lambda each: each.depth == 6)  # a task, and its marker
 
 
 @only_kraft

@@ -56,6 +56,18 @@ def numbered(numbers: Iterable[int], partitions: int = 1) -> list[RecordDraft]:
     ]
 
 
+def dead_letter(origin: str, number: int, partition: int = 0) -> RecordDraft:
+    """A reader's dead letter with the key `k7` and the value `7`."""
+    reason = {"error": "KeyError", "topic": origin, "partition": partition, "offset": number}
+    headers = ((f"kraft.failure.{name}", str(text).encode()) for name, text in reason.items())
+    return RecordDraft(b"%d" % number, b"k%d" % number, (("trace", b"t"), *headers))
+
+
+async def fill_with_dead_letters(target: Target, origin: str, count: int) -> None:
+    """Create the topic ORIGIN.failed."""
+    await fill(target, f"{origin}.failed", [dead_letter(origin, number) for number in range(count)])
+
+
 async def transactions_ended(target: Target, name: str) -> None:
     topics = [await require_topic(target, name)]
 

@@ -13,7 +13,8 @@ from kraft.admin.operations.records.copying.planning import CopyOptions, plan_co
 from kraft.admin.operations.records.copying.running import apply_copy
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.admin.operations.records.query import RecordQuery
-from kraft.admin.operations.records.replay import apply_replay, plan_replay
+from kraft.admin.operations.records.replay.planning import plan_replay
+from kraft.admin.operations.records.replay.running import apply_replay
 from kraft.admin.operations.records.search import search_records
 from kraft.admin.operations.topics.lookup import require_topic
 from tests.admin.records.stored import EPOCH, contents, create_placed, fill, numbered

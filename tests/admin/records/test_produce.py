@@ -12,7 +12,8 @@ from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.records.bench import summarize_latencies
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.admin.operations.records.query import RecordQuery
-from kraft.admin.operations.records.replay import apply_replay, plan_replay
+from kraft.admin.operations.records.replay.planning import plan_replay
+from kraft.admin.operations.records.replay.running import apply_replay
 from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.client.producing.partitioning import partition_for_key
 from tests.admin.records.stored import AWKWARD, EPOCH, contents, fill, has_records, numbered, stored
@@ -156,18 +157,14 @@ async def test_an_empty_flag_neither_redirects_nor_widens_a_replay(cli, target, 
         await cli.run(f"replay {name} --execute {flag}", "", status=2)
 
 
-async def test_a_second_replay_is_noticed_and_headers_can_change(cli, target, name):
-    reason = (("trace", b"1"), ("kraft.failure.error", b"Timeout"), ("kraft.failure.attempts", b"3"))
-    await fill(target, name, [RecordDraft(b"order", b"k", reason[:1], 0, EPOCH)])
-    await fill(target, f"{name}-dead", [RecordDraft(b"order", b"k", reason, 0, EPOCH + 1)])
-    replay = f"replay {name}-dead --to {name} --drop-header 'kraft.failure.*' --add-header retry=1"
-    assert "without kraft.failure.*, with retry=1" in (await cli.run(replay)).stdout
+async def test_a_replay_changes_headers(cli, target, name):
+    headers = (("trace", b"1"), ("try.error", b"Timeout"), ("try.count", b"3"))
+    await fill(target, name, [RecordDraft(b"order", b"k", headers, 0, EPOCH)])
+    replay = f"replay {name} --drop-header 'try.*' --add-header retry=1"
+    assert "without try.*, with retry=1" in (await cli.run(replay)).stdout
     assert (await cli.run(f"{replay} --execute")).stderr == ""
     assert (await stored(target, name))[0][1].headers == [("trace", b"1"), ("retry", b"1")]
-    assert "1 record may have been replayed before" in (await cli.run(f"{replay} --execute")).stderr
     assert "no record has a header 'error' to drop" in (await cli.run(f"{replay} --drop-header error")).stderr
-    assert (await cli.run(f"replay {name}-dead --keep-timestamps --execute")).stderr == ""
-    assert "replayed before" in (await cli.run(f"replay {name}-dead --limit 1")).stderr
 
 
 async def test_a_file_with_a_mistake_writes_nothing(cli, target, name, tmp_path):

@@ -113,7 +113,7 @@ ROUTES: Final[tuple[ApiRoute, ...]] = (
     ApiRoute("POST", f"{_TOPIC}/records", records.post_record, _topic(Acl.WRITE), writes=True),
     ApiRoute("GET", _TOPIC + "/records/{partition}/{offset}", records.get_record, _READ),
     ApiRoute("GET", f"{_TOPIC}/search", records.search_topic, _READ, streams={JSON_LINES: SearchLine}),
-    ApiRoute("POST", f"{_TOPIC}/replay", records.preview_replay, _READ + _topic(Acl.WRITE, "{destination}")),
+    ApiRoute("POST", f"{_TOPIC}/replay", records.preview_replay, _READ),
     ApiRoute("GET", "/api/groups", groups.get_groups, _USERS),
     ApiRoute("GET", "/api/groups/{group}", groups.get_group, _group(Acl.DESCRIBE)),
     ApiRoute("POST", "/api/groups/{group}/reset", groups.preview_reset, _group(Acl.READ)),

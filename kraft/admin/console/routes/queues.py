@@ -12,7 +12,7 @@ from kafkawire.authorized_operations import AclOperation
 from kraft.admin.console.api.call import ApiCall, PlanPreview
 from kraft.admin.console.api.route import ClientName, ResourceName, RouteArguments, ShortText
 from kraft.admin.console.permissions import ResourceAction
-from kraft.admin.console.routes.records import MAX_RECORDS, SCAN_SECONDS
+from kraft.admin.console.routes.records import MAX_RECORDS, SCAN_SECONDS, may_mark
 from kraft.admin.console.routes.sampled import (
     SampleChoice,
     SampleTimes,
@@ -77,6 +77,7 @@ class _LetterReplay(_OneQueue, frozen=True):
         MAX_RECORDS
     )
     keep: Annotated[bool, msgspec.Meta(description="Leave the dead letters in their topic.")] = False
+    again: Annotated[bool, msgspec.Meta(description="Also dead letters that were replayed before.")] = False
 
 
 class _SomeTopics(_OneQueue, frozen=True):
@@ -185,10 +186,11 @@ async def preview_letter_replay(call: ApiCall, given: _LetterReplay) -> PlanPrev
             given.queue,
             limit=given.limit,
             keeps_letters=given.keep,
+            again=given.again,
             max_seconds=SCAN_SECONDS,
         )
     call.require_on_topics(AclOperation.WRITE, plan.destinations, "queue")
-    return call.preview(plan, apply_dead_letter_replay)
+    return call.preview(plan, partial(apply_dead_letter_replay, may_mark=may_mark(call, topic)))
 
 
 async def _readable_delay_topics(call: ApiCall, given: _SomeTopics) -> list[CachedTopic]:

@@ -15,6 +15,7 @@ from kraft.admin.console.guard import ApiProblem, RequestSlots
 from kraft.admin.operations.errors import FAILURES
 from kraft.admin.operations.records.csv_rows import BYTE_ORDER_MARK, csv_header, csv_row
 from kraft.admin.operations.records.query import RecordQuery
+from kraft.admin.operations.records.replay.letter_sending import ReplayedFlags
 from kraft.admin.operations.records.scanning.ranges import require_online
 from kraft.admin.operations.records.search import FoundRecord, SearchStep, search_records
 from kraft.admin.operations.target import Target
@@ -66,24 +67,25 @@ async def in_slot(slots: RequestSlots, chunks: AsyncGenerator[bytes]) -> AsyncGe
 
 async def search_lines(target: Target, query: RecordQuery) -> AsyncGenerator[bytes]:
     """Yield encoded SearchLines. A failure before the first line is raised."""
+    flags = ReplayedFlags(target)
     async with aclosing(search_records(target, query)) as steps:
         step = await anext(steps)
-        yield _lines(step)
+        yield _lines(step, await flags.set_in(step.records))
         quiet_until = 0.0
         try:
             async for step in steps:
                 if step.records or time.monotonic() >= quiet_until:
                     quiet_until = time.monotonic() + PROGRESS_INTERVAL
-                    yield _lines(step)
+                    yield _lines(step, await flags.set_in(step.records))
         except FAILURES as failure:
             yield encode_json(ErrorLine(api_error(failure).problem))
         else:
             yield encode_json(msgspec.convert(step, EndLine, from_attributes=True))
 
 
-def _lines(step: SearchStep) -> bytes:
+def _lines(step: SearchStep, records: tuple[FoundRecord, ...]) -> bytes:
     progress = msgspec.convert(step, ProgressLine, from_attributes=True)
-    return b"".join(map(encode_json, [*map(RecordLine, step.records), progress]))
+    return b"".join(map(encode_json, [*map(RecordLine, records), progress]))
 
 
 async def csv_lines(target: Target, query: RecordQuery) -> AsyncGenerator[bytes]:

@@ -10,6 +10,7 @@ import msgspec
 from msgspec import Meta
 from msgspec.structs import asdict, replace
 
+from kafkawire.authorized_operations import AclOperation
 from kraft.admin.console.api.call import ApiCall, PlanPreview
 from kraft.admin.console.api.route import (
     Index,
@@ -19,6 +20,7 @@ from kraft.admin.console.api.route import (
     ShortText,
     StreamedBody,
 )
+from kraft.admin.console.permissions import ResourceAction
 from kraft.admin.console.routes.record_streams import CSV, JSON_LINES, csv_lines, in_slot, search_lines
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.records.encoders import SchemaChoice, ValueEncoder
@@ -31,10 +33,14 @@ from kraft.admin.operations.records.query import (
     ValueFormat,
     parse_position,
 )
-from kraft.admin.operations.records.replay import HeaderChanges, ReplayPlan, apply_replay, plan_replay
+from kraft.admin.operations.records.replay.letter_sending import ReplayedFlags
+from kraft.admin.operations.records.replay.planning import plan_replay
+from kraft.admin.operations.records.replay.plans import HeaderChanges, ReplayPlan
+from kraft.admin.operations.records.replay.running import apply_replay
 from kraft.admin.operations.records.search import FoundRecord, SearchStep, find_records, read_record
 from kraft.admin.operations.records.write_checks import produce_checked
 from kraft.client.producing.partitioners import Partitioner
+from kraft.sdk.flows.replay.marks import replay_group
 
 DEFAULT_PAGE: Final = 50
 MAX_PAGE: Final = 1000
@@ -113,7 +119,8 @@ class _OneRecord(_Decoded, frozen=True, kw_only=True):
 
 
 class _Replay(RecordSelection, frozen=True, kw_only=True):
-    destination: ResourceName
+    destination: Annotated[ResourceName, Meta(description="By default a dead letter's origin.")] | None = None
+    again: Annotated[bool, Meta(description="Also dead letters that were replayed before.")] = False
     keep_partitions: bool = False
     keep_timestamps: bool = False
     partitioner: Partitioner | None = None
@@ -146,7 +153,8 @@ async def get_records(call: ApiCall, given: _Page) -> SearchStep | StreamedBody:
     last = given.last and min(given.last, limit)
     page = replace(query, last=last, limit=limit, max_text=given.max_text, max_seconds=SCAN_SECONDS)
     with call.console.searches:
-        return await find_records(call.target, page)
+        found = await find_records(call.target, page)
+    return replace(found, records=await ReplayedFlags(call.target).set_in(found.records))
 
 
 async def search_topic(call: ApiCall, given: _Search) -> StreamedBody:
@@ -162,6 +170,7 @@ async def get_record(call: ApiCall, given: _OneRecord) -> OpenRecord:
     """Read one record, uncut."""
     read = partial(read_record, call.target, given.topic, given.partition, given.offset)
     record = await read(Decoding(given.key_format), Decoding(given.value_format))
+    (record,) = await ReplayedFlags(call.target).set_in([record])
     if record.key.format == "null":
         return OpenRecord(**asdict(record), key_sha256=None)
     key = (await read(Decoding(ValueFormat.HEX), Decoding(ValueFormat.RAW))).key  # other formats lose bytes
@@ -183,7 +192,13 @@ async def post_record(call: ApiCall, given: _NewRecord) -> ProduceReport:
 
 
 async def preview_replay(call: ApiCall, given: _Replay) -> PlanPreview[ReplayPlan]:
-    """Preview writing the matches to a topic again, at most a million records."""
+    """Preview writing the matches to a topic again, at most a million records.
+
+    Also needs WRITE on each destination, and READ on an origin from which tasks are read. Dead letters are
+    marked as replayed for a user with READ on the group kraft-replay.TOPIC.
+    """
+    if given.destination is not None:
+        call.require(ResourceAction(AclOperation.WRITE, "TOPIC", given.destination))
     query = replace(given.query(), limit=given.limit or MAX_RECORDS, max_seconds=SCAN_SECONDS)
     with call.console.searches:
         plan = await plan_replay(
@@ -194,8 +209,18 @@ async def preview_replay(call: ApiCall, given: _Replay) -> PlanPreview[ReplayPla
             keep_timestamps=given.keep_timestamps,
             partitioner=given.partitioner,
             header_changes=HeaderChanges(drop=given.drop_headers, add=given.add_headers),
+            again=given.again,
         )
-    return call.preview(plan, apply_replay)
+    for topic in [plan.destination] if plan.letters is None else plan.letters.destinations:
+        call.require(ResourceAction(AclOperation.WRITE, "TOPIC", topic))
+        if plan.letters is not None and plan.letters.reads_tasks:
+            call.require(ResourceAction(AclOperation.READ, "TOPIC", topic))
+    return call.preview(plan, partial(apply_replay, may_mark=may_mark(call, given.topic)))
+
+
+def may_mark(call: ApiCall, topic: str) -> bool:
+    """Whether the user's replays count for everybody, as a commit of the user's own would."""
+    return call.may(ResourceAction(AclOperation.READ, "GROUP", replay_group(topic)))
 
 
 async def _in_format(

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
-from contextlib import AsyncExitStack, aclosing
+from contextlib import aclosing
 from fnmatch import fnmatchcase
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -15,14 +15,18 @@ from kafkawire.access.acls import AclOperation
 from kafkawire.errors import ErrorCode
 from kafkawire.records import DecodedRecord
 from kraft.admin.operations.configs.reading import ConfigScope, describe_configs
-from kraft.admin.operations.errors import FailureKind, OperationError, denial, invalid, translated
+from kraft.admin.operations.errors import FailureKind, OperationError, denial, invalid
 from kraft.admin.operations.groups.listing import list_groups
 from kraft.admin.operations.queues.listing import share_group
 from kraft.admin.operations.queues.settings import DEAD_LETTER_TOPIC
 from kraft.admin.operations.records.decoding.values import DecodedValue
-from kraft.admin.operations.records.producing import RecordDraft, TopicWriter
 from kraft.admin.operations.records.query import RecordFilter, RecordQuery
-from kraft.admin.operations.records.scanning.range_reader import SMALL_FETCH, RangeReader, ReadTrail
+from kraft.admin.operations.records.replay.letter_sending import (
+    LetterSender,
+    ReplayedFlags,
+    read_marks,
+    unmarked_note,
+)
 from kraft.admin.operations.records.scanning.ranges import format_cursor, parse_cursor, require_online
 from kraft.admin.operations.records.scanning.scan import TopicScan
 from kraft.admin.operations.records.search import MAX_PAGE, FoundRecord, find_records
@@ -38,9 +42,9 @@ from kraft.admin.operations.topics.lookup import (
 from kraft.admin.operations.topics.offsets import EARLIEST, list_offsets
 from kraft.admin.operations.topics.removal import PartitionTruncation, TruncationPlan, apply_truncation
 from kraft.admin.operations.visibility import has_acls, lacks_on_topic
-from kraft.client.cluster import CachedTopic
 from kraft.client.producing.outbox import ignore
 from kraft.client.sharing.priorities import split_priority
+from kraft.sdk.flows.dead_letters import Origin, is_bare, origin_of
 
 HEADER_PREFIX: Final = "__dlq.errors."
 GROUP_HEADER: Final = f"{HEADER_PREFIX}group"
@@ -62,6 +66,7 @@ class DeadLetter(msgspec.Struct, frozen=True):
     value: DecodedValue
     error: str | None = None
     traceback: str | None = None
+    replayed: bool | None = None
 
 
 class DeadLetterPage(msgspec.Struct, frozen=True):
@@ -76,8 +81,9 @@ class DeadLetterPage(msgspec.Struct, frozen=True):
 class LetterReplay(msgspec.Struct, frozen=True):
     """A replay of `count` dead letters of `topic`, of which `removed` then leave that topic.
 
-    `destinations` has the count for each of the queue's topics. `cursor` fixes the offsets, so dead letters
-    that arrive after the preview stay.
+    `destinations` has the count for each of the chosen `topics`. `cursor` fixes the offsets, so dead letters
+    that arrive after the preview stay. `replayed` counts the dead letters of earlier replays, which are only
+    removed, unless the replay is `again`.
     """
 
     queue: str
@@ -89,6 +95,9 @@ class LetterReplay(msgspec.Struct, frozen=True):
     cursor: str | None
     keeps_letters: bool
     notes: tuple[str, ...]
+    topics: tuple[str, ...]
+    replayed: int
+    again: bool
 
 
 async def dead_letter_topic(target: Target, queue: str) -> str:
@@ -113,9 +122,8 @@ async def latest_dead_letters(target: Target, queue: str, last: int, max_text: i
     topic = await dead_letter_topic(target, queue)
     own = RecordFilter(headers=(f"{GROUP_HEADER}={queue}",))
     page = await find_records(target, RecordQuery(topic, last=last, filter=own, max_text=max_text))
-    return DeadLetterPage(
-        queue, topic, tuple(map(_dead_letter, page.records)), page.notes if page.offline else ()
-    )
+    records = await ReplayedFlags(target).set_in(page.records)
+    return DeadLetterPage(queue, topic, tuple(map(_dead_letter, records)), page.notes if page.offline else ())
 
 
 def _dead_letter(record: FoundRecord) -> DeadLetter:
@@ -140,6 +148,7 @@ def _dead_letter(record: FoundRecord) -> DeadLetter:
         record.value,
         error,
         traceback,
+        record.replayed,
     )
 
 
@@ -151,19 +160,6 @@ def _number(text: str | None) -> int | None:
     return int(text) if text and text.isascii() and text.isdecimal() and len(text) < 19 else None
 
 
-class _Source(NamedTuple):
-    """The place of a dead letter's task."""
-
-    topic: str
-    partition: int
-    offset: int
-
-
-def _is_bare(dead_letter: DecodedRecord) -> bool:
-    """Whether the dead letter may lack its task's key and value, as by Kafka's default."""
-    return dead_letter.key is None and dead_letter.value is None
-
-
 class _Sorter:
     """Decides which dead letters are replayed.
 
@@ -172,52 +168,41 @@ class _Sorter:
     """
 
     def __init__(self, queue: str, starts: Mapping[PartitionKey, int]) -> None:
-        self.destinations = Counter[str]()
         self.seen: dict[int, range] = {}
         self.removable = 0
         self.new_starts: dict[int, int] = {}
-        self.foreign = self.orphans = 0
-        self._queue = queue
+        self._foreign = self._orphans = 0
+        self._queue = queue.encode()
         self._starts = starts
         self._blocked: set[int] = set()
 
-    def source_of(self, dead_letter: DecodedRecord) -> _Source | None:
+    def origin_of(self, dead_letter: DecodedRecord) -> Origin | None:
         """The task of one of the queue's dead letters, if the task can be sent again."""
-        marks = {
-            name: (value or b"").decode(errors="replace")
-            for name, value in dead_letter.headers
-            if _is_mark(name)
-        }
-        if marks.get(GROUP_HEADER) != self._queue:
-            self.foreign += 1
+        if dict(dead_letter.headers).get(GROUP_HEADER) != self._queue:
+            self._foreign += 1
             return None
-        partition, offset = (_number(marks.get(HEADER_PREFIX + name)) for name in ("partition", "offset"))
-        topic = marks.get(f"{HEADER_PREFIX}topic", "")
-        if partition is not None and offset is not None:
-            start = self._starts.get((topic, partition))
-            if start is not None and (offset >= start or not _is_bare(dead_letter)):
-                return _Source(topic, partition, offset)
-        self.orphans += 1
+        origin = origin_of(dead_letter.headers)
+        if origin is not None and origin.offset is not None:
+            start = self._starts.get((origin.topic, origin.partition))
+            if start is not None and (origin.offset >= start or not is_bare(dead_letter)):
+                return origin
+        self._orphans += 1
         return None
 
-    def take(self, partition: int, offset: int, source: _Source | None) -> None:
-        """Count a dead letter, which stays unless it has a `source`."""
+    def take(self, partition: int, offset: int, *, is_done: bool) -> None:
+        """Count a dead letter, which stays unless its task is sent again, now or earlier."""
         self.seen[partition] = range(self.seen.get(partition, range(offset, offset)).start, offset + 1)
-        if source is None:
+        if not is_done:
             self._blocked.add(partition)
-            return
-        self.destinations[source.topic] += 1
-        if partition not in self._blocked:
+        elif partition not in self._blocked:
             self.new_starts[partition], self.removable = offset + 1, self.removable + 1
 
-    def notes(self, *, keeps_letters: bool) -> Iterable[str]:
-        if self.foreign:
-            yield f"{counted(self.foreign, 'record')} of other queues will stay"
-        if self.orphans:
-            orphans = counted(self.orphans, "dead letter")
+    def notes(self) -> Iterable[str]:
+        if self._foreign:
+            yield f"{counted(self._foreign, 'record')} of other queues will stay"
+        if self._orphans:
+            orphans = counted(self._orphans, "dead letter")
             yield f"{orphans} will stay: the task or its topic is gone or left out"
-        if staying := self.destinations.total() - (0 if keeps_letters else self.removable):
-            yield f"{counted(staying, 'replayed dead letter')} will stay, and another replay sends them again"
 
 
 async def require_one_topic(target: Target, queue: str) -> None:
@@ -237,6 +222,7 @@ async def plan_dead_letter_replay(
     *,
     limit: int | None = None,
     keeps_letters: bool = False,
+    again: bool = False,
     max_seconds: float | None = None,
     only: Collection[str] = (),
 ) -> LetterReplay:
@@ -257,29 +243,40 @@ async def plan_dead_letter_replay(
     sorter = _Sorter(queue, (await list_offsets(target, topics, EARLIEST)).complete())
     scan = await TopicScan.prepare(target, RecordQuery(topic.name, max_seconds=max_seconds))
     require_online(topic.name, scan.resolved.offline)
+    marks, destinations, replayed = await read_marks(target, topic.name), Counter[str](), 0
     async with aclosing(scan.matches()) as steps:
         async for matches in steps:
             for partition, dead_letter in matches:
-                if sorter.destinations.total() != limit:
-                    sorter.take(partition, dead_letter.offset, sorter.source_of(dead_letter))
-            if sorter.destinations.total() == limit:
+                if destinations.total() == limit:
+                    break
+                origin = sorter.origin_of(dead_letter)
+                sorter.take(partition, dead_letter.offset, is_done=origin is not None)
+                if origin is not None:
+                    is_replayed = dead_letter.offset in marks.get(partition, ())
+                    replayed += is_replayed
+                    if again or not is_replayed:
+                        destinations[origin.topic] += 1
+            if destinations.total() == limit:
                 break
-    notes = [
-        *sorter.notes(keeps_letters=keeps_letters),
-        *await _other_readers(target, queue, sorter.destinations),
-    ]
-    if scan.cursor and sorter.destinations.total() != limit:
+    removed = 0 if keeps_letters else sorter.removable
+    notes = [*sorter.notes(), *await _other_readers(target, queue, destinations)]
+    if not marks and removed < destinations.total():
+        notes.append(unmarked_note(topic.name))
+    if scan.cursor and destinations.total() != limit:
         notes.append(f"the search stopped after {scan.done:,} of {scan.total:,} dead letters; the rest stays")
     return LetterReplay(
         queue,
         topic.name,
         topic_id_of(topic),
-        sorter.destinations.total(),
-        0 if keeps_letters else sorter.removable,
-        dict(sorter.destinations),
+        destinations.total(),
+        removed,
+        dict(destinations),
         format_cursor(sorter.seen),
         keeps_letters,
         tuple(notes),
+        tuple(chosen),
+        replayed,
+        again,
     )
 
 
@@ -297,29 +294,29 @@ async def _other_readers(target: Target, queue: str, topics: Mapping[str, int]) 
 
 
 async def apply_dead_letter_replay(
-    target: Target, plan: LetterReplay, on_progress: Callable[[int], None] = ignore
+    target: Target, plan: LetterReplay, on_progress: Callable[[int], None] = ignore, *, may_mark: bool = True
 ) -> LetterReplay:
     """Send the tasks again, and remove their dead letters once all are stored. Returns the final counts."""
-    if plan.cursor is None or not plan.count:
+    if plan.cursor is None or not (plan.count or plan.removed):
         return plan
-    scan = await TopicScan.prepare(target, RecordQuery(plan.topic, cursor=plan.cursor))
-    require_online(plan.topic, scan.resolved.offline)
-    ranges = parse_cursor(plan.cursor)
-    if (topic_id_of(scan.resolved.topic), scan.resolved.ranges) != (plan.topic_id, ranges):
-        reason = f"dead letters of {plan.topic} were removed after the preview"
-        raise OperationError(FailureKind.CONFLICT, reason, "Preview the replay again.")
-    topics = await fetch_topics(target, plan.destinations)
+    topics = await fetch_topics(target, plan.topics)
     sorter = _Sorter(plan.queue, (await list_offsets(target, topics, EARLIEST)).complete())
-    async with AsyncExitStack() as stack:
-        senders = {each.name: await _Sender.open(stack, target, each) for each in topics}
-        async for matches in await stack.enter_async_context(aclosing(scan.matches())):
-            for partition, dead_letter in matches:
-                source = sorter.source_of(dead_letter)
-                is_sent = source is not None and await senders[source.topic].send(source, dead_letter)
-                sorter.take(partition, dead_letter.offset, source if is_sent else None)
-            on_progress(sorter.destinations.total())
-    count, removed = sorter.destinations.total(), 0 if plan.keeps_letters else sorter.removable
+    query = RecordQuery(plan.topic, cursor=plan.cursor)
+    sender = LetterSender(target, query, plan.topic_id, may_mark=may_mark)
+    async with sender, aclosing(sender.letters()) as steps:
+        async for letters in steps:
+            for letter in letters:
+                origin = sorter.origin_of(letter.record)
+                if origin is not None and (plan.again or not sender.is_replayed(letter)):
+                    if task := await sender.restored(letter.record, origin):
+                        await sender.send(letter, task, again=plan.again)
+                    else:
+                        origin = None
+                sorter.take(letter.partition, letter.record.offset, is_done=origin is not None)
+            on_progress(sender.sent.total())
+    count, removed = sender.sent.total(), 0 if plan.keeps_letters else sorter.removable
     if removed:
+        ranges = parse_cursor(plan.cursor)
         truncations = tuple(
             PartitionTruncation(each, ranges[each].start, new_start, new_start)
             for each, new_start in sorter.new_starts.items()
@@ -331,33 +328,5 @@ async def apply_dead_letter_replay(
                 f"{counted(count, 'task')} sent again, but dead letters stay in {plan.topic}: {error.reason}"
             )
             raise
-    return replace(plan, count=count, removed=removed, destinations=dict(sorter.destinations))
-
-
-class _Sender(NamedTuple):
-    """Sends the tasks of one topic again."""
-
-    writer: TopicWriter
-    reader: RangeReader
-
-    @staticmethod
-    async def open(stack: AsyncExitStack, target: Target, topic: CachedTopic) -> _Sender:
-        reader = RangeReader(target, topic, SMALL_FETCH, ReadTrail(), uncommitted=True)
-        stack.push_async_callback(reader.aclose)
-        return _Sender(await stack.enter_async_context(TopicWriter(target, topic.name)), reader)
-
-    async def send(self, source: _Source, dead_letter: DecodedRecord) -> bool:
-        """Queue a task for its former partition. Returns False if the task is gone."""
-        task = await self._original(source) if _is_bare(dead_letter) else dead_letter
-        if task is not None:
-            headers = tuple(each for each in task.headers if not _is_mark(each[0]))
-            await self.writer.send(RecordDraft(task.value, task.key, headers, source.partition))
-        return task is not None
-
-    async def _original(self, source: _Source) -> DecodedRecord | None:
-        found: list[DecodedRecord] = []
-        with translated():
-            self.reader.read(source.partition, range(source.offset, source.offset + 1))
-            while self.reader.unread:
-                found += (each for part in await self.reader.poll() for step in part.steps() for each in step)
-        return found[0] if found else None
+    notes = tuple(dict.fromkeys(plan.notes + (() if removed == plan.count else sender.notes)))
+    return replace(plan, count=count, removed=removed, destinations=dict(sender.sent), notes=notes)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
 from typing import Final, Self
 
 import msgspec
@@ -84,6 +85,32 @@ async def close_quietly(producer: IdempotentProducer) -> None:
     await producer.close(wait=False)
 
 
+def add_written(written: dict[int, WrittenRange], batch: Acknowledged) -> None:
+    """Add a stored batch to the range of its partition."""
+    earlier = written.get(batch.partition) or WrittenRange(batch.partition, 0, batch.base_offset, -1)
+    last = batch.base_offset + batch.count - 1 if batch.base_offset >= 0 else earlier.last_offset
+    written[batch.partition] = WrittenRange(
+        batch.partition, earlier.count + batch.count, earlier.first_offset, last
+    )
+
+
+class Pacer:
+    """Lets `rate` records a second pass. A rate that is not positive raises OperationError."""
+
+    def __init__(self, rate: float) -> None:
+        if not rate > 0:
+            raise invalid(f"the rate is {rate:g}", "Pass a positive number of records per second.")
+        self.rate = rate
+        self._due: float | None = None
+
+    async def wait(self) -> None:
+        """Wait for the next record's turn."""
+        now = asyncio.get_running_loop().time()
+        self._due = now if self._due is None else max(self._due + 1 / self.rate, now - _CATCH_UP_SECONDS)
+        if self._due > now:
+            await asyncio.sleep(self._due - now)
+
+
 class TopicWriter:
     """Writes up to `rate` records a second; an async context manager that flushes on every exit.
 
@@ -98,17 +125,14 @@ class TopicWriter:
         rate: float | None = None,
         partitioner: Partitioner = Partitioner.MURMUR2,
     ) -> None:
-        if rate is not None and not rate > 0:
-            raise invalid(f"the rate is {rate:g}", "Pass a positive number of records per second.")
         self._target = target
         self._name = topic
         self._partitioner = partitioner
-        self._interval = 1 / rate if rate else 0.0
-        self._due: float | None = None
+        self._pacer = None if rate is None else Pacer(rate)
         self._sent = 0
         self._written: dict[int, WrittenRange] = {}
         self._producer = IdempotentProducer(
-            target.cluster, writing_options(target), on_acknowledged=self._count
+            target.cluster, writing_options(target), on_acknowledged=partial(add_written, self._written)
         )
 
     async def __aenter__(self) -> Self:
@@ -158,8 +182,8 @@ class TopicWriter:
         """Check and queue a record. Waits for the rate, and while the buffer is full."""
         self._target.require_unlocked()
         self.check(draft)
-        if self._interval:
-            await self._pace()
+        if self._pacer:
+            await self._pacer.wait()
         partition = draft.partition
         # The producer itself hashes by murmur2, and for many keys at once.
         if partition is None and draft.key is not None and self._partitioner is not Partitioner.MURMUR2:
@@ -177,21 +201,6 @@ class TopicWriter:
     async def flush(self) -> None:
         """Wait for the queued records."""
         await self._producer.flush()
-
-    async def _pace(self) -> None:
-        now = asyncio.get_running_loop().time()
-        self._due = now if self._due is None else max(self._due + self._interval, now - _CATCH_UP_SECONDS)
-        if self._due > now:
-            await asyncio.sleep(self._due - now)
-
-    def _count(self, batch: Acknowledged) -> None:
-        earlier = self._written.get(batch.partition) or WrittenRange(
-            batch.partition, 0, batch.base_offset, -1
-        )
-        last = batch.base_offset + batch.count - 1 if batch.base_offset >= 0 else earlier.last_offset
-        self._written[batch.partition] = WrittenRange(
-            batch.partition, earlier.count + batch.count, earlier.first_offset, last
-        )
 
 
 async def produce_records(

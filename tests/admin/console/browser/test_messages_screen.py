@@ -23,6 +23,7 @@ from tests.admin.console.browser.gestures import (
     rows,
     set_hidden,
 )
+from tests.admin.records.stored import fill_with_dead_letters
 from tests.admin.support import only_kraft
 
 pytestmark = pytest.mark.tools
@@ -123,6 +124,29 @@ async def test_a_replay_writes_the_previewed_records_once(page: Page, target: Ta
     await confirm(dialog, "Replay")
     await visit(page, f"#/messages?topic={retries}&order=oldest")
     await expect(record_keys(page)).to_have_text(numbered(0, 20, 40, 7))
+
+
+@only_kraft
+async def test_dead_letters_return_to_their_origin_and_get_a_mark(
+    page: Page, target: Target, topic: str
+) -> None:
+    await fill_with_dead_letters(target, topic, 3)
+    marks = rows(page, "Records").get_by_text("replayed")
+    await visit(page, f"#/messages?topic={topic}.failed&record=0-1")
+    dialog = await open_dialog(page, "Replay")
+    await expect(dialog.get_by_label("Destination").locator(":checked")).to_have_text(f"The origin: {topic}")
+    await preview(dialog)
+    await confirm(dialog, "Replay")
+    await expect(marks).to_have_count(1)
+    await expect(page.get_by_role("region", name="Record", exact=True)).to_contain_text("replayed")
+
+    await preview(await open_dialog(page, "Replay matches"))
+    await expect(figure(dialog, "Records")).to_have_text("2")
+    await expect(figure(dialog, "Replayed before")).to_have_text("1")
+    await confirm(dialog, "Replay")
+    await expect(marks).to_have_count(3)
+    await visit(page, f"#/messages?topic={topic}&order=oldest")
+    await expect(record_keys(page)).to_have_text(["k1", "k0", "k2"])
 
 
 @only_kraft

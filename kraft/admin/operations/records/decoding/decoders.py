@@ -26,6 +26,7 @@ from kraft.schemas.prefix import (
     schema_key_of,
     with_header_prefix,
 )
+from kraft.sdk.flows.dead_letters import origin_of
 
 MAX_SCHEMAS: Final = 1000
 """The maximum number of schemas that one search fetches."""
@@ -52,7 +53,10 @@ class DecodedHeader(msgspec.Struct, frozen=True):
 
 
 class FoundRecord(msgspec.Struct, frozen=True):
-    """A decoded record. `timestamp` is in milliseconds since the epoch. Only a dead letter has an `error`."""
+    """A decoded record. `timestamp` is in milliseconds since the epoch.
+
+    Only a dead letter has an `error`, and a topic as its `origin`. `replayed` is None where it is not known.
+    """
 
     topic: str
     partition: int
@@ -62,11 +66,18 @@ class FoundRecord(msgspec.Struct, frozen=True):
     value: DecodedValue
     headers: tuple[DecodedHeader, ...]
     error: str | None = None
+    origin: str | None = None
+    replayed: bool | None = None
 
 
 def _error_of(record: DecodedRecord, max_text: int | None) -> str | None:
     error = dead_letter_error(record.headers) if record.headers else None
     return error if error is None or max_text is None else shortened(error, max_text)
+
+
+def _origin_of(record: DecodedRecord, topic: str) -> str | None:
+    origin = origin_of(record.headers) if record.headers else None
+    return None if origin is None or origin.topic == topic else origin.topic
 
 
 class _Reader(NamedTuple):
@@ -273,6 +284,7 @@ class RecordDecoder(NamedTuple):
                 self.values.decode(value_payload(record)).cut(most),
                 tuple(DecodedHeader(name, plain_value(data).cut(most)) for name, data in record.headers),
                 _error_of(record, most),
+                _origin_of(record, self.query.topic),
             )
             for partition, record in records
         )

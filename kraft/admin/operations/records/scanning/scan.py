@@ -128,6 +128,10 @@ class TopicScan:
                         yield matches
                         await asyncio.sleep(0)
 
+    def lift_limit(self) -> None:
+        """Go on beyond the query's `limit`, for a caller that discards some matches and counts by itself."""
+        self._limit, self._wanted = ENDLESS, self._query.last or ENDLESS
+
     async def sift(self, records: list[DecodedRecord]) -> list[DecodedRecord]:
         """Filter and count records that the caller has read, in place of `matches`."""
         passing = await self._matcher.matches(records)

@@ -9,7 +9,7 @@ import { keep } from "../../core/render.js";
 import { resource } from "../../core/resource.js";
 import { go, linkWith, param, queryString } from "../../core/route.js";
 import { button, iconButton } from "../../parts/controls.js";
-import { facts, notice } from "../../parts/page.js";
+import { badge, facts, notice } from "../../parts/page.js";
 import { loaded } from "../../parts/states.js";
 import { toast } from "../../parts/toast.js";
 import { formats } from "./query.js";
@@ -31,9 +31,11 @@ export function recordPanel(topic, id) {
       h("h2", {}, `Partition ${partition}, offset ${offset}`),
       iconButton("close", "Close the record", close, { "aria-keyshortcuts": "Escape" }),
     ),
-    // A record never changes, so a large value is formatted once.
+    // Only a record's mark can change, so a large value is formatted once.
     loaded(resource(url), (record) =>
-      keep(`view of ${url} ${zoneName()} ${param("uncommitted")}`, () => recordView(record)),
+      keep(`view of ${url} ${zoneName()} ${param("uncommitted")} ${record.replayed}`, () =>
+        recordView(record),
+      ),
     ),
   );
 }
@@ -54,7 +56,8 @@ function close() {
 }
 
 /** @param {Api.OpenRecord} record */
-function recordView({ topic, partition, offset, key, key_sha256, value, headers, error, timestamp: time }) {
+function recordView(record) {
+  const { topic, partition, offset, key, key_sha256, value, headers, error, timestamp: time } = record;
   const alone = {
     ...formats(),
     partition: [partition],
@@ -74,9 +77,10 @@ function recordView({ topic, partition, offset, key, key_sha256, value, headers,
     h(
       "div.inline",
       {},
-      button("Replay", () => openReplay(topic, alone), { class: "small" }),
+      button("Replay", () => openReplay(topic, alone, [record]), { class: "small" }),
       key_sha256 && h("a.button.small", { href: sameKey }, "Same key"),
       h("a.button.small", { href: download, download: true }, "Download"),
+      record.replayed && badge("replayed", "good"),
       h("small.tally", {}, `${timestamp(time)} ${zoneAt(time)}`),
     ),
     error &&

@@ -1,5 +1,6 @@
 /** The dialog that previews records, and writes those records to a topic again. */
 
+/** @import { Content } from "../../core/dom.js" */
 /** @import { Column } from "../../parts/table.js" */
 import { apiUrl, post } from "../../core/api.js";
 import { h } from "../../core/dom.js";
@@ -7,8 +8,9 @@ import { count, plural, size } from "../../core/format.js";
 import { topicList } from "../../core/sources.js";
 import { assignments } from "../../core/typed_text.js";
 import { openChange } from "../../parts/change.js";
-import { checkbox, field, input, textarea } from "../../parts/controls.js";
-import { figures, notice, prose } from "../../parts/page.js";
+import { checkbox, field, input, select, textarea } from "../../parts/controls.js";
+import { facts, figures, notice, prose } from "../../parts/page.js";
+import { sentence } from "../../parts/states.js";
 import { table } from "../../parts/table.js";
 import { partitionerField } from "./partitioners.js";
 import { recordId } from "./query.js";
@@ -20,15 +22,21 @@ const COLUMNS = [
   { title: "Value", class: "record-value", cell: (row) => valueLine(row.value) },
 ];
 
-/** @type {(topic: string, selection: object) => void} */
-export function openReplay(topic, selection) {
+/**
+ * The `shown` records tell whether the selection has dead letters, and where those came from.
+ * @type {(topic: string, selection: object, shown: Api.FoundRecord[]) => void}
+ */
+export function openReplay(topic, selection, shown) {
+  const origins = [...new Set(shown.flatMap((record) => record.origin ?? []))].sort();
+  const hasLetters = shown.some((record) => record.origin || record.error);
   openChange({
     title: `Replay from ${topic}`,
     verb: "Replay",
-    fields,
+    fields: (values) => fields(origins, hasLetters, values),
     async preview(values, signal) {
       const options = {
-        destination: values.destination.trim(),
+        destination: values.destination?.trim(),
+        again: Boolean(values.again),
         keep_partitions: Boolean(values.keep_partitions),
         keep_timestamps: Boolean(values.keep_timestamps),
         partitioner: values.partitioner || undefined,
@@ -46,21 +54,36 @@ export function openReplay(topic, selection) {
       );
       /** @param {Api.ProduceReport} report */
       const outcome = (report) => ({
-        message: `Replayed ${plural(report.count, "record")} to ${report.topic}.`,
+        message: [
+          `Replayed ${plural(report.count, "record")} to ${report.topic}.`,
+          ...(report.notes ?? []).map(sentence),
+        ].join(" "),
       });
       return { id, blocked: plan.count === 0, view: () => planView(plan), outcome };
     },
   });
 }
 
-function fields() {
+/** @type {(origins: string[], hasLetters: boolean, values: Record<string, string>) => Content} */
+function fields(origins, hasLetters, values) {
   const topics = (topicList().data?.topics ?? []).filter((topic) => !topic.internal);
+  const isReturning = origins.length > 0 && values.route !== "other";
   return [
-    field(
-      "Destination topic",
-      input("destination", { required: true, list: "destinations" }),
-      "Keys and values are copied byte for byte.",
-    ),
+    origins.length > 0 &&
+      field(
+        "Destination",
+        select("route", [
+          ["origin", `The origin: ${origins.join(", ")}`],
+          ["other", "Another topic"],
+        ]),
+        isReturning && "Each dead letter returns to its partition, without the headers of its failure.",
+      ),
+    !isReturning &&
+      field(
+        "Destination topic",
+        input("destination", { required: true, list: "destinations" }),
+        "Keys and values are copied byte for byte.",
+      ),
     h(
       "datalist",
       { id: "destinations" },
@@ -69,28 +92,30 @@ function fields() {
     h(
       "div.fields",
       {},
-      checkbox("Keep partitions", { name: "keep_partitions" }),
+      !isReturning && checkbox("Keep partitions", { name: "keep_partitions" }),
       checkbox("Keep timestamps", { name: "keep_timestamps" }),
+      hasLetters && checkbox("Repeat earlier replays", { name: "again" }),
     ),
     h(
       "div.fields.roomy",
       {},
-      field(
-        "Drop headers",
-        textarea("drop_headers", { rows: 2, placeholder: "kraft.failure.*" }),
-        "One name a line.",
-      ),
+      field("Drop headers", textarea("drop_headers", { rows: 2, placeholder: "trace*" }), "One name a line."),
       field("Add headers", textarea("add_headers", { rows: 2 }), "One name=value a line."),
     ),
-    partitionerField(),
+    !isReturning && partitionerField(),
   ];
 }
 
 /** @param {Api.ReplayPlan} plan */
 function planView(plan) {
+  const destinations = Object.entries(plan.letters?.destinations ?? {});
+  /** @type {[string, string][]} */
+  const replayed = plan.letters ? [["Replayed before", count(plan.letters.replayed)]] : [];
   return [
-    figures(["Records", count(plan.count)], ["Size", size(plan.size)]),
-    table(plan.sample, { label: "Sample", prefix: "preview_", columns: COLUMNS, key: recordId }),
+    figures(["Records", count(plan.count)], ["Size", size(plan.size)], ...replayed),
+    destinations.length > 0 && facts(destinations.map(([topic, n]) => [`To ${topic}`, plural(n, "record")])),
+    plan.count > 0 &&
+      table(plan.sample, { label: "Sample", prefix: "preview_", columns: COLUMNS, key: recordId }),
     plan.count > plan.sample.length &&
       h("small", {}, `And ${plural(plan.count - plan.sample.length, "more record")}.`),
     plan.notes.map((note) => notice("warn", prose(note))),

@@ -49,7 +49,7 @@ export function searchResults(topic) {
       {},
       h("span.muted", { role: "status", "aria-busy": String(running) }, summary(search)),
       headerChoice(records),
-      running ? stop : records.length > 0 && matchActions(topic),
+      running ? stop : records.length > 0 && matchActions(topic, records),
     ),
     problem && problemNotice(problem),
     searchNotes(progress?.notes ?? []),
@@ -107,7 +107,10 @@ function columns(records) {
     {
       title: `Time (${zoneName()})`,
       class: "time",
-      cell: (row) => h("a", { href: linkWith({ record: recordId(row) }) }, timestamp(row.timestamp)),
+      cell: (row) => [
+        h("a", { href: linkWith({ record: recordId(row) }) }, timestamp(row.timestamp)),
+        row.replayed && [" ", badge("replayed", "good")],
+      ],
     },
     { title: "Partition", numeric: true, minor: true, cell: (row) => row.partition },
     { title: "Offset", numeric: true, minor: true, cell: (row) => row.offset },
@@ -144,8 +147,8 @@ function summary({ records, progress, running }) {
     : found;
 }
 
-/** @param {string} topic */
-function matchActions(topic) {
+/** @type {(topic: string, records: Api.FoundRecord[]) => Content} */
+function matchActions(topic, records) {
   const downloads = Object.entries({ csv: "CSV", jsonl: "JSON lines" }).map(([format, label]) => {
     const href = apiUrl("topics", topic, "records") + queryString({ ...selection(), format });
     return h(
@@ -159,7 +162,9 @@ function matchActions(topic) {
     "div.actions",
     {},
     downloads,
-    button([icon("replay"), "Replay matches"], () => openReplay(topic, selection()), { class: "small" }),
+    button([icon("replay"), "Replay matches"], () => openReplay(topic, selection(), records), {
+      class: "small",
+    }),
   );
 }
 

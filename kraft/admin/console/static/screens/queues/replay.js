@@ -20,18 +20,27 @@ export function openDeadLetterReplay(queue) {
         "The oldest go first.",
       ),
       checkbox("Keep the dead letters in their topic", { name: "keep" }),
+      checkbox("Repeat earlier replays", { name: "again" }),
     ],
     async preview(values, signal) {
-      const options = { limit: optionalNumber(values.limit), keep: Boolean(values.keep) };
+      const options = {
+        limit: optionalNumber(values.limit),
+        keep: Boolean(values.keep),
+        again: Boolean(values.again),
+      };
       /** @type {{ id: string, plan: Api.LetterReplay }} */
       const { id, plan } = await post(apiUrl("queues", { queue }, "replay"), options, signal);
       const view = () => [
-        figures(["Tasks to send again", count(plan.count)], ["Dead letters to remove", count(plan.removed)]),
+        figures(
+          ["Tasks to send again", count(plan.count)],
+          ["Replayed before", count(plan.replayed)],
+          ["Dead letters to remove", count(plan.removed)],
+        ),
         plan.notes.map((note) => notice("warn", prose(sentence(note)))),
       ];
       /** @param {Api.LetterReplay} done */
       const outcome = (done) => ({ message: `Sent ${plural(done.count, "task")} again.` });
-      return { id, blocked: plan.count === 0, view, outcome };
+      return { id, blocked: plan.count + plan.removed === 0, view, outcome };
     },
   });
 }

@@ -6,7 +6,6 @@ must therefore not lead a replay, which has the operator's rights, into a topic.
 
 from __future__ import annotations
 
-import logging
 import re
 from collections.abc import Collection
 from contextlib import closing
@@ -23,8 +22,6 @@ from kraft.client.sharing.priorities import split_priority
 from kraft.sdk.errors import UsageError, explained
 from kraft.sdk.runtime import ClientRuntime
 
-_log = logging.getLogger(__name__)
-
 _OF_QUEUE = "dlq."
 
 
@@ -35,34 +32,30 @@ class ReplayOrigins:
         self._runtime = runtime
         self._topic = topic
         self._given = given
-        self._verdicts: dict[str, bool] = {}
+        self._checked: set[str] = set()
 
     async def admits(self, origin: str) -> bool:
         """Whether a dead letter may return to `origin`. Raises UsageError if the caller must say."""
-        if origin not in self._verdicts:
-            if self._given is None:
-                await self._check(origin)
-            self._verdicts[origin] = (
-                self._given is None or origin in self._given or split_priority(origin)[0] in self._given
+        if self._given is not None:
+            return origin in self._given or split_priority(origin)[0] in self._given
+        if origin not in self._checked and not await self.is_evident(origin):
+            raise UsageError(
+                f"A dead letter of {self._topic!r} names the origin {origin!r}, which its writer may have "
+                "forged. Pass the topics whose dead letters belong there as origins=, or one topic for all "
+                "dead letters as to=."
             )
-            if not self._verdicts[origin]:
-                _log.warning("the replay of %s skips the dead letters that name %r", self._topic, origin)
-        return self._verdicts[origin]
+        self._checked.add(origin)
+        return True
 
-    async def _check(self, origin: str) -> None:
+    async def is_evident(self, origin: str) -> bool:
+        """Whether the topic's name stands for `origin`, or the cluster has no ACLs."""
         queue = self._topic.removeprefix(_OF_QUEUE)
         if queue == self._topic and origin == re.sub("[._-][^._-]*$", "", self._topic):
-            return
+            return True
         with explained():
             if not await self._has_acls():
-                return
-            if queue != self._topic and await self._topics_of(queue) == {split_priority(origin)[0]}:
-                return
-        raise UsageError(
-            f"A dead letter of {self._topic!r} names the origin {origin!r}, which its writer may have "
-            "forged. Pass the topics whose dead letters belong there as origins=, or one topic for all "
-            "dead letters as to=."
-        )
+                return True
+            return queue != self._topic and await self._topics_of(queue) == {split_priority(origin)[0]}
 
     async def _has_acls(self) -> bool:
         cluster = self._runtime.cluster

@@ -1,0 +1,230 @@
+"""Previews a replay."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable
+from contextlib import aclosing
+from typing import Final
+
+from msgspec.structs import replace
+
+from kraft.admin.operations.errors import invalid, translated
+from kraft.admin.operations.records.known_topics import known_topic
+from kraft.admin.operations.records.query import RecordQuery
+from kraft.admin.operations.records.replay.letter_sending import read_marks, unmarked_note
+from kraft.admin.operations.records.replay.plans import (
+    UNCHANGED,
+    HeaderChanges,
+    LetterChoice,
+    ReplayPlan,
+    ReplayRoute,
+    fits_header,
+)
+from kraft.admin.operations.records.scanning.merge import Match
+from kraft.admin.operations.records.scanning.ranges import format_cursor, require_online
+from kraft.admin.operations.records.scanning.scan import TopicScan, payload_size
+from kraft.admin.operations.records.write_checks import WriteCheck
+from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.lookup import refuse_internal, select_partitions
+from kraft.client.producing.outbox import ignore
+from kraft.client.producing.partitioners import Partitioner
+from kraft.sdk.flows.dead_letters import is_bare
+from kraft.sdk.flows.replay.marks import ReplayMarks
+from kraft.sdk.flows.replay.origins import ReplayOrigins
+
+SAMPLE_RECORDS: Final = 5
+_SAMPLE_TEXT: Final = 500
+
+
+class _Selection:
+    """The offsets and the size of the matches so far, and the patterns that have fitted no header."""
+
+    def __init__(self, dropped: Iterable[str]) -> None:
+        self.ranges: dict[int, range] = {}
+        self.sample: list[Match] = []
+        self.count = self.size = 0
+        self.idle_patterns = list(dropped)
+
+    def add(self, matches: list[Match]) -> None:
+        self.sample += matches[: SAMPLE_RECORDS - len(self.sample)]
+        self.count += len(matches)
+        self.size += payload_size(matches)
+        for partition, record in matches:
+            known = self.ranges.get(partition, range(record.offset, record.offset))
+            self.ranges[partition] = range(
+                min(known.start, record.offset), max(known.stop, record.offset + 1)
+            )
+        if self.idle_patterns:
+            names = {name for _, record in matches for name, _ in record.headers}
+            self.idle_patterns = [
+                each for each in self.idle_patterns if not any(fits_header(name, each) for name in names)
+            ]
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        return tuple(f"no record has a header {each!r} to drop" for each in self.idle_patterns if self.ranges)
+
+
+class _Destinations:
+    """Counts the records for each topic that they go to, and collects the doubts about writing them."""
+
+    def __init__(self, target: Target, route: ReplayRoute) -> None:
+        self.counts = Counter[str]()
+        self._target = target
+        self._route = route
+        self._checks: dict[str, WriteCheck] = {}
+        self._partitions: dict[str, set[int]] = defaultdict(set)
+
+    async def check_for(self, topic: str) -> WriteCheck:
+        if topic not in self._checks:
+            refuse_internal(await known_topic(self._target, topic))
+            self._checks[topic] = await WriteCheck.prepare(self._target, topic, self._route.hashing)
+        return self._checks[topic]
+
+    async def add(self, match: Match) -> None:
+        route = self._route
+        topic, draft = route.draft(match)
+        check = await self.check_for(topic)
+        self.counts[topic] += 1
+        if draft.partition is not None:
+            self._partitions[topic].add(draft.partition)
+        was_there = topic == route.topic or route.return_of(match[1]) is not None
+        if not was_there or draft.timestamp is not None or draft.partition is None:
+            check.see(draft)
+
+    async def notes(self) -> tuple[str, ...]:
+        """Raises OperationError for a partition that a topic lacks."""
+        notes: tuple[str, ...] = ()
+        for topic, check in self._checks.items():
+            select_partitions(await known_topic(self._target, topic), self._partitions[topic])
+            notes += _notes_on_compaction(check, topic) + await check.finish()
+        return notes
+
+
+class _Letters:
+    """Counts the dead letters among the matches, and looks up their marks."""
+
+    def __init__(self, target: Target, route: ReplayRoute, *, again: bool) -> None:
+        self.marks: dict[int, ReplayMarks] | None = None
+        """None before the first dead letter."""
+        self._target = target
+        self._route = route
+        self._again = again
+        self._returning = self._replayed = 0
+        self._reads_tasks = False
+
+    async def admit(self, match: Match) -> bool:
+        """Whether a match is to be replayed."""
+        partition, record = match
+        if not self._route.is_letter(record):
+            return True
+        if self.marks is None:
+            self.marks = await read_marks(self._target, self._route.topic)
+        if record.offset in self.marks.get(partition, ()):
+            self._replayed += 1
+            if not self._again:
+                return False
+        if self._route.return_of(record) is not None:
+            self._returning += 1
+            self._reads_tasks |= is_bare(record)
+        return True
+
+    def choice(self, destinations: Counter[str]) -> LetterChoice | None:
+        """Raises OperationError if the replay would write other records back among the dead letters."""
+        if self.marks is None:
+            return None
+        if self._route.to is None and (others := destinations[self._route.topic]):
+            reason = f"the matches include dead letters, and {counted(others, 'record')} without an origin"
+            raise invalid(reason, "Name the destination with --to, or choose the records with --header.")
+        return LetterChoice(
+            dict(destinations), self._returning, self._replayed, self._again, self._reads_tasks
+        )
+
+
+async def plan_replay(
+    target: Target,
+    query: RecordQuery,
+    destination: str | None,
+    *,
+    keep_partitions: bool = False,
+    keep_timestamps: bool = False,
+    partitioner: Partitioner | None = None,
+    header_changes: HeaderChanges = UNCHANGED,
+    again: bool = False,
+    on_progress: Callable[[TopicScan], None] = ignore,
+) -> ReplayPlan:
+    """Count the matches. Without a `destination`, they return to their origin, or else to their own topic."""
+    if keep_partitions and partitioner:
+        raise invalid("kept partitions and a partitioner cannot be used together", "Pass one of them.")
+    route = ReplayRoute(query.topic, destination, keep_partitions, keep_timestamps, partitioner)
+    destinations, letters = _Destinations(target, route), _Letters(target, route, again=again)
+    if destination is not None:
+        await destinations.check_for(destination)
+    query = replace(query, follow=False, max_text=_SAMPLE_TEXT)
+    scan = await TopicScan.prepare(target, query)
+    if destination is None:
+        refuse_internal(scan.resolved.topic)
+    require_online(query.topic, scan.resolved.offline)
+    found = _Selection(header_changes.drop)
+    async with aclosing(scan.matches()) as steps:
+        async for matches in steps:
+            chosen: list[Match] = []
+            for each in matches:
+                if found.count + len(chosen) == query.limit:
+                    break
+                if await letters.admit(each):
+                    chosen.append(each)
+                    await destinations.add(each)
+                else:
+                    scan.lift_limit()
+            found.add(chosen)
+            on_progress(scan)
+            if found.count == query.limit:
+                break
+    choice = letters.choice(destinations.counts)
+    notes = scan.resolved.notes + scan.warnings + found.notes + await destinations.notes()
+    if letters.marks == {}:
+        notes += (unmarked_note(query.topic),)
+    is_returning = choice is not None and choice.returning == found.count
+    return ReplayPlan(
+        replace(query, cursor=format_cursor(found.ranges), last=None, newest_first=False, max_seconds=None),
+        scan.resolved.topic.topic_id.hex(),
+        destination or ", ".join(sorted(destinations.counts)) or query.topic,
+        keep_partitions or (not partitioner and (is_returning or destination in (None, query.topic))),
+        keep_timestamps,
+        found.count,
+        found.size,
+        await scan.decoder.decode(found.sample),
+        notes + _notes_on_rest(scan),
+        route.hashing,
+        header_changes,
+        choice,
+        route,
+    )
+
+
+def _notes_on_rest(scan: TopicScan) -> tuple[str, ...]:
+    if not scan.cursor or scan.matched == scan.decoder.query.last:
+        return ()
+    return (f"the search stopped after {scan.done:,} of {scan.total:,} offsets; the rest is not replayed",)
+
+
+def _notes_on_compaction(check: WriteCheck, name: str) -> tuple[str, ...]:
+    effect = "each replayed record replaces the newest value of its key"
+    if not check.configs:
+        return (f"the configs of {name} cannot be read; in a compacted topic, {effect}",)
+    return (f"{name} is compacted: {effect}",) if check.is_compacted else ()
+
+
+async def require_known_origins(target: Target, plan: ReplayPlan) -> None:
+    """Raise OperationError if the headers of dead letters could lead an unseen replay past an ACL."""
+    if plan.letters is None or plan.route.to is not None:
+        return
+    origins = ReplayOrigins(target.client.runtime, plan.query.topic, None)
+    for topic in plan.letters.destinations:
+        with translated():
+            if not await origins.is_evident(topic):
+                reason = f"a dead letter names the origin {topic!r}, which its writer may have forged"
+                raise invalid(reason, "See the preview. Name the topic with --to, and choose with --header.")

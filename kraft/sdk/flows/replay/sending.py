@@ -1,0 +1,229 @@
+"""Sends dead letters again, each one once. Each transaction has records, and the marks of their dead letters.
+
+All replays of a group use one transactional id, so that they exclude each other:
+
+1. A replay takes over the id. This ends the open transaction of any other replay, also of a killed one.
+2. The replay reads the marks, and leaves out the dead letters that have a mark by now.
+3. The replay commits. If another replay has taken over since step 1, the commit fails, and step 1 follows.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, defaultdict
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from kafkawire.errors import KafkaError
+from kafkawire.records import DecodedRecord
+from kraft.client.cluster import describe_topics
+from kraft.client.consuming.membership import GroupMetadata
+from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.client.coordinators import Coordinator, CoordinatorType
+from kraft.client.errors import OutcomeUnknownError, SecurityError
+from kraft.client.producing.lanes import Acknowledged
+from kraft.client.retries import Backoff
+from kraft.sdk.errors import UnknownTopicError, UsageError, explained
+from kraft.sdk.flows.dead_letters import Origin, is_bare, own_headers
+from kraft.sdk.flows.replay.marks import MAX_METADATA, ReplayMarks, fetch_marks
+from kraft.sdk.flows.replay.tasks import TaskReader
+from kraft.sdk.flows.writer import (
+    BURST_BYTES,
+    BURST_TIMEOUT_MS,
+    TransactionWriter,
+    encoded_size,
+    explain_failure,
+    is_transient,
+)
+from kraft.sdk.outgoing import EncodedRecord
+from kraft.sdk.runtime import ClientRuntime
+
+_LEAST_PAUSE: Final = 0.1
+"""Seconds before another attempt, in which a replay that has taken over can commit."""
+
+
+class Letter(NamedTuple):
+    """A dead letter. `span` ends with its offset, and includes the offsets without a record before it."""
+
+    partition: int
+    span: range
+    record: DecodedRecord
+
+
+class QueuedLetter(NamedTuple):
+    """The arguments of `DeadLetterReplay.send`."""
+
+    letter: Letter
+    outgoing: EncodedRecord
+    again: bool
+
+
+class DeadLetterReplay:
+    """One pass over a dead letter topic. The methods raise KafkaError, after `patience` seconds of retries.
+
+    Call `open` and `begin`. Then pass each record of a partition to `see` in order, and the chosen dead
+    letters to `send`. End with `finish` and `close`.
+    """
+
+    def __init__(self, runtime: ClientRuntime, topic: str, group: str, patience: float) -> None:
+        self.topic = topic
+        self.marks: dict[int, ReplayMarks] = {}
+        self.sent = Counter[str]()
+        """The number of committed records for each topic."""
+        self.stored: list[Acknowledged] = []
+        """The batches of those records."""
+        self._runtime = runtime
+        self._group = group
+        self._patience = patience
+        self._topic_id = b""
+        self._coordinator = Coordinator(runtime.cluster, CoordinatorType.GROUP, group)
+        self._tasks = TaskReader(runtime.cluster)
+        self._acknowledged: list[Acknowledged] = []
+        self._writer = self._writer_for(group)
+        self._other_prefix = runtime.settings.get("transactional_id")
+        self._positions: dict[int, int] = {}
+        self._empty_spans: dict[int, list[range]] = defaultdict(list)
+        self._queued: list[QueuedLetter] = []
+        self._size = 0
+
+    def _writer_for(self, prefix: str) -> TransactionWriter:
+        name, on_acknowledged = f"{prefix}-replay", self._acknowledged.append
+        return TransactionWriter(
+            self._runtime, name, BURST_TIMEOUT_MS, copies=True, on_acknowledged=on_acknowledged
+        )
+
+    async def open(self) -> None:
+        """Read the `marks`."""
+        partitions = await self._runtime.lookup.partition_count(self.topic)
+        self._topic_id = self._runtime.cluster.topics[self.topic].topic_id
+        with explained():
+            await self._fetch_marks(partitions)
+
+    async def _fetch_marks(self, partitions: int) -> None:
+        self.marks = await fetch_marks(self._coordinator, self._group, self.topic, partitions, self._patience)
+
+    def begin(self, positions: Mapping[int, int], log_starts: Mapping[int, int]) -> None:
+        """Name the offsets from which the partitions are read, and the offsets at which their logs start."""
+        self._positions = dict(positions)
+        for partition, start in log_starts.items():
+            self._empty_spans[partition].append(range(start))
+
+    def see(self, partition: int, record: DecodedRecord) -> Letter:
+        """Take note of a partition's next record."""
+        span = range(self._positions[partition], record.offset + 1)
+        self._positions[partition] = span.stop
+        letter = Letter(partition, span, record)
+        if self.is_replayed(letter) and span.start not in self.marks[partition]:
+            self._empty_spans[partition].append(span)
+        return letter
+
+    def is_replayed(self, letter: Letter) -> bool:
+        """Whether a dead letter has a mark."""
+        return letter.record.offset in self.marks.get(letter.partition, ())
+
+    async def restored(self, record: DecodedRecord, origin: Origin) -> EncodedRecord | None:
+        """The failed record of a dead letter, for its former partition. None if that record is gone."""
+        await self._runtime.lookup.partition_count(origin.topic, origin.partition)
+        if origin.offset is not None and is_bare(record):
+            with explained():
+                task = await self._tasks.read(TopicPartition(origin.topic, origin.partition), origin.offset)
+            if task is None:
+                return None
+            record = task
+        return EncodedRecord(
+            origin.topic, record.value, record.key, own_headers(record.headers), origin.partition
+        )
+
+    async def send(self, letter: Letter, outgoing: EncodedRecord, *, again: bool = False) -> None:
+        """Queue the record for a dead letter. Without `again`, a replayed dead letter is left out."""
+        if self._size > BURST_BYTES:
+            await self.flush()
+        self._queued.append(QueuedLetter(letter, outgoing, again))
+        self._size += encoded_size(outgoing)
+
+    async def finish(self) -> None:
+        """Commit the rest, and wait until readers of committed records see all records."""
+        await self.flush()
+        if self.sent and self._writer.is_ready:
+            with suppress(KafkaError):  # the records are committed in any case
+                await self._writer.producer.init()  # returns once the last transaction has its markers
+
+    async def flush(self) -> None:
+        """Commit the queued records. The commit also restarts the time after which the marks expire."""
+        queued, self._queued, self._size = self._queued, [], 0
+        self._acknowledged.clear()
+        records = await self._write(queued)
+        self.sent.update(each.topic for each in records)
+        self.stored += self._acknowledged if records else ()
+        self._empty_spans.clear()
+
+    async def _write(self, queued: list[QueuedLetter]) -> list[EncodedRecord]:
+        """Returns the records that this replay has committed."""
+        now, backoff = asyncio.get_running_loop().time, Backoff(self._runtime.cluster.options.retry)
+        deadline = now() + self._patience
+        chosen, may_be_committed = queued, False
+        while True:
+            is_writing = False
+            try:
+                await self._take_over()
+                await self._fetch_marks(len(self.marks))
+                if may_be_committed and all(self.is_replayed(each.letter) for each in chosen):
+                    break
+                chosen = [each for each in queued if each.again or not self.is_replayed(each.letter)]
+                is_writing, may_be_committed = True, False
+                await self._commit(chosen)
+                break
+            except KafkaError as error:
+                may_be_committed |= is_writing and isinstance(error, OutcomeUnknownError)
+                # A mark from an earlier replay cannot show the outcome of this commit.
+                if may_be_committed and any(each.again and self.is_replayed(each.letter) for each in chosen):
+                    raise
+                if isinstance(error, UnknownTopicError) or not is_transient(error) or now() > deadline:
+                    raise explain_failure(error, f"Cannot replay {self.topic!r}. ") from None
+            await backoff.pause(_LEAST_PAUSE, until=deadline)
+        return [each.outgoing for each in chosen]
+
+    async def _take_over(self) -> None:
+        """A client that may use only the ids of its own `transactional_id` gets one of those."""
+        try:
+            await self._writer.prepare()
+        except SecurityError:
+            if self._other_prefix is None:
+                raise
+            await self._writer.close()
+            self._writer, self._other_prefix = self._writer_for(f"{self._other_prefix}-{self._group}"), None
+            await self._writer.prepare()
+
+    async def _commit(self, chosen: list[QueuedLetter]) -> None:
+        spans = {partition: [*self._empty_spans[partition]] for partition in self.marks}
+        for each in chosen:
+            spans[each.letter.partition].append(each.letter.span)
+        offsets, metadata = {}, {}
+        for index, old in self.marks.items():
+            marks, partition = old.with_spans(spans[index]), TopicPartition(self.topic, index)
+            if len(text := marks.metadata()) <= MAX_METADATA:
+                offsets[partition], metadata[partition] = marks.first_unmarked, text
+            elif not all(each.again for each in chosen):
+                raise UsageError(
+                    f"Too many replayed dead letters of {self.topic}-{index} lie between others to be "
+                    "remembered. Replay the others too, or truncate the topic."
+                )
+        self._acknowledged.clear()
+        records = [each.outgoing for each in chosen]
+        await self._writer.write(records, (offsets, GroupMetadata(self._group)), self._check_topic, metadata)
+
+    async def _check_topic(self) -> None:
+        """A commit names no topic id, and would mark the dead letters of a recreated topic."""
+        with explained():
+            found = describe_topics(await self._runtime.cluster.metadata([self.topic]))
+        if any(each.topic_id != self._topic_id for each in found):
+            raise UnknownTopicError("The topic was deleted and created again. Start another replay.")
+
+    async def close(self) -> None:
+        """Drop the queued records, and disconnect."""
+        self._coordinator.close()
+        try:
+            await self._writer.close()
+        finally:
+            await self._tasks.close()
