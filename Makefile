@@ -58,6 +58,11 @@ $(VENV)/kafka-python-2: $(RUNTIME)
 	$(PIP) --upgrade --no-deps --target $@ kafka-python==2.2.15
 	touch $@
 
+# The readers of Iceberg tables include DuckDB with its extensions, whose packages hold DuckDB at their version.
+$(VENV)/duckdb-reader: $(RUNTIME)
+	$(PIP) --upgrade --target $@ $(foreach name,avro httpfs iceberg,duckdb-extension-$(name)==1.5.5)
+	touch $@
+
 # A collection compiles the tests and what they import. Otherwise each worker would compile the same modules.
 # The run itself reports an error of the collection.
 $(addprefix $(VENV)/.compiled-,test test-full): $(VENV)/.compiled-%: $(WITH)%
@@ -127,7 +132,7 @@ test-full: $(VENV)/.compiled-test-full $(VENV)/kafka-python-2 bytecode
 	$(PYTEST) --target=test-full -n $(BUSY_WORKERS) $(ARGS)
 
 # The long tests, and the properties of `make test` again, with random examples and in a random order.
-test-long: $(WITH)test-long bytecode
+test-long: $(WITH)test-long $(VENV)/duckdb-reader bytecode
 	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),random) $(BIN)/python -m pytest --durations=30 \
 		--target=test-long -n auto -o faulthandler_timeout=3000 $(ARGS)
 	$(if $(ARGS),,$(MAKE) test-properties)
@@ -184,6 +189,7 @@ LIBRARY_TESTS := $(addprefix tests/, \
 	$(addprefix sdk/,schemas celery telemetry reading/test_arrow.py sending/test_value_types.py) \
 	$(addprefix bucket/store/,test_cloud.py test_secrets.py) \
 	$(addprefix iceberg/,test_columns_of_records.py test_fast_decoders.py test_upkeep.py) \
+	$(addprefix iceberg/,test_cdc.py test_hard_columns.py test_json_oracle.py test_query_warnings.py test_sql_command.py) \
 	chaos/test_report.py cluster/test_cluster_failover.py::test_sigterm_moves_leaderships_first)
 
 # The chords need the databases' libraries of test-full.
@@ -279,7 +285,7 @@ release-check:
 release:
 	$(PYTHON) .ci/release.py
 
-interop: $(WITH)interop bytecode
+interop: $(WITH)interop $(VENV)/duckdb-reader bytecode
 	$(BIN)/python -m interop $(ARGS)
 
 clean:

@@ -3,22 +3,25 @@
 from __future__ import annotations
 
 import contextlib
+import json
+import os
 import subprocess
+import sys
 from collections.abc import Callable
-from importlib import resources
 from pathlib import Path
 from typing import Any, Final
 
-import duckdb
 import polars
 from pyiceberg.catalog import load_catalog
 from pyiceberg.table import Table
 
 from interop import jvm
 from interop.clients import CACHE
+from interop.targets import Unavailable
 
 _HERE: Final = Path(__file__).parent
-_SPARK_SECONDS: Final = 600
+_DUCKDB: Final = Path(sys.prefix, "duckdb-reader")
+_READER_SECONDS: Final = 600
 _OPENED: Final = ("java.lang", "java.nio", "java.util", "java.net", "sun.nio.ch", "sun.util.calendar")
 
 
@@ -37,20 +40,27 @@ def by_polars(url: str, topic: str) -> list[int]:
     return list(polars.scan_iceberg(_load(url, topic)).select("n").collect()["n"].to_list())
 
 
-def offline_duckdb() -> Any:
-    """A database with the extensions from their packages. DuckDB would download them otherwise."""
-    database = duckdb.connect(config={"autoinstall_known_extensions": False})
-    for name in ("avro", "httpfs", "iceberg"):
-        (file,) = Path(str(resources.files(f"duckdb_extension_{name}"))).rglob("*.duckdb_extension")
-        database.execute(f"LOAD '{file}'")
-    return database
+def in_duckdb(statements: str) -> Any:
+    """The rows of the last statement, from a DuckDB that has the extension `iceberg`."""
+    if not _DUCKDB.exists():
+        raise Unavailable("DuckDB's extensions are not installed. `make interop` installs them.")
+    done = subprocess.run(
+        [sys.executable, "-P", _HERE / "duckdb_reader.py"],
+        input=statements.encode(),
+        env=os.environ | {"PYTHONPATH": str(_DUCKDB)},
+        capture_output=True,
+        timeout=_READER_SECONDS,
+        check=False,
+    )
+    if done.returncode:
+        raise OSError("DuckDB has failed: " + jvm.tail(done.stderr))
+    return json.loads(done.stdout)
 
 
 def by_duckdb(url: str, topic: str) -> list[int]:
     """DuckDB's extension `iceberg`."""
-    with offline_duckdb() as database:
-        database.execute(f"ATTACH '' AS kraft (TYPE iceberg, ENDPOINT '{url}', AUTHORIZATION_TYPE 'none')")
-        return [number for (number,) in database.execute(f'SELECT n FROM kraft.topics."{topic}"').fetchall()]
+    attach = f"ATTACH '' AS kraft (TYPE iceberg, ENDPOINT '{url}', AUTHORIZATION_TYPE 'none')"
+    return [number for (number,) in in_duckdb(f'{attach}; SELECT n FROM kraft.topics."{topic}"')]
 
 
 def install_spark() -> Path:
@@ -62,7 +72,7 @@ def by_spark(url: str, topic: str) -> list[int]:
     """Spark with Iceberg's Java library."""
     options = [*jvm.SHORT_LIVED, *(f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in _OPENED)]
     command = jvm.java(install_spark(), str(_HERE / "SparkReader.java"), url, topic, options=options)
-    done = subprocess.run(command, capture_output=True, timeout=_SPARK_SECONDS, check=False)
+    done = subprocess.run(command, capture_output=True, timeout=_READER_SECONDS, check=False)
     if done.returncode:
         causes = (
             line for line in done.stderr.splitlines() if b" INFO " not in line and not line.startswith(b"\t")

@@ -162,7 +162,7 @@ class TopicRows:
         ]
 
     def select(self, database: duckdb.DuckDBPyConnection, file_system: TableFileSystem) -> str:
-        """A query for the live rows, with the columns of `draft.columns.schema`."""
+        """A query for the live rows, with the columns of `draft.columns.schema`. Reads the footers."""
         draft = self.draft
 
         def url(path: str) -> str:
@@ -172,11 +172,29 @@ class TopicRows:
         empty = f"empty {len(file_system.folders)} {draft.base.folder}"
         database.register(empty, draft.columns.schema.empty_table())
         selects = [f'FROM "{empty}"']
-        if whole := [url(path) for path in draft.data if path not in draft.deletes]:
-            selects.append(f"FROM read_parquet([{', '.join(whole)}], union_by_name = true)")
+        whole = [url(path) for path in draft.data if path not in draft.deletes]
+        selects += (f"FROM read_parquet({urls})" for urls in _by_schema(database, whole))
         for path, deletes in draft.deletes.items():
             selects.append(
                 f"SELECT * FROM read_parquet({url(path)}) "
                 f"WHERE file_row_number NOT IN (SELECT pos FROM read_parquet({url(deletes.file_path)}))"
             )
         return " UNION ALL BY NAME ".join(selects)
+
+
+def _by_schema(database: duckdb.DuckDBPyConnection, urls: list[str]) -> list[str]:
+    """The quoted URLs of Parquet files, as one SQL list for each schema that these files have.
+
+    `read_parquet` can unite schemas itself, with `union_by_name`. But DuckDB 2.0.1 then ends with an internal
+    error if a struct is null in a row, and has gained a nested struct in a later file.
+    """
+    if not urls:
+        return []
+    schemas = database.execute(f"""
+        SELECT file_name, list((name, duckdb_type, num_children) ORDER BY column_id)::VARCHAR
+        FROM parquet_schema([{", ".join(urls)}]) GROUP BY file_name""").fetchall()
+    schema_of = {f"'{name}'": schema for name, schema in schemas}
+    groups: dict[str, list[str]] = {}
+    for url in urls:
+        groups.setdefault(schema_of[url], []).append(url)
+    return [f"[{', '.join(group)}]" for group in groups.values()]

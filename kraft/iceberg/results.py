@@ -57,8 +57,9 @@ def _projected(result: pa.Table, cells: str) -> Iterator[tuple[Any, ...]]:
     with duckdb.connect() as database:
         database.execute("SET TimeZone = 'UTC'; SET enable_progress_bar = false")
         numbered = result.rename_columns([f"c{number}" for number in range(result.num_columns)])
-        relation = database.from_arrow(numbered).project(cells)
-        while rows := relation.fetchmany(_ROWS_AT_ONCE):
+        database.register("result", numbered)
+        database.execute(f"SELECT {cells} FROM result")
+        while rows := database.fetchmany(_ROWS_AT_ONCE):
             yield from rows
 
 

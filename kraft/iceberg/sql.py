@@ -24,7 +24,7 @@ class Query:
 
     def __init__(self, text: str, scratch: Path) -> None:
         self._text = text
-        self._topics: dict[tuple[str, ...], tuple[TopicRows, str]] = {}
+        self._topics: dict[tuple[str, ...], TopicRows] = {}
         self.warnings: list[str] = []
         """After `run`, the reasons for which the result may be incomplete."""
         self._sequences: dict[str, str] = {}
@@ -47,7 +47,7 @@ class Query:
     def list_topics(self, names: Iterable[str]) -> None:
         """Let `show tables` find topics that the query does not read."""
         taken = {parts[0].lower() for parts in self._topics if len(parts) == 1}
-        for name in sorted(set(names) - {rows.topic for rows, _ in self._topics.values()}):
+        for name in sorted(set(names) - {rows.topic for rows in self._topics.values()}):
             distinct = name
             while distinct.lower() in taken:  # DuckDB ignores case, and Kafka does not
                 distinct += " "
@@ -56,7 +56,7 @@ class Query:
 
     def add(self, parts: tuple[str, ...], rows: TopicRows) -> None:
         """Offer the rows of a topic under a name."""
-        self._topics[parts] = rows, f"({rows.select(self._database, self._file_system)}) AS stored"
+        self._topics[parts] = rows
 
     def run(self) -> pa.Table:
         """The result."""
@@ -72,14 +72,15 @@ class Query:
                 )
                 return result
         except (duckdb.Error, pa.ArrowException, OSError) as error:
-            for rows, _ in self._topics.values():
+            for rows in self._topics.values():
                 if rows.files.failure is not None:  # DuckDB keeps only the text of an exception
                     raise rows.files.failure from None
             raise QueryError(_first_line(error)) from None
 
     def _run(self, *, parses_times: bool) -> pa.Table:
         self.warnings, self._sequences = [], {}
-        for parts, (rows, stored) in self._topics.items():
+        for parts, rows in self._topics.items():
+            stored = f"({rows.select(self._database, self._file_system)}) AS stored"
             view = View(
                 rows.draft.columns,
                 self._text,
@@ -92,14 +93,22 @@ class Query:
             of_source = rows.draft.source.warnings(rows.draft.columns.schema.names)
             warnings = dict.fromkeys([*of_source, *view.warnings, *self._incomplete_rows(rows, stored)])
             self.warnings += (f"{rows.topic}: {warning}" for warning in warnings)
-        result = self._database.execute(self._text).to_arrow_table()
+        result = self._result()
         self.warnings += self._raised_warnings()
-        for rows in dict.fromkeys(rows for rows, _ in self._topics.values()):
+        for rows in dict.fromkeys(self._topics.values()):
             self.warnings += (
                 f"{rows.topic}: {count:,} of the table's files could not be verified. {reason}"
                 for reason, count in Counter(rows.files.unverified.values()).items()
             )
         return result
+
+    def _result(self) -> pa.Table:
+        """`sql` gives Arrow without a copy of the rows, but has no result for COPY, which counts its rows."""
+        if self._database.extract_statements(self._text)[0].type != duckdb.StatementType.COPY:
+            return self._database.sql(self._text).to_arrow_table()
+        rows = self._database.execute(self._text).fetchall()
+        names = [name for name, *_ in self._database.description]
+        return pa.table({name: [row[place] for row in rows] for place, name in enumerate(names)})
 
     def _warning_call(self, topic: str, warning: str) -> str:
         """A sequence is DuckDB's way for an expression to leave a trace without a call into Python."""

@@ -12,6 +12,8 @@ import duckdb
 
 ALL_TABLES: Final = ("information_schema", "tables")
 _ALL_COLUMNS: Final = ("information_schema", "columns")
+_MOST_PARTS: Final = 3
+"""A view is named by its database, its schema and its own name."""
 _COPY: Final = re.compile(rb"copy\b", re.IGNORECASE)
 _PIVOT: Final = re.compile(rb"pivot\b", re.IGNORECASE)
 _TO: Final = re.compile(rb"to\b", re.IGNORECASE)
@@ -23,7 +25,7 @@ class QueryError(Exception):
 
 def _token_starts(text: str) -> list[int]:
     """Positions in the text's UTF-8. Comments are no tokens."""
-    return [start for start, _ in duckdb.tokenize(text)]
+    return [start for start, kind in duckdb.tokenize(text) if kind != duckdb.token_type.comment]
 
 
 def split_statements(text: str) -> tuple[list[str], str]:
@@ -31,7 +33,8 @@ def split_statements(text: str) -> tuple[list[str], str]:
     data = text.encode()
     ends = [-1, *(start for start in _token_starts(text) if data.startswith(b";", start)), len(data)]
     *complete, rest = (data[before + 1 : end].decode() for before, end in pairwise(ends))
-    is_blank = len(_token_starts(f"{rest}\n;")) == 1 and not _token_starts(rest)  # nor within a quote
+    # A semicolon after the rest is the only token, unless the rest has another, or an open quote or comment.
+    is_blank = _token_starts(f"{rest}\n;") == [len(rest.encode()) + 1]
     return list(filter(_token_starts, complete)), "" if is_blank else rest
 
 
@@ -77,8 +80,15 @@ def _table_names(node: Any) -> Iterator[tuple[str, ...]]:
 
 
 def _table_name(node: Any) -> tuple[str, ...]:
-    parts = tuple(filter(None, map(node.get, ("catalog_name", "schema_name", "table_name"))))
+    if "qualified_name" in node:  # since DuckDB 2, which allows any number of parts
+        parts = tuple(filter(None, node["qualified_name"]["path"]))
+    else:
+        parts = tuple(filter(None, map(node.get, ("catalog_name", "schema_name", "table_name"))))
+    if len(parts) > _MOST_PARTS:
+        raise QueryError(f'the query is invalid: put a name with so many dots in quotes: "{".".join(parts)}"')
     lowered = tuple(part.lower() for part in parts)
     if lowered in (_ALL_COLUMNS, ("__show_tables_expanded",)):
         raise QueryError("the columns of a topic are known only once it is read: use `describe TOPIC`")
-    return ALL_TABLES if node["type"] == "SHOW_REF" or lowered == ALL_TABLES else parts
+    # In DuckDB 2, `SHOW name` describes one table.
+    is_listing = node["type"] == "SHOW_REF" and node["show_type"] != "SHOW"
+    return ALL_TABLES if is_listing or lowered == ALL_TABLES else parts

@@ -14,7 +14,7 @@ from pathlib import Path
 import duckdb
 import pyarrow as pa
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from tests.example_counts import scaled
@@ -66,9 +66,8 @@ def read_json(documents):
     with tempfile.TemporaryDirectory() as folder, duckdb.connect() as database:
         (file := Path(folder, "records.json")).write_text("\n".join(map(json.dumps, documents)))
         rows = "read_json(?, sample_size = -1, map_inference_threshold = -1, field_appearance_threshold = 0)"
-        return database.execute(
-            f"SET TimeZone = 'UTC'; FROM {rows} ORDER BY id", [str(file)]
-        ).to_arrow_table()
+        database.execute("SET TimeZone = 'UTC'")
+        return database.sql(f"FROM {rows} ORDER BY id", params=[str(file)]).to_arrow_table()
 
 
 def comparable(value, key=None):
@@ -128,6 +127,7 @@ async def written(commits):
 
 @settings(max_examples=scaled(25))
 @given(st.integers(0, 2**32), st.integers(2, 6))
+@example(1, 3)  # a struct is null in one file, and gains a nested struct in the next
 def test_any_order_and_any_commits_give_the_values_of_read_json(seed, count):
     commits = random_commits(chance := random.Random(seed), count)
     documents = [document for commit in commits for document in commit]

@@ -15,13 +15,13 @@ pytestmark = [
 
 
 def test_the_examples_read_the_table(tmp_path, capsys):
-    from interop.iceberg.readers import offline_duckdb
+    from interop.iceberg.readers import in_duckdb
 
-    with running_lake(tmp_path) as lake, offline_duckdb() as database:
+    with running_lake(tmp_path) as lake:
         lake.produce(lake.topic(name="orders"), {"status": "paid"}, {"status": "paid"})
         lake.flush("orders")
         page = (ROOT / "docs/iceberg.md").read_text().replace("http://localhost:9093/iceberg", lake.url())
         blocks = dict(reversed(re.findall(r"(?s)```(\w+)\n(.*?)```", page)))  # each language's first
         exec(blocks["python"], {})
         assert re.search(r'(?s)\[\["paid","paid"\]\].*paid +. 2', capsys.readouterr().out)
-        assert database.execute(blocks["sql"]).fetchall() == [("paid", 2)]
+        assert in_duckdb(blocks["sql"]) == [["paid", 2]]

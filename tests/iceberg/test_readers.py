@@ -60,13 +60,13 @@ def widened_table(lake):
 def test_statistics_let_readers_skip_files_and_lose_no_row(tmp_path):
     import polars
 
-    from interop.iceberg.readers import offline_duckdb
+    from interop.iceberg.readers import in_duckdb
 
-    with running_lake(tmp_path) as lake, offline_duckdb() as database:
+    with running_lake(tmp_path) as lake:
         table = lake.load(topic := widened_table(lake))
-        database.execute(f"ATTACH '' AS k (TYPE iceberg, ENDPOINT '{lake.url()}', AUTHORIZATION_TYPE 'none')")
+        attach = f"ATTACH '' AS k (TYPE iceberg, ENDPOINT '{lake.url()}', AUTHORIZATION_TYPE 'none')"
         for condition, expected in FILTERS.items():
-            by_duckdb = database.execute(f"SELECT n FROM k.topics.{topic} WHERE {condition}").fetchall()
+            by_duckdb = in_duckdb(f"{attach}; SELECT n FROM k.topics.{topic} WHERE {condition}")
             by_polars = polars.scan_iceberg(table).filter(polars.sql_expr(condition)).collect()["n"].to_list()
             by_pyiceberg = table.scan(condition).to_arrow()["n"].to_pylist()
             assert [[n for (n,) in by_duckdb], by_polars, by_pyiceberg] == [expected] * 3, condition

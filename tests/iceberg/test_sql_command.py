@@ -90,6 +90,19 @@ def test_an_unfinished_statement_waits_for_more(rest):
     assert split_statements(f"select 1;;{rest}") == (["select 1"], rest)
 
 
+def test_comments_are_no_statements():
+    assert split_statements("select 'é'; /* a; */; -- é; b\n") == (["select 'é'"], "")
+
+
+def test_a_name_with_more_parts_than_sql_has_is_not_taken_for_another(lake):
+    lake.produce(lake.topic(name="a.c.d", enabled=False), {"n": 1})
+    assert "the query is invalid" in lake.kraft("sql", "from a.b.c.d", status=2).stderr
+
+
+def test_show_describes_one_topic(lake):
+    assert lake.sql("show orders") == lake.sql("describe orders")
+
+
 async def test_the_python_call_of_the_manual_works_within_an_event_loop(lake, capsys):
     (example,) = re.findall(r"(?s)```python\n(.*?)```", (ROOT / "docs/sql.md").read_text())
     exec(example.replace("localhost:9092", lake.bootstrap), {})

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
+from packaging.version import Version
 
 ROOT = Path(__file__).resolve().parents[2]
 PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
@@ -22,6 +23,8 @@ RUNTIME = [
     for group in (PROJECT["dependencies"], *PROJECT["optional-dependencies"].values())
     for line in group
 ]
+WITHOUT_MAJOR_VERSIONS = {"fsspec", "regex", "pywin32"}
+"""These libraries number their releases by date or by build."""
 
 
 def pins(lock: str) -> list[Requirement]:
@@ -49,3 +52,13 @@ def test_the_lowest_lock_has_the_lower_bounds() -> None:
     for wanted in RUNTIME:
         (bound,) = (each.version for each in wanted.specifier if each.operator == ">=")
         assert any(pin.name == wanted.name and bound in pin.specifier for pin in locked), wanted
+
+
+@pytest.mark.parametrize("wanted", {str(each): each for each in RUNTIME}.values(), ids=str)
+def test_no_bound_admits_a_major_version_that_no_test_has_run(wanted: Requirement) -> None:
+    """An install without a lock file gets the newest version that the bounds allow."""
+    locked = (pin for pin in pins("requirements.lock") if pin.name == wanted.name)
+    tested = max(Version(each.version) for pin in locked for each in pin.specifier)
+    bounds = [Version(each.version) for each in wanted.specifier if each.operator == "<"]
+    is_bounded = any(bound <= Version(str(tested.major + 1)) for bound in bounds)
+    assert is_bounded or wanted.name in WITHOUT_MAJOR_VERSIONS, f"the tests run {tested}"

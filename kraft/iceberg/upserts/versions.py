@@ -6,6 +6,7 @@ keys. It has only digests of the keys, so that all versions are equally small an
 
 from __future__ import annotations
 
+import contextlib
 import tempfile
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
@@ -118,10 +119,10 @@ class Versions:
     def replaced(self) -> Iterator[tuple[int, pa.Array]]:
         """The numbers of the files with replaced rows, each with the positions of these rows."""
         files = f"SELECT DISTINCT place // {PLACES_PER_FILE} FROM replaced WHERE place <> {DELETION}"
-        for (file,) in self._run(files).fetchall():
+        for (file,) in self._run(files):
             start, end = file * PLACES_PER_FILE, (file + 1) * PLACES_PER_FILE
-            found = self._run("SELECT place - $1 FROM replaced WHERE place >= $1 AND place < $2", start, end)
-            yield file, found.to_arrow_table()[0].combine_chunks()
+            in_file = f"SELECT place - {start} FROM replaced WHERE place >= {start} AND place < {end}"
+            yield file, self._table(in_file)[0].combine_chunks()
 
     def last_spread_key(self) -> int | None:
         """The time of the newest version whose key also has a row in another partition."""
@@ -157,8 +158,8 @@ class Versions:
         newest = self._number(f"SELECT max({_TIME}) FROM deleted") or 0
         after = max(newest - DELETIONS_MICROSECONDS, surplus or 0)
         forgotten = self._number(f"SELECT max({_TIME}) FROM deleted WHERE {_TIME} <= {after}")
-        kept = self._run(f"SELECT * REPLACE (id::VARCHAR AS id) FROM deleted WHERE {_TIME} > {after}")
-        return kept.to_arrow_table(), newest, forgotten or 0
+        kept = self._table(f"SELECT * REPLACE (id::VARCHAR AS id) FROM deleted WHERE {_TIME} > {after}")
+        return kept, newest, forgotten or 0
 
     def find_donors(self) -> int | None:
         """For each cell that a winning row lacks, find the latest earlier version that has the cell.
@@ -211,10 +212,13 @@ class Versions:
 
     def donors(self) -> Iterator[tuple[int, str, int]]:
         """Each row's place with a column's name and its donor's place, roughly in the order of the donors."""
-        found = self._run("""
-            SELECT target, name, donor FROM donors ORDER BY min(donor) OVER (PARTITION BY target), target""")
-        while some := found.fetchmany(1000):
-            yield from some
+        ordered = (
+            "SELECT target, name, donor FROM donors ORDER BY min(donor) OVER (PARTITION BY target), target"
+        )
+        with _explaining_lack_of_room(), self._database.cursor() as cursor:
+            cursor.execute(ordered)
+            while some := cursor.fetchmany(1000):
+                yield from some
 
     def _load(self, statement: str, batches: Iterable[pa.RecordBatch], wanted: str, *, is_new: bool) -> None:
         columns = (
@@ -245,13 +249,24 @@ class Versions:
         if failures:
             raise failures[0]
 
-    def _run(self, statements: str, *parameters: object) -> duckdb.DuckDBPyConnection:
-        try:
-            return self._database.execute(statements, parameters)
-        except (duckdb.IOException, duckdb.OutOfMemoryException) as error:
-            reason = str(error).partition("\n")[0]
-            raise OSError(f"upserts need room in {tempfile.gettempdir()}: {reason}") from None
+    def _run(self, statements: str, *parameters: object) -> list[tuple[Any, ...]]:
+        """Reads the whole result, because DuckDB 2 refuses all work on a connection with an unread result."""
+        with _explaining_lack_of_room():
+            return self._database.execute(statements, parameters).fetchall()
+
+    def _table(self, query: str) -> pa.Table:
+        with _explaining_lack_of_room():
+            return self._database.sql(query).to_arrow_table()
 
     def _number(self, query: str) -> int | None:
-        row = self._run(query).fetchone()
-        return None if row is None else row[0]
+        rows = self._run(query)
+        return rows[0][0] if rows else None
+
+
+@contextlib.contextmanager
+def _explaining_lack_of_room() -> Iterator[None]:
+    try:
+        yield
+    except (duckdb.IOException, duckdb.OutOfMemoryException) as error:
+        reason = str(error).partition("\n")[0]
+        raise OSError(f"upserts need room in {tempfile.gettempdir()}: {reason}") from None
