@@ -9,8 +9,9 @@ import subprocess
 import sys
 import time
 from collections.abc import AsyncIterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import cast
 
 import trustme
 from cryptography.hazmat.primitives import serialization
@@ -37,6 +38,7 @@ JVM_OPTIONS = (
 )
 """The defaults of Kafka's `kafka-server-start.sh` and `kafka-run-class.sh`."""
 START_TIMEOUT = 180.0
+_READY = {"kraft-node": b"node.ready", "kafka": b"Kafka Server started"}
 QUIET = 0.1
 LONGEST_SETTLING = 0.5
 """`settle` waits for at most these seconds until the nodes use less than QUIET cores."""
@@ -51,6 +53,7 @@ class Rival:
     bootstrap: str
     tls: Client
     started_in: float
+    logs: Mapping[int, Path]
 
     @property
     def pids(self) -> dict[str, int]:
@@ -121,11 +124,25 @@ async def running(
         for node_id, home in homes.items():
             processes[node_id] = stack.enter_context(_spawn(commands[node_id], home / "node.log"))
             stack.callback(processes[node_id].kill)
-        ready = b"node.ready" if jars is None else b"Kafka Server started"
-        for node_id, home in homes.items():
-            await _wait_for(ready, home / "node.log", processes[node_id])
+        logs = {node_id: home / "node.log" for node_id, home in homes.items()}
+        for node_id, log in logs.items():
+            await _wait_for(_READY[title], log, processes[node_id])
         await asyncio.to_thread(clients.first_record, plain, nodes)
-        yield Rival(title, processes, plain, tls, time.perf_counter() - began)
+        yield Rival(title, processes, plain, tls, time.perf_counter() - began, logs)
+
+
+@contextlib.asynccontextmanager
+async def started_again(stopped: Rival) -> AsyncIterator[Rival]:
+    """Start all nodes on their data. `started_in` ends when all accept clients. Raises StartError."""
+    with contextlib.ExitStack() as stack:
+        began, processes = time.perf_counter(), {}
+        for node_id, log in stopped.logs.items():
+            command = cast("Sequence[str]", stopped.processes[node_id].args)
+            processes[node_id] = stack.enter_context(_spawn(command, log))
+            stack.callback(processes[node_id].kill)
+        for node_id, log in stopped.logs.items():
+            await _wait_for(_READY[stopped.title], log, processes[node_id])
+        yield replace(stopped, processes=processes, started_in=time.perf_counter() - began)
 
 
 def write_certificates(directory: Path) -> Path:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from benchmarks.clients import ClientFailedError
@@ -33,30 +33,13 @@ PRODUCE_VERSION = 9
 _Partition = MetadataResponse.MetadataResponseTopic.MetadataResponsePartition
 
 
-class WideCluster:
-    """NODES nodes, each with a replica of `partitions` partitions. Coroutines return their seconds."""
+class WideTopics:
+    """Topics with `partitions` partitions in all, on the brokers at `ports`. Coroutines return seconds."""
 
-    def __init__(self, cluster: LocalCluster, partitions: int) -> None:
-        self.cluster = cluster
-        self._ports = {node.node_id: node.kafka_port or 0 for node in cluster.plan.nodes}
+    def __init__(self, ports: Mapping[int, int], partitions: int) -> None:
+        self._ports = ports
         self._topics = [f"wide-{number}" for number in range(partitions // PARTITIONS_PER_TOPIC)]
         self._all = [(topic, index) for topic in self._topics for index in range(PARTITIONS_PER_TOPIC)]
-
-    async def stop(self, node_ids: Collection[int]) -> float:
-        """Send SIGTERM to these nodes at once, and wait for their processes to end."""
-        began = time.perf_counter()
-        statuses = await asyncio.gather(
-            *(self.cluster.processes[each].terminate(TIMEOUT) for each in node_ids)
-        )
-        if any(statuses):
-            raise ClientFailedError(f"the nodes ended with the statuses {statuses}")
-        return time.perf_counter() - began
-
-    async def start(self, node_ids: Collection[int]) -> float:
-        """Start these nodes at once, and wait until they accept clients."""
-        began = time.perf_counter()
-        await asyncio.gather(*(self.cluster.processes[each].start(TIMEOUT) for each in node_ids))
-        return time.perf_counter() - began
 
     async def create(self) -> float:
         """Create the topics."""
@@ -116,6 +99,30 @@ class WideCluster:
             for topic in response.topics
             for each in topic.partitions
         )
+
+
+class WideCluster(WideTopics):
+    """NODES nodes, each with a replica of `partitions` partitions."""
+
+    def __init__(self, cluster: LocalCluster, partitions: int) -> None:
+        super().__init__({node.node_id: node.kafka_port or 0 for node in cluster.plan.nodes}, partitions)
+        self.cluster = cluster
+
+    async def stop(self, node_ids: Collection[int]) -> float:
+        """Send SIGTERM to these nodes at once, and wait for their processes to end."""
+        began = time.perf_counter()
+        statuses = await asyncio.gather(
+            *(self.cluster.processes[each].terminate(TIMEOUT) for each in node_ids)
+        )
+        if any(statuses):
+            raise ClientFailedError(f"the nodes ended with the statuses {statuses}")
+        return time.perf_counter() - began
+
+    async def start(self, node_ids: Collection[int]) -> float:
+        """Start these nodes at once, and wait until they accept clients."""
+        began = time.perf_counter()
+        await asyncio.gather(*(self.cluster.processes[each].start(TIMEOUT) for each in node_ids))
+        return time.perf_counter() - began
 
 
 def _acknowledged(port: int, partitions: Sequence[PartitionName]) -> list[PartitionName]:

@@ -143,7 +143,7 @@ class LogContent:
         self.prepared: tuple[int, ...] | None = None
         """The `version` for which the files are ready for a summary (see `logstore.recovery.summary`)."""
         self.restored_checksum: tuple[int, int] | None = None
-        """The end offset and the checksum of the last batch in the log's summary."""
+        """The end offset and the checksum of the last batch, from the log's summary or its recovery."""
         self.last_written: BatchHeader | None = None
         """The header of the last batch if this process has appended that batch; its offsets may be stale."""
         self.manifest = Manifest(storage, loaded.listing)

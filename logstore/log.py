@@ -57,6 +57,7 @@ from logstore.time_search import TimeSearch, TimestampOffset, find_by_time, find
 from logstore.validation import (
     OffsetsOutOfOrder,
     Origin,
+    comparable_checksum,
     no_batch,
 )
 from logstore.view import LogView
@@ -141,6 +142,10 @@ class Log:
         content = LogContent(storage, directory, config, loaded, recovery_point=recovery_point, now_ms=now_ms)
         if local_start > content.end_offset:
             truncation.reset(content, local_start)
+        last = loaded.verified_last
+        checksum = None if last is None else comparable_checksum(last)
+        if last is not None and last.next_offset == content.end_offset and checksum is not None:
+            content.restored_checksum = last.next_offset, checksum
         content.resume_starts(log_start, loaded.listing)
         content.changes.submit(content.recording_present_parts(), ChangeKind.BACKGROUND)
         return cls(directory, content, loaded)

@@ -145,10 +145,10 @@ def together(works: Sequence[LogSteps[T]]) -> LogSteps[list[T]]:
                 if isinstance(step, Done):
                     results[number] = step.result
                     del under_way[number]
-                elif isinstance(step, RemoteLoad | Busy):
-                    yield step
-                elif step is not None:
+                elif isinstance(step, ThreadWork):
                     calls.append(step)
+                elif step is not None:
+                    yield step
             if under_way:
                 yield _as_one(calls) if calls else None
     finally:

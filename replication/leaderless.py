@@ -1,6 +1,7 @@
 """Reports the log ends of this broker's leaderless partitions, so that the controller can elect the best log.
 
 The reports are repeated in rounds until a leader is elected, because the controller does not store them.
+A fenced broker reports nothing, because its logs do not compete.
 """
 
 from __future__ import annotations
@@ -56,10 +57,14 @@ class LeaderlessReplicas:
         if self._waiting.pop(key, None) is not None:
             self._due.pop(key, None)
 
+    def begin_round(self) -> None:
+        """Make all reports due."""
+        self._due = dict.fromkeys(self._waiting)
+
     def take_reports(self, now: float) -> tuple[LogEnd, ...]:
         """The reports for one heartbeat. A new round begins if none is due."""
         if not self._due:
-            self._due = dict.fromkeys(self._waiting)
+            self.begin_round()
         keys = list(islice(self._due, ITEMS_PER_STEP))
         for key in keys:
             del self._due[key]

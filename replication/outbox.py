@@ -28,8 +28,8 @@ def _without_bucket(*_: object) -> RemoteReader:
 class PendingWork(Generic[P]):
     """The work that replicas leave for the shell, and the services that the shell gives them.
 
-    The work is the ISR changes to send, the logs to sync, and the `awake` replicas, which have running
-    deadlines or recent appends. The services are arguments. Their defaults suit an owner without an event
+    The work is the ISR changes to send, the logs to sync, and the `awake` replicas, which may have
+    running deadlines. The services are arguments. Their defaults suit an owner without an event
     loop, checkpoints or bucket.
 
     - `wake` is called when new work arrives.
@@ -51,8 +51,7 @@ class PendingWork(Generic[P]):
     ) -> None:
         self.isr_changes: dict[P, None] = {}
         self.unsynced: dict[P, None] = {}
-        self.awake: dict[P, bool | None] = {}
-        """True marks a partition without an event since its last idle check."""
+        self.awake: dict[P, None] = {}
         self.holds: Holds[P] = Holds()
         """The holds on the commits of all replicas. Placing a hold here visits no replica."""
         self.moved: dict[P, FollowerRole] = {}

@@ -174,7 +174,7 @@ class LocalReplica:
         if image.partition_epoch < self.partition_epoch or image.leader_epoch < self.role.epoch:
             return
         # While the role waits, the replica is usually offline in the new epoch: it neither leads nor fetches.
-        is_held = any(hold.delays_role(self, image) for hold in self.holds.all)
+        is_held = bool(self.holds.all) and any(hold.delays_role(self, image) for hold in self.holds.all)
         waits = is_held or self._must_wait_to_lead(image)
         self.postponed_image = image if waits else None
         if image.leader == self.local_id and not waits:
@@ -566,8 +566,7 @@ class LocalReplica:
         # The logs agree, so the fetch counts as an acknowledgement.
         progress.purges = compaction.purges
         progress.fetched(offset, broker_epoch, end, now)
-        was_idle = self.activity.idle_checks > 0
-        if was_idle and offset < end:
+        if self.activity.is_idle and offset < end:
             self.outbox.awake[self] = None  # so that `tick` watches the follower's lag
         if follower_id not in leader.maximal and self._proposes_to_add(leader, follower_id, now):
             self.outbox.want_isr_change(self)
@@ -780,8 +779,9 @@ class LocalReplica:
             self.replicate(b"", leader_high_watermark, leader_start)
 
     def _note_growth(self) -> None:
-        if self.activity.idle_checks:  # the partition was idle, and needs its periodic checks again
+        if self.activity.is_idle:  # the partition needs its periodic checks again
             self.activity.note_append(self)
+            self.log.integrity.call_scrubber()  # the new batches must age
         if self.settings.sync_before_acknowledging or self._syncs.reaches_flush_messages():
             self.outbox.want_sync(self)
 
@@ -886,7 +886,7 @@ class LocalReplica:
         leader = self.role
         if not isinstance(leader, LeaderRole) or leader.is_at_rest(self.high_watermark, self.log.end_offset):
             if not self._syncs.has_deadline:
-                self.activity.note_idle_check(self)
+                self.activity.note_idle_check(self, now)
             return
         lag = self.settings.replica_lag_time_max
         if leader.proposes_to_remove(self.log.end_offset, now, lag, self.settings.hand_over_wait):

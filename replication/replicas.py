@@ -7,7 +7,7 @@ counts as absent.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Iterator, KeysView, Mapping
 from itertools import islice
 from typing import Final, Protocol
@@ -124,7 +124,8 @@ class Replicas:
         self._due = DueChanges()
         self._pending_changes = self._due.by_key
         """The metadata's changes that replicas have not taken yet, because many are applied in turns."""
-        self._unopened: dict[TopicIdPartition, PartitionDelta] = {}
+        self._unopened: OrderedDict[TopicIdPartition, PartitionDelta] = OrderedDict()
+        """A plain dict would pass over all removed entries to find its first one."""
         self.postponed: dict[TopicIdPartition, PartitionDelta] = {}
         """New replicas for whose logs no disk had room. They count as absent until `resume_postponed`."""
         self.unbuilt: dict[TopicIdPartition, PartitionDelta] = {}
@@ -421,9 +422,8 @@ class Replicas:
 
     def _needs_backup(self, change: PartitionDelta) -> bool:
         topic = self._image.topics.by_id[change.topic_id]
-        is_counted_on = change.new.counts_on(self.local_id)
         return topic.awaits_log(change.partition) and not self._host.has_log(
-            change.topic, change.topic_id, change.partition, is_counted_on=is_counted_on
+            change.topic, change.topic_id, change.partition, is_counted_on=change.new.counts_on(self.local_id)
         )
 
     def awaits_led_log(self, name: str) -> bool:
@@ -476,9 +476,8 @@ class Replicas:
     def _of_topics(self, topics: Iterable[str]) -> Iterator[LocalReplica]:
         return (partition for topic in topics for partition in self.of_topic(topic))
 
-    @staticmethod
-    def _urgency(partition: LocalReplica) -> Urgency:
-        is_used = partition.activity.is_in_use or partition.topic in INTERNAL_TOPICS
+    def _urgency(self, partition: LocalReplica) -> Urgency:
+        is_used = partition.activity.is_in_use(self._now) or partition.topic in INTERNAL_TOPICS
         return Urgency.IN_USE if is_used else Urgency.IDLE
 
     def _catch_up(self, key: TopicIdPartition) -> None:
@@ -591,16 +590,11 @@ class Replicas:
         if self.outbox.awake:
             run(self.tick_steps(now))
 
-    def tick_steps(self, now: float, weight: int = 1) -> LogSteps[None]:
-        """Check deadlines in steps, for `weight` of the usual checks. Idle partitions are skipped."""
+    def tick_steps(self, now: float) -> LogSteps[None]:
+        """Check deadlines in steps. Idle partitions are skipped."""
         self._now = now
-        awake = self.outbox.awake
-        for partition in tuple(awake):
-            is_known_idle = awake.get(partition)
-            if is_known_idle:
-                partition.activity.note_idle_check(partition, weight)
-            else:
-                partition.tick(now)
+        for partition in tuple(self.outbox.awake):
+            partition.tick(now)
             yield None
 
     def synced(self, ends: Mapping[LocalReplica, int], now: float) -> list[ReplicaFetcher]:

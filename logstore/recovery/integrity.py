@@ -13,7 +13,7 @@ or a whole segment, is missing.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 import msgspec
 
@@ -88,6 +88,8 @@ class Integrity:
         self._epochs_refuted = False
         """Whether batches have shown that the epoch checkpoint is wrong."""
         self._mark_unverified(inherited)
+        self.is_in_doubt = False
+        """Whether a verification has a cause, and is no routine. The scrubber resets this."""
         self.fresh_from = max((span.end_offset for span in self.unverified.values()), default=0)
         """The offset from which the batches of the active segment are fresh."""
         self._end_when_aged = content.end_offset
@@ -101,6 +103,26 @@ class Integrity:
     def expect_repairs(self) -> None:
         """Treat missing segment files and failed reads as damage from now on."""
         self._content.segments.files.is_repairable = True
+
+    def watch(self, call_scrubber: Callable[[], None]) -> None:
+        """Have `call_scrubber` called after each event that gives the scrubber work, in any thread.
+
+        So the scrubber need not ask the other logs.
+        """
+        self._content.segments.files.call_scrubber = call_scrubber
+
+    def call_scrubber(self) -> None:
+        """Have the scrubber look at this log."""
+        self._content.segments.files.call_scrubber()
+
+    def _doubt(self) -> None:
+        self.is_in_doubt = True
+        self.call_scrubber()
+
+    @property
+    def has_fresh_batches(self) -> bool:
+        """Whether `age` has work left."""
+        return self.fresh_from < self._content.end_offset
 
     def age(self) -> None:
         """End the freshness of the batches that were in the log at the previous call.
@@ -125,6 +147,7 @@ class Integrity:
         """Have the reported files verified before all others."""
         if not self._suspects:
             return
+        self._doubt()
         for segment in self._content.segments.all:
             if segment.file in self._suspects:
                 self._distrust(segment)
@@ -147,6 +170,7 @@ class Integrity:
     def mark_all_unverified(self) -> None:
         """Mark the whole log as unverified."""
         self._mark_unverified(self._content.segments.all)
+        self._doubt()
         self.end_freshness()
 
     def retry_failed_reads(self) -> None:
@@ -158,6 +182,7 @@ class Integrity:
         segments = self._content.segments
         if not segments.files.has_failed_reads:
             return
+        self._doubt()
         for base_offset, offset in self.damaged.items():
             segment = segments.all[segments.holding(base_offset)]
             span = self.unverified.get(segment.file)
@@ -177,8 +202,6 @@ class Integrity:
             self._take_suspects()
         if self._epochs_refuted or self._removed:
             return True
-        if not self.unverified:  # the scrubber asks every log once a second
-            return False
         return any(map(self._is_due, self.unverified.values()))
 
     @property
@@ -248,6 +271,7 @@ class Integrity:
         adjacent = [neighbour for neighbour in (before, successor) if neighbour is not None]
         if any(contradicts(content.epochs, neighbour) for neighbour in adjacent):
             self._epochs_refuted = True
+            self._doubt()
             return True
         end = header.base_offset if before is None else before.next_offset
         start = header.next_offset if successor is None else successor.base_offset
@@ -414,6 +438,7 @@ class Integrity:
         # Damage below the log start needs no repair, and must not hide later damage in its segment.
         is_known_deleted = known < self._content.local_start <= offset
         self.damaged[segment.base_offset] = offset if is_known_deleted else min(known, offset)
+        self._doubt()
         self._distrust(segment)
 
     def unreadable(self, offset: int) -> KafkaError:
@@ -453,6 +478,7 @@ class Integrity:
             return False
         if stamp is None and file.keep_removed():
             self._removed.append(segment)
+            self._doubt()
             return True
         looks_short = stamp is None or stamp[1] < segment.size  # a stamp's second item is the size
         if looks_short and file.size() < segment.size:

@@ -104,6 +104,8 @@ class LoadedLog(msgspec.Struct):
     listing: Listing | None = None
     """The content of the manifest, if it was read."""
     recovered_end: RecoveredEnd | None = None
+    verified_last: BatchHeader | None = None
+    """The last batch whose checksum recovery has verified."""
 
 
 class LogLoader:
@@ -119,6 +121,7 @@ class LogLoader:
         self._segments: list[Segment] = []
         self._recovered: Recovered | None = None
         self._end: RecoveredEnd | None = None
+        self._verified_last: BatchHeader | None = None
         self._unsynced: list[str] = []
         self._recovery_point = 0
         self._known_epochs = EpochCache()
@@ -170,7 +173,8 @@ class LogLoader:
         differs_from_file = changed or (known or []) != epochs.entries
         may_have_failed_to_sync = self._promises_syncs and not clean
         is_stale = differs_from_file or may_have_failed_to_sync
-        epochs_unsaved = is_stale and not self._save_epochs(epochs)
+        may_wait = not (clean or changed or self._promises_syncs) and self._only_extends(epochs, known or [])
+        epochs_unsaved = is_stale and (may_wait or not self._save_epochs(epochs))
         self._snapshots.prune(segment.base_offset for segment in self._segments)
         if first_offset := self._segments[0].base_offset:
             self._snapshots.remove_stale_marks(first_offset)
@@ -188,6 +192,7 @@ class LogLoader:
             epochs_unsaved,
             self._listing,
             self._end,
+            self._verified_last,
         )
 
     def _removed_to(self, epochs: list[EpochStart] | None) -> int | None:
@@ -223,6 +228,15 @@ class LogLoader:
         has_all = clean and self._recovery_point > 0 and self._recovery_point == last.next_offset
         if self._recovered is None and not has_all and self._expected.lacks_last_segment(last):
             self._note_loss(last.next_offset, 0, self._recovery_point)
+
+    def _only_extends(self, epochs: EpochCache, saved: list[EpochStart]) -> bool:
+        """Whether the checkpoint lacks only epochs of unsynced batches, as it does in a running log.
+
+        The log's next sync then writes the checkpoint. Two syncs for each log would slow a start.
+        """
+        entries = epochs.entries
+        is_unsynced = (entry.start_offset >= self._recovery_point for entry in entries[len(saved) :])
+        return entries[: len(saved)] == saved and all(is_unsynced)
 
     def _save_epochs(self, epochs: EpochCache) -> bool:
         """Write the checkpoint; False on a full disk. Another recovery would find the same epochs."""
@@ -472,7 +486,7 @@ class LogLoader:
             if epoch > epochs.latest:
                 self._begin_epoch(epochs, header, segment.next_offset)
             self._may_have_gaps = self._may_have_gaps or header.base_offset > segment.next_offset
-            self._end = RecoveredEnd(header, segment.next_offset)
+            self._end, self._verified_last = RecoveredEnd(header, segment.next_offset), header
             segment.note(header.size, header.next_offset, header.largest_timestamp)
             if aborted is not None:
                 segment.aborted.append(aborted)

@@ -19,6 +19,7 @@ import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, check_crc, read_header
+from logstore.changes import run_job
 from logstore.config import LogConfig
 from logstore.content import LogContent
 from logstore.disk.files import LEFTOVERS
@@ -98,6 +99,9 @@ def prepare(content: LogContent) -> None:
         active.remove_offset_index()
         if active.aborted or content.truncations:
             active.save_aborted()
+    if content.end_offset and content.epochs_unsaved:  # the sync would give each log a task and a thread
+        for job in content.saving_epochs():
+            run_job(job)
     durability.names_changed = True
     content.prepared = content.version
 

@@ -166,6 +166,7 @@ class SegmentFile:
     def report_damage(self) -> None:
         """Have the file verified, because a read or a checksum has failed. Any thread may call."""
         self._files.suspects[self] = None
+        self._files.call_scrubber()
 
     def append_at(self, end: int, data: Buffer) -> None:
         """As `write_at`, behind the last batch. An append does not count as an edit."""
@@ -353,6 +354,10 @@ class SegmentFile:
         self.held = self.pinned = self._unlinked = self._cold = None
 
 
+def _no_scrubber() -> None:
+    """Do nothing: the owner of the log asks its `Integrity` when it wants to."""
+
+
 class SegmentFiles:
     """Decides which segment files of the log in `directory` are open."""
 
@@ -360,6 +365,7 @@ class SegmentFiles:
         "_active",
         "_reading",
         "_unsynced",
+        "call_scrubber",
         "directory",
         "has_failed_reads",
         "is_repairable",
@@ -386,6 +392,8 @@ class SegmentFiles:
         """See `insisting_on_reads`."""
         self.suspects: dict[SegmentFile, None] = {}
         """The files in which a reader has met damage, until the log's `Integrity` takes them."""
+        self.call_scrubber: Callable[[], None] = _no_scrubber
+        """See `Integrity.call_scrubber`."""
         self._active: SegmentFile | None = None
         self._unsynced: SegmentFile | None = None
         self._reading: list[SegmentFile] = []

@@ -167,7 +167,7 @@ class ReplicaFetcher:
         self._dropped.clear()
         self._to_compare.clear()
         wanted = [partition for key, partition in self.partitions.items() if key not in self._unsynced]
-        wanted.sort(key=lambda partition: partition.activity.idle_checks)
+        wanted.sort(key=lambda partition: -partition.activity.used_until)
         self._changed = {partition.key: None for partition in wanted}
         self._retry_at.clear()
 

@@ -9,7 +9,6 @@ import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
-from replication.activity import MAX_IDLE_CHECKS
 from replication.isr import CommittedIsr, PendingExpand, PendingShrink
 from tests.replication.conftest import LAG
 
@@ -514,7 +513,7 @@ def test_a_partition_at_rest_takes_no_work_as_time_passes(bench: Any) -> None:
     for _ in range(2):
         bench.fetch(2, 1)
         bench.fetch(3, 1)
-    assert [checked_partitions() for _ in range(MAX_IDLE_CHECKS + 3)][-2:] == [1, 0], (
+    assert [checked_partitions() for _ in range(3)] == [1, 1, 0], (
         "of thousands of partitions most are at rest"
     )
     bench.produce(1)

@@ -82,6 +82,28 @@ def test_a_gap_before_the_last_batch_needs_a_witness(high_watermark: int, kept: 
     assert (follower.log.end_offset, follower.needs_comparison) == (kept, False)
 
 
+@pytest.mark.parametrize("count", [20, 200])
+def test_recovered_logs_need_no_sync_and_are_compared_together(count: int) -> None:
+    """Recovery has read the last batches. Each further request would cost the cluster a change of ISRs."""
+    bench = Bench(2)
+    bench.create(*[(1, 2)] * count)
+    for index in range(count):
+        bench.produce(1, index=index)
+    bench.fetch(2, 1, times=2)
+    storage, synced = bench.brokers[2].host.storage, []
+    storage.sync = lambda path, _inode: synced.append(path)
+    bench.restart(2)
+    bench.apply_metadata()
+    bench.fetch(2, 1)
+    assert len(bench.brokers[2].replicas.fetchers[1].uncompared) == count
+    assert not synced
+    for index in range(count):
+        follower = bench.partition(2, index)
+        assert follower.log.known_checksum(0) == leader_checksum(
+            bench.partition(1, index), batch_to_compare(follower)
+        )
+
+
 def test_comparisons_do_not_hold_up_the_other_partitions() -> None:
     """Each comparison may read a large batch from a cold disk, and the fetch waits meanwhile."""
     count, bench = 100, Bench(2)
@@ -91,6 +113,8 @@ def test_comparisons_do_not_hold_up_the_other_partitions() -> None:
     bench.fetch(2, 1, times=2)
     bench.restart(2)
     bench.apply_metadata()
+    for replica in bench.brokers[2].replicas:
+        replica.log._content.restored_checksum = None  # as after a clean stop without summaries
     fetcher, compared = bench.brokers[2].replicas.fetchers[1], []
     while len(compared) < count:
         bench.produce(1, acks=1)

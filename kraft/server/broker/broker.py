@@ -90,6 +90,7 @@ from kraft.server.security.access_control import AccessControl
 from kraft.server.stepping.disk_threads import running_jobs
 from kraft.server.stepping.loading import start_load
 from kraft.server.stepping.turns import Turns
+from kraft.server.system.long_lived import building_long_lived
 from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.client.client import MakePeer
 from kraft.server.transport.server.handlers import Handlers
@@ -466,9 +467,10 @@ class BrokerServer:
         self._mark_format = mark_format
         session_timeout = configuration.seconds("broker.session.timeout.ms")
         stalls = _stall_detector(session_timeout, self._stalled)
-        directories = open_directories(
-            on_offline_logs=self._logs_went_offline, load_observers=[WatchedLoads(stalls).begin]
-        )
+        with building_long_lived():
+            directories = open_directories(
+                on_offline_logs=self._logs_went_offline, load_observers=[WatchedLoads(stalls).begin]
+            )
         turns, make_peer = Turns(clock.monotonic), network.make_peer
         # The controller counts a link as broken until the next heartbeat, and its grace time is short.
         links = ControllerLinks(identity.node_id, network.controllers, make_peer, self._heartbeat_now)
@@ -532,6 +534,7 @@ class BrokerServer:
     def _set_parts(self, parts: tuple[Part, ...]) -> None:
         self.parts = parts  # always a new tuple, since a loop over the parts may be under way
         self._ticking = [part for part in parts if type(part).tick is not Part.tick]
+        self._preparing = [part for part in parts if type(part).replica_added is not Part.replica_added]
 
     def insert_parts(self, behind: Part, parts: Sequence[Part]) -> None:
         """See `PartHost`."""
@@ -728,7 +731,7 @@ class BrokerServer:
 
     def _replica_added(self, replica: LocalReplica) -> None:
         self._replication.syncs.changes.serve(replica)
-        for part in self.parts:
+        for part in self._preparing:
             part.replica_added(replica)
 
     def _late_role(self) -> None:

@@ -56,6 +56,7 @@ class Hosted:
         self.partitions: dict[tuple[bytes, int], LocalReplica] = {}
         self.leaving: list[LocalReplica] = []
         self.image = EMPTY_IMAGE
+        self.has_unopened_logs = False
         self._directories = directories
 
     def __iter__(self) -> Iterator[LocalReplica]:

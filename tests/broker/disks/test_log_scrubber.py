@@ -27,6 +27,7 @@ from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 from tests.background import running
+from tests.waiting import until
 
 NOW_MS = 1_700_000_000_000
 KEY = (bytes(15) + b"\x01", 0)
@@ -146,6 +147,74 @@ async def test_the_search_among_thousands_of_logs_takes_several_turns() -> None:
     async with running(scrubber.run()):
         await asyncio.sleep(0)
         assert 0 < next(visits) <= 2000
+
+
+class ManyLogs(DamagedBroker):
+    """A broker with many logs of one batch, which counts the looks at them."""
+
+    def __init__(self, count: int, *, are_inherited: bool) -> None:
+        super().__init__()
+        storage, self.looks = MemoryStorage(random.Random(1)), 0
+        self.logs: dict[tuple[bytes, int], LocalReplica] = {}
+        for index in range(count):
+            log = Log.open(storage, f"data/u-{index}", LogConfig(), now_ms=NOW_MS)
+            log.append_as_leader(build_batch([(NOW_MS, None, b"x")]), 0, NOW_MS)
+            if are_inherited:
+                log.close()
+                log = Log.open(storage, f"data/u-{index}", LogConfig(), now_ms=NOW_MS, clean=True)
+            key = bytes(16), index
+            self.logs[key] = LocalReplica("u", key, log, US, ReplicationSettings(), PendingWork(lambda: None))
+
+    def __iter__(self) -> Iterator[LocalReplica]:
+        return iter(self.logs.values())
+
+    def by_key(self, key: tuple[bytes, int]) -> LocalReplica | None:
+        self.looks += 1
+        return self.logs.get(key)
+
+
+@pytest.mark.parametrize("count", [10, 300])
+async def test_a_survey_looks_only_at_the_logs_that_have_called(count: int) -> None:
+    here, clock = ManyLogs(count, are_inherited=False), RoundClock()
+    scrubber = scrubber_of(here, Refusing(clock, 1), clock)
+    for replica in here:
+        scrubber.replica_added(replica)
+
+    async def looks() -> int:
+        here.looks = 0
+        await scrubber._survey()
+        return here.looks
+
+    assert [await looks() >= count for _ in range(2)] == [True, True], "the first batches age"
+    assert await looks() == 0
+    written = here.logs[bytes(16), 3]
+    written.update(PartitionImage((US,), (US,), US, 0, 0), lambda _: 0, 0.0)
+    written.append(build_batch([(NOW_MS, None, b"y")]), 1, 0.0, NOW_MS)
+    for _ in range(2):
+        written.tick(0.0)
+    assert written.log.integrity.is_fresh(1)
+    assert [await looks() > 0 for _ in range(3)] == [True, True, False]
+    assert not written.log.integrity.is_fresh(1)
+
+
+async def test_a_long_backlog_lets_the_start_and_doubted_logs_go_first(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(log_scrubber, "POLL_INTERVAL", 0.001)
+    monkeypatch.setattr(log_scrubber, "BACKLOG_PAUSE", 0.0)
+    count, clock = log_scrubber.LONG_BACKLOG + 5, RoundClock()
+    here = ManyLogs(count, are_inherited=True)
+
+    async def unverified() -> int:
+        return sum(each.log.integrity.needs_scrub for each in here)
+
+    async with running(scrubber_of(here, Refusing(clock, 1), clock).run()):
+        await asyncio.sleep(0)
+        here.logs[bytes(16), count - 1].log.integrity.mark_all_unverified()
+        await until(unverified, lambda left: left < count)
+        assert [each.index for each in here if not each.log.integrity.needs_scrub] == [count - 1]
+        clock.now += log_scrubber.SETTLING_TIME
+        await until(unverified, lambda left: left == 0)
 
 
 class TwoLogs(DamagedBroker):

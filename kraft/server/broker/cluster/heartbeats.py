@@ -33,5 +33,5 @@ class Heartbeats(Part):
 
     def roles_changed(self) -> None:
         """Report the log ends of partitions without a leader."""
-        if self._base.replicas.leaderless.has_due_reports:
+        if self._lifecycle.has_due_reports:
             self._lifecycle.heartbeat_now()

@@ -172,6 +172,11 @@ class BrokerLifecycle:
         is_removed = _REJOIN_KEY in (error.message or "")
         return self.removal_advice if is_removed and self.removal_advice else error.message
 
+    @property
+    def has_due_reports(self) -> bool:
+        """Whether the controller waits for log ends. The logs of a fenced broker do not compete."""
+        return self.unfenced.is_set() and self._leaderless.has_due_reports
+
     def heartbeat_now(self) -> None:
         """Send a heartbeat now, because the broker's state or the active controller has changed."""
         self._wake.set()
@@ -197,7 +202,7 @@ class BrokerLifecycle:
                 self._events.warning("heartbeat.failed", reason=error.message or error.code.name)
                 await asyncio.sleep(_RETRY_BACKOFF)
                 continue
-            if self._leaderless.has_due_reports:
+            if self.has_due_reports:
                 continue
             timer = asyncio.get_running_loop().call_later(self._settings.interval, self._wake.set)
             try:
@@ -207,7 +212,7 @@ class BrokerLifecycle:
 
     async def _send_heartbeat(self) -> None:
         sent_at = self._clock.monotonic()
-        log_ends = self._leaderless.take_reports(sent_at)
+        log_ends = self._leaderless.take_reports(sent_at) if self.unfenced.is_set() else ()
         heartbeat = BrokerHeartbeat(
             self._broker_id,
             self._controller.broker_epoch,
@@ -235,6 +240,8 @@ class BrokerLifecycle:
         if reply.is_fenced:
             self.unfenced.clear()
         else:
+            if not self.unfenced.is_set():
+                self._leaderless.begin_round()
             self.shortened_logs = ()
             self.unfenced.set()
 

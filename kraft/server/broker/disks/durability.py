@@ -169,6 +169,8 @@ class Durability(Part):
         """
         if self._directories.log_count and interval > FIRST_EXPIRY_CHECK:
             await asyncio.sleep(FIRST_EXPIRY_CHECK)
+            while self._replicas.has_unopened_logs:  # noqa: ASYNC110 - the check would miss these logs
+                await asyncio.sleep(FIRST_EXPIRY_CHECK)
             with self._directories.states.tolerating():
                 await work()
         await self._every(interval, work)
@@ -185,7 +187,11 @@ class Durability(Part):
 
     async def _flush_closed_segments(self) -> None:
         """Sync closed segments, so that a restart need not recover them."""
-        stale = [partition for partition in self._replicas if partition.log.has_unsynced_closed_segments]
+        stale = [
+            partition
+            async for partition in in_turns(self._replicas, self._clock)
+            if partition.log.has_unsynced_closed_segments
+        ]
         if stale:
             await self.syncs.sync(stale)
         await self.write_checkpoints()
@@ -257,7 +263,7 @@ class Durability(Part):
     async def _retain(self) -> None:
         spared = await self._find_spared()
         now_ms = self._directories.expiry.now_ms()
-        for partition in self._replicas:
+        async for partition in in_turns(self._replicas, self._clock):
             if not self._exists(partition):
                 continue
             partition.log.producers.forget_replicated(partition.high_watermark)
@@ -273,7 +279,6 @@ class Durability(Part):
                     segments=deleted,
                     start=partition.log.start_offset,
                 )
-            await asyncio.sleep(0)
         await self._remove_logs(self._directories.deleted.take())
         await self._retain_tiered(spared)
 

@@ -3,16 +3,19 @@
 Segments of an earlier process are verified after the start, and all segments periodically. Reads verify too
 (see `logstore.recovery.integrity`). A corrupt segment is rewritten from other replicas while the log stays
 in use. The partition's leader learns of the damage, and of failed repairs (`replication.damaged_replicas`).
+
+A log calls the scrubber when it has grown or is in doubt. The other logs cost nothing between two scrubs.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import islice
+from math import inf
 from typing import Any
 
 import msgspec
@@ -27,6 +30,7 @@ from kraft.server.broker.part import Part, Stage
 from kraft.server.broker.replication.replica_copies import COPY, CopyReply, CopyRequest, read_copy
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
 from kraft.server.stepping.loading import when_at_hand
+from kraft.server.stepping.pace import in_turns
 from kraft.server.stepping.spread import spread
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
@@ -55,6 +59,8 @@ FILES_PER_POLL = 100
 LONG_BACKLOG = 100
 BACKLOG_PAUSE = 0.01
 """Seconds between segments while more than LONG_BACKLOG logs wait. The byte limit misses tiny segments."""
+SETTLING_TIME = 30.0
+"""Seconds for which a long backlog waits after a start, while the replicas join their ISRs."""
 _CHUNK = 512 * 1024
 _COPY_TIMEOUT = 10.0
 
@@ -105,14 +111,24 @@ class LogScrubber(Part):
         self._damaged: list[LocalReplica] = []
         self._has_damaged = asyncio.Event()
         self._reported: set[tuple[TopicIdPartition, int]] = set()
-        self._unverified: dict[LocalReplica, None] = {}
-        """The logs that wait for the verification of their next segment, in their order."""
+        self._watched: dict[TopicIdPartition, None] = {}
+        """The logs for the next survey. Any thread may add a log."""
+        self._doubted: OrderedDict[LocalReplica, None] = OrderedDict()
+        self._routine: OrderedDict[LocalReplica, None] = OrderedDict()
+        """Both have logs that wait for the verification of their next segment. Doubted logs go first."""
+        self._settled_at = -inf
         self._has_unverified = asyncio.Event()
         self._files: Iterator[tuple[LocalReplica, SegmentView]] = iter(())
         """The rest of the round over all segment files."""
         self._surveyed = 0
         self._next_full_scrub = clock.monotonic() + settings.interval
         self._events = Events("log")
+
+    def replica_added(self, replica: LocalReplica) -> None:
+        """See `Part`."""
+        integrity = replica.log.integrity
+        integrity.watch(partial(self._watched.setdefault, replica.key))
+        integrity.call_scrubber()
 
     async def run(self) -> None:
         """Run until cancelled. Begin again after the failure of a log directory."""
@@ -131,6 +147,8 @@ class LogScrubber(Part):
 
     async def _watch(self) -> None:
         """Look for work."""
+        async for replica in in_turns(self._replicas, self._clock):  # a failure may have cut a survey short
+            self.replica_added(replica)
         while True:
             self._check_files()
             self._damaged = await self._survey()
@@ -170,29 +188,53 @@ class LogScrubber(Part):
                     await asyncio.sleep(0)  # a failed repair may not have awaited anything
 
     async def _survey(self) -> list[LocalReplica]:
-        """Queue the unverified logs, and return the damaged logs."""
-        now = self._clock.monotonic()
-        is_full = now >= self._next_full_scrub
-        if is_full:
-            self._next_full_scrub = now + self._settings.interval
+        """Queue the unverified logs among the watched logs, and return the damaged logs."""
+        if self._clock.monotonic() >= self._next_full_scrub:
+            self._next_full_scrub = self._clock.monotonic() + self._settings.interval
+            await self._begin_full_scrub()
         damaged: list[LocalReplica] = []
-        self._surveyed = 0
-        for number, partition in enumerate(self._replicas, 1):
-            integrity = partition.log.integrity
-            if is_full and not integrity.needs_scrub:  # an unfinished verification must reach its end
-                integrity.mark_all_unverified()
-            integrity.age()
-            if integrity.damaged:
-                damaged.append(partition)
-            if (integrity.damaged or partition.health) and self._is_usable(partition):
-                self._replicas.report_health(partition, self._health(partition), self._clock.monotonic())
-            if partition not in self._unverified and integrity.needs_scrub:
-                self._unverified[partition] = None
-                self._has_unverified.set()
+        self._surveyed, waiting = 0, len(self._routine)
+        for number, key in enumerate(tuple(self._watched), 1):
+            del self._watched[key]  # before the look, so that no call from another thread is lost
+            if (partition := self._replicas.by_key(key)) is not None:
+                self._look_at(partition)
+                if partition.log.integrity.damaged:
+                    damaged.append(partition)
             if number % LOGS_PER_STEP == 0:
                 self._surveyed = number
                 await asyncio.sleep(0)
+        if len(self._routine) > waiting:
+            self._settled_at = self._clock.monotonic() + SETTLING_TIME
         return damaged
+
+    async def _begin_full_scrub(self) -> None:
+        async for partition in in_turns(self._replicas, self._clock):
+            integrity = partition.log.integrity
+            if not integrity.needs_scrub:  # an unfinished verification must reach its end
+                integrity.mark_all_unverified()
+                integrity.is_in_doubt = False
+                self._queue(partition)
+
+    def _look_at(self, partition: LocalReplica) -> None:
+        integrity = partition.log.integrity
+        integrity.age()
+        is_ill = bool(integrity.damaged or partition.health)
+        if is_ill and self._is_usable(partition):
+            self._replicas.report_health(partition, self._health(partition), self._clock.monotonic())
+        self._queue(partition)
+        if is_ill or integrity.has_fresh_batches or not partition.activity.is_idle:
+            self._watched[partition.key] = None
+
+    def _queue(self, partition: LocalReplica) -> None:
+        """Let a log wait for its next verification, if it needs one."""
+        integrity = partition.log.integrity
+        if not self._is_usable(partition) or not integrity.needs_scrub:
+            integrity.is_in_doubt = False
+            return
+        if integrity.is_in_doubt:
+            self._routine.pop(partition, None)
+        (self._doubted if integrity.is_in_doubt else self._routine)[partition] = None
+        self._has_unverified.set()
 
     def _health(self, partition: LocalReplica) -> int:
         if not partition.log.integrity.damaged:
@@ -203,16 +245,22 @@ class LogScrubber(Part):
     async def _verify(self) -> None:
         while True:
             await self._has_unverified.wait()
-            partition = next(iter(self._unverified))
-            integrity = partition.log.integrity
-            if self._is_usable(partition):
-                await self._spread(partition, integrity.scrub(_CHUNK))
-            del self._unverified[partition]
-            if self._is_usable(partition) and integrity.needs_scrub:
-                self._unverified[partition] = None
-            elif not self._unverified:
+            waiting = self._doubted or self._routine
+            has_backlog = len(waiting) > LONG_BACKLOG
+            if not waiting:
                 self._has_unverified.clear()
-            await asyncio.sleep(BACKLOG_PAUSE if len(self._unverified) > LONG_BACKLOG else 0)
+            elif has_backlog and not self._doubted and self._clock.monotonic() < self._settled_at:
+                await asyncio.sleep(POLL_INTERVAL)
+            else:
+                await self._verify_next(waiting)
+                await asyncio.sleep(BACKLOG_PAUSE if has_backlog else 0)
+
+    async def _verify_next(self, waiting: OrderedDict[LocalReplica, None]) -> None:
+        partition = next(iter(waiting))
+        if self._is_usable(partition):
+            await self._spread(partition, partition.log.integrity.scrub(_CHUNK))
+        waiting.pop(partition, None)
+        self._queue(partition)
 
     def _is_usable(self, partition: LocalReplica) -> bool:
         return self._replicas.by_key(partition.key) is partition and partition.log.failed is None

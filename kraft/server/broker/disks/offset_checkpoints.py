@@ -100,7 +100,9 @@ class OffsetCheckpoints:
         """Offsets that the previous process left in all directories, by file name."""
         for (_, name), offsets in self._written.items():
             self.at_start[name].update(offsets)
-        self._first_read = dict(self._written)
+        self._first_read = {
+            path: {name: self._written[path, name] for name in CHECKPOINTS} for path in states.online
+        }
 
     def left_for(self, path: str, key: PartitionName, *, are_current: bool) -> dict[str, int]:
         """The offsets that the previous process left for a log in `path`, by file name.
@@ -108,11 +110,12 @@ class OffsetCheckpoints:
         An operator may have moved the log from another directory. That directory's offsets apply only if all
         files `are_current`: they may otherwise belong to an earlier log of this name.
         """
-        is_own = not are_current or key in self._first_read[path, RECOVERY_POINTS]
-        files = {
-            name: self._first_read[path, name] if is_own else self.at_start[name] for name in CHECKPOINTS
-        }
-        return {name: offsets[key] for name, offsets in files.items() if key in offsets}
+        is_own = not are_current or key in self._first_read[path][RECOVERY_POINTS]
+        known = {}
+        for name, offsets in (self._first_read[path] if is_own else self.at_start).items():
+            if (offset := offsets.get(key)) is not None:
+                known[name] = offset
+        return known
 
     def offsets(self, path: str, name: str) -> Mapping[PartitionName, int]:
         """The offsets in a file."""

@@ -157,7 +157,7 @@ class ReplicaChanges(Part):
         while True:
             await self._deadlines_due.wait()
             skipped = min(len(self._replicas.outbox.awake) // MANY_LOGS, MOST_SKIPPED_CHECKS)
-            steps = self._replicas.tick_steps(self._checks_as_of, weight=1 + skipped)
+            steps = self._replicas.tick_steps(self._checks_as_of)
             for number, _ in enumerate(steps, start=1):
                 if number % DEADLINES_PER_STEP == 0:
                     await self._lane.next_turn()
