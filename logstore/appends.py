@@ -1,4 +1,4 @@
-"""The results of appends, and the write of large batches in a thread.
+"""The results of appends, and the write of batches in a thread.
 
 A thread writes behind the log end, where no reader looks. The log's owner counts the batches only after the
 write has succeeded. Until then the log end, the indexes, the producers' state and the leader epochs are as
@@ -9,7 +9,7 @@ preceded the write, such as that of a producer's sequence number, still holds wh
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
-from functools import partial
+from typing import Final
 
 import msgspec
 
@@ -21,6 +21,9 @@ from logstore.content import LogContent
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.invariants import violated
 from logstore.segments.segment import Segment
+
+JOINED_BELOW: Final = 16 * 1024
+"""The mean size of batches, in bytes, below which a thread joins them for one write."""
 
 
 class LogAppendInfo(msgspec.Struct, frozen=True, gc=False):
@@ -42,8 +45,12 @@ class QueuedAppend:
     without an error: the failure or the deletion of the log ends the wait, but cannot stop the thread.
     """
 
-    def __init__(self, content: LogContent) -> None:
+    def __init__(self, content: LogContent, previous_end: int, size: int) -> None:
         self._content = content
+        self.previous_end = previous_end
+        """The log end offset just before this append counts."""
+        self.is_large = size >= content.large_append_bytes
+        """Whether the write takes a thread of its own. Small appends share a trip, so wait for them last."""
         self._outcome: LogAppendInfo | KafkaError | StorageError | None = None
         self.on_appended: Callable[[], None] | None = None
         """Called as soon as the append has ended, if it has added records: before a later append counts."""
@@ -60,8 +67,8 @@ class QueuedAppend:
 
     def submit(self, appending: Generator[Job, None, LogAppendInfo], kind: ChangeKind) -> None:
         """Run the append as a change of its own."""
-        ended = partial(self._ended, self._content.end_offset)
-        if (busy := self._content.changes.submit(self._keeping_outcome(appending), kind, ended)) is None:
+        busy = self._content.changes.submit(self._keeping_outcome(appending), kind, self._ended)
+        if busy is None:
             self.busy.end()
         else:
             self.busy = busy
@@ -76,8 +83,8 @@ class QueuedAppend:
             if self._content.changes.is_served:
                 raise  # the caller may have stopped waiting, so the runner must report the failed disk
 
-    def _ended(self, end_before: int) -> None:
-        if self.on_appended is not None and self._content.end_offset > end_before:
+    def _ended(self) -> None:
+        if self.on_appended is not None and self._content.end_offset > self.previous_end:
             self.on_appended()
 
     def result(self) -> LogAppendInfo:
@@ -93,11 +100,11 @@ class QueuedAppend:
 
 
 def queue_append(
-    content: LogContent, appending: Generator[Job, None, LogAppendInfo], kind: ChangeKind
+    content: LogContent, appending: Generator[Job, None, LogAppendInfo], size: int, kind: ChangeKind
 ) -> LogAppendInfo | QueuedAppend:
     """Queue an append. In a log that no shell serves, the append has ended when this function returns."""
     content.save_state_if_due()
-    queued = QueuedAppend(content)
+    queued = QueuedAppend(content, content.end_offset, size)
     queued.submit(appending, kind)
     return queued.result() if queued.busy.is_over else queued
 
@@ -111,17 +118,22 @@ def writing_in_thread(
     """
     segment = content.segments.active
     write_at, position = segment.file.appender(), segment.size
+    size = sum(map(len, parts))
+    # After each write, the thread must wait for the GIL. That costs more than the copy of small parts.
+    are_joined = len(parts) > 1 and size < JOINED_BELOW * len(parts)
 
     def verify_and_write() -> None:
         if verify is not None:
             verify()
         end = position
-        for part in parts:
+        for part in [b"".join(parts)] if are_joined else parts:
             write_at(end, part)
             end += len(part)
 
     try:
-        yield from content.changes.in_thread(verify_and_write)
+        yield from content.changes.in_thread(
+            verify_and_write, is_small_append=size < content.large_append_bytes
+        )
     except StorageError as error:
         content.undo_write(error)
         raise

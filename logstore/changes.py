@@ -36,10 +36,12 @@ T = TypeVar("T")
 class FileWork(BlockingCall[T]):
     """Creates, writes, renames or removes files. A busy disk can hold each of those calls for seconds."""
 
-    __slots__ = ("_queue",)
+    __slots__ = ("_queue", "is_small_append")
 
-    def __init__(self, work: Callable[[], T], queue: ChangeQueue) -> None:
+    def __init__(self, work: Callable[[], T], queue: ChangeQueue, is_small_append: bool = False) -> None:
         super().__init__(work)
+        self.is_small_append = is_small_append
+        """Whether the work is one short write to an open file. Such jobs of many logs may share a thread."""
         self._queue = queue
 
     def __call__(self) -> None:
@@ -66,7 +68,7 @@ class ChangeKind(IntEnum):
     BACKGROUND = 0
     """Blocks only truncations and replacements of segments. An example is the write of the manifest."""
     APPEND = 1
-    """Also blocks appends and rolls. This is the write of large batches behind the log end."""
+    """Also blocks appends and rolls. This is the write of batches behind the log end."""
     BARRIER = 2
     """Also blocks syncs, retention and checkpoints, since the files do not match the log's state yet."""
 
@@ -166,9 +168,9 @@ class ChangeQueue:
 
     # Parts of changes.
 
-    def in_thread(self, work: Callable[[], T]) -> Generator[Job, None, T]:
+    def in_thread(self, work: Callable[[], T], *, is_small_append: bool = False) -> Generator[Job, None, T]:
         """Run `work` as a job, and return its result. Raises the errors of `work`."""
-        job = FileWork(work, self)
+        job = FileWork(work, self, is_small_append)
         yield job
         try:
             return job.result
@@ -186,13 +188,15 @@ class ChangeQueue:
 class LogChanges(ChangeQueue):
     """The queue of one log. A StorageError that leaves a change fails the log, through `fail_log`."""
 
-    __slots__ = ("_fail_log", "_is_draining", "_wake_runner")
+    __slots__ = ("_fail_log", "_is_draining", "_wake_runner", "is_disk_stuck")
 
     def __init__(self, fail_log: Callable[[str], None]) -> None:
         super().__init__()
         self._fail_log: Callable[[str], None] | None = fail_log
         self._wake_runner: Callable[[], None] | None = None
         self._is_draining = False
+        self.is_disk_stuck = False
+        """Whether the runner expects the newest change to take long, so that a brief wait is in vain."""
 
     @property
     def is_served(self) -> bool:

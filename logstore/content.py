@@ -41,7 +41,7 @@ from logstore.steps import LogSteps, in_thread
 AppendObserver = Callable[[SegmentFile, int, int], None]
 """Takes a file, and the start and the end of its new bytes."""
 NEVER_LARGE: Final = 2**62
-"""A value of `large_append_bytes` with which the owner's thread writes each append."""
+"""A value of `queued_append_bytes` with which the owner's thread writes each append."""
 
 
 class LogContent:
@@ -70,6 +70,7 @@ class LogContent:
         "epochs_unsaved",
         "erased_to",
         "failure",
+        "idle_waiters",
         "large_append_bytes",
         "last_written",
         "local_start",
@@ -80,6 +81,7 @@ class LogContent:
         "prepared",
         "producers",
         "purges",
+        "queued_append_bytes",
         "replacements",
         "reported_bytes",
         "restored_checksum",
@@ -105,7 +107,10 @@ class LogContent:
         self.storage, self.directory = storage, directory
         self.changes = LogChanges(self.fail)
         self.large_append_bytes = NEVER_LARGE
+        """The size from which an append is worth a thread of its own."""
+        self.queued_append_bytes = NEVER_LARGE
         """The size from which a thread writes an append."""
+        self.idle_waiters = 0
         self.roll_failure: StorageError | None = None
         """The error of a queued roll, until a caller of `roll` gets that error."""
         self.snapshots = SnapshotFiles(storage, directory, self.changes.sync_soon)
@@ -222,8 +227,20 @@ class LogContent:
 
     def until_idle(self) -> LogSteps[None]:
         """Wait until no change is queued, as long work must before it replaces files."""
-        while (busy := self.changes.busy()) is not None:
-            yield busy
+        self.idle_waiters += 1
+        try:
+            while (busy := self.changes.busy()) is not None:
+                yield busy
+        finally:
+            self.idle_waiters -= 1
+
+    def queues_append(self, size: int) -> bool:
+        """Whether a thread writes an append of `size` bytes.
+
+        A caller of `until_idle` goes on one pass after the queue has become empty. Steady appends would
+        always have filled the queue again by then. So in that one pass the owner's thread writes them.
+        """
+        return size >= self.queued_append_bytes and not (self.idle_waiters and self.changes.busy() is None)
 
     @contextlib.contextmanager
     def all_or_failed(self) -> Iterator[None]:

@@ -1,8 +1,8 @@
 """Appends batches that have their offsets and leader epochs already: from a leader, a mirror or the quorum.
 
-Usually the batches are small, and fit the active segment. They are then written at once. Any other append is
-one queued change, which also makes the rolls between the batches. A *run* is a series of batches that goes
-into one segment with one write.
+Usually the batches are small, and fit the active segment. They are then written at once, unless the log
+queues its small appends. Any other append is one queued change, which also makes the rolls between the
+batches. A *run* is a series of batches that goes into one segment with one write.
 """
 
 from __future__ import annotations
@@ -51,20 +51,21 @@ def append_copied(
         and _fits_active_segment(content, batches, size)
         and not (epoch_starts and epochs_with_gaps(content, batches, epoch_starts))
     )
-    if is_one_write and size < large:
+    if is_one_write and size < large and not content.queues_append(size):
         segment = content.write(view[:size], len(batches))
         _count(content, segment, batches, epoch_starts, new_from)
         return _result(content, first)
 
     unverified = [batch for batch in batches if batch.size >= large]
     if is_one_write:
-        writing = _writing_large_run(content, view[:size], batches, unverified, epoch_starts, new_from)
-        return queue_append(content, writing, ChangeKind.APPEND)
+        writing = _writing_run(content, view[:size], batches, unverified, epoch_starts, new_from)
+        return queue_append(content, writing, size, ChangeKind.APPEND)
     verify_batches(view, unverified)  # before a corrupt header can cause a roll or empty the log
-    return queue_append(content, _copying(content, view, batches, epoch_starts, new_from), ChangeKind.BARRIER)
+    copying = _copying(content, view, batches, epoch_starts, new_from)
+    return queue_append(content, copying, size, ChangeKind.BARRIER)
 
 
-def _writing_large_run(
+def _writing_run(
     content: LogContent,
     data: memoryview,
     run: list[StampedBatch],
@@ -104,7 +105,7 @@ def _copying(
         run = batches[start:stop]
         data = records[run[0].position : run[-1].position + run[-1].size]
         # After `begin_inside_batch` the log ends below its start. No pause may show that to a reader.
-        if len(data) < content.large_append_bytes or content.end_offset < content.local_start:
+        if len(data) < content.queued_append_bytes or content.end_offset < content.local_start:
             segment = content.write(data, len(run))
         else:
             segment = yield from writing_in_thread(content, [data])

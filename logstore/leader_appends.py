@@ -54,7 +54,7 @@ def append_for_client(
         raise _wrong_checksum()
     chain = WriteChain.at_end_of(content) if content.changes.blocks_appends else None
     # The chain has checked a batch that follows one of the same producer.
-    if header.producer_id >= 0 and (chain is None or chain.last_of(header.producer_id) is None):
+    if header.producer_id >= 0 and (chain is None or not chain.has_batch_of(header.producer_id)):
         original = content.producers.check(header)  # raises for a wrong epoch or sequence
         if original is not None:
             return _duplicate_result(content, original)
@@ -71,8 +71,8 @@ def append_for_client(
         is_full = content.segments.must_roll(config, len(records), end, timestamp, now_ms)
         if is_full and (busy := roll(content)) is not None:
             return busy
-    elif chain.admits(header, leader_epoch, now_ms):  # decoding may have changed the batch
-        offset = chain.end_offset
+    elif chain.admits(header, leader_epoch, now_ms, is_from_client=True):
+        offset = chain.end_offset  # asked again, since decoding may have changed the batch
     else:
         return chain.busy
     batch, append_time_ms = writable(records), -1
@@ -83,7 +83,7 @@ def append_for_client(
     if leader_epoch != content.epochs.latest:
         content.assign_newer_epoch(leader_epoch, offset)
     size = len(batch)
-    if size < content.large_append_bytes:
+    if chain is None and (size < content.queued_append_bytes or not content.queues_append(size)):
         return _count(content, content.write(batch), size, header, append_time_ms, None)
     count = partial(_count, content, content.segments.active, size, header, append_time_ms, None)
     return (chain or WriteChain(content)).add(batch, header, count)
@@ -91,7 +91,7 @@ def append_for_client(
 
 def append_for_cluster(
     content: LogContent, records: Buffer, header: BatchHeader, leader_epoch: int, now_ms: int
-) -> LogAppendInfo | Busy:
+) -> LogAppendInfo | QueuedAppend | Busy:
     """Write a batch of a coordinator or of the quorum's leader. The batch may be a transaction marker."""
     if header.size != len(records):
         raise KafkaError(ErrorCode.INVALID_RECORD, f"one batch of {header.size} in {len(records)} bytes")
@@ -100,15 +100,20 @@ def append_for_cluster(
     marker = control_of(records, 0, header) if header.producer_id >= 0 else None
     if marker is not None:
         content.producers.check_marker(header, marker)
-    end = content.end_offset + header.last_offset_delta + 1
-    is_full = content.segments.must_roll(content.config, header.size, end, header.max_timestamp, now_ms)
-    if is_full and (busy := roll(content)) is not None:
-        return busy
-    batch = writable(records)
-    stamp(batch, 0, content.end_offset, leader_epoch)
+    chain = WriteChain.at_end_of(content) if content.changes.blocks_appends else None
+    if chain is None:
+        end = content.end_offset + header.last_offset_delta + 1
+        is_full = content.segments.must_roll(content.config, header.size, end, header.max_timestamp, now_ms)
+        if is_full and (busy := roll(content)) is not None:
+            return busy
+    batch, offset = writable(records), content.end_offset if chain is None else chain.end_offset
+    stamp(batch, 0, offset, leader_epoch)
     if leader_epoch != content.epochs.latest:
-        content.assign_newer_epoch(leader_epoch, content.end_offset)
-    return _count(content, content.write(batch), len(batch), header, -1, marker)
+        content.assign_newer_epoch(leader_epoch, offset)
+    if chain is None and not content.queues_append(header.size):
+        return _count(content, content.write(batch), header.size, header, -1, marker)
+    count = partial(_count, content, content.segments.active, header.size, header, -1, marker)
+    return (chain or WriteChain(content)).add(batch, header, count)
 
 
 def _count(

@@ -105,6 +105,7 @@ class Log:
         self._recovered_end = loaded.recovered_end
         self._is_moving = False
         self._large_append_bytes = NEVER_LARGE
+        self._queues_small_appends = False
         self.remote_damage: tuple[range, ...] = ()
         """The offsets that `remote` should have, and that the bucket is known to have lost."""
         self.remote: RemoteLog | None = None
@@ -271,7 +272,19 @@ class Log:
     def serve(self, wake_runner: Callable[[], None], large_append_bytes: int) -> None:
         """Leave the `changes` to a shell, and with them each append of at least `large_append_bytes`."""
         self.changes.serve(wake_runner)
-        self._large_append_bytes = self._content.large_append_bytes = large_append_bytes
+        self._large_append_bytes = large_append_bytes
+        self._choose_writer()
+
+    def queue_small_appends(self, are_queued: bool) -> None:
+        """Have a thread write every append of this served log, or only the large appends."""
+        self._queues_small_appends = are_queued
+        self._choose_writer()
+
+    def _choose_writer(self) -> None:
+        # A move ends at a moment without queued changes, which constant queued appends would never leave.
+        content = self._content
+        large = content.large_append_bytes = NEVER_LARGE if self._is_moving else self._large_append_bytes
+        content.queued_append_bytes = 0 if self._queues_small_appends and not self._is_moving else large
 
     def busy(self) -> Busy | None:
         """The wait for all queued changes; None without any."""
@@ -288,9 +301,8 @@ class Log:
 
     @is_moving.setter
     def is_moving(self, is_moving: bool) -> None:
-        # A move ends at a moment without queued changes, which constant large appends would never leave.
         self._is_moving = is_moving
-        self._content.large_append_bytes = NEVER_LARGE if is_moving else self._large_append_bytes
+        self._choose_writer()
 
     # Appending.
 
@@ -302,7 +314,7 @@ class Log:
         `records` is one whole batch, stamped in place if writable, else copied. The answers are:
 
         - LogAppendInfo: the batch is in the log. A duplicate gets the result of the original append.
-        - QueuedAppend: a thread writes this large batch of a client, perhaps behind other such batches.
+        - QueuedAppend: a thread writes this batch, perhaps behind other batches.
         - LongPreparation: a client's batch needs lengthy work first. Append the outcome of that work as
           `Origin.PREPARED`, unless the configuration has changed.
         - Busy: append the batch again later, for example after a roll.
@@ -318,12 +330,13 @@ class Log:
             header = read_header(records)
         except KafkaError as error:
             raise no_batch(records, error) from None
+        is_from_client = origin in _FROM_CLIENTS
         if self.changes.blocks_appends and (busy := self.busy_for_appends()) is not None:
             chain = WriteChain.at_end_of(content)
-            if chain is None or origin not in _FROM_CLIENTS or not chain.admits(header, leader_epoch, now_ms):
+            if chain is None or not chain.admits(header, leader_epoch, now_ms, is_from_client=is_from_client):
                 return busy
         content.now_ms = now_ms
-        if origin in _FROM_CLIENTS:
+        if is_from_client:
             return append_for_client(content, records, header, leader_epoch, now_ms, origin)
         return append_for_cluster(content, records, header, leader_epoch, now_ms)
 
@@ -343,7 +356,7 @@ class Log:
         offset `new_from` on have just been written. The producers of earlier batches expire by their
         timestamps.
 
-        The append is queued if it is large, or needs another change of files such as a roll. Raises
+        The append is queued if a thread writes it, or it needs another change of files such as a roll. Raises
         OffsetsOutOfOrder or KafkaError(CORRUPT_MESSAGE, INVALID_RECORD) before any write. After a
         StorageError, the batches before the failed batch may be in the log.
         """

@@ -318,7 +318,7 @@ class LocalReplica:
             if not appended.duplicate:
                 self._note_leader_append(leader, appended.first_offset, now)
         elif isinstance(appended, QueuedAppend):
-            appended.on_appended = partial(self._note_leader_append, leader, self.log.end_offset, now)
+            appended.on_appended = partial(self._note_leader_append, leader, appended.previous_end, now)
         return appended
 
     def _note_leader_append(self, leader: LeaderRole, first_offset: int, now: float) -> None:

@@ -43,6 +43,7 @@ from metadata.configs.types import (
     ConfigKey,
     ConfigType,
     KeyScope,
+    OneOf,
     PositiveOrUnlimited,
     UpdateMode,
 )
@@ -197,6 +198,14 @@ LOG_MANAGER: Final = (
         30 * 86_400_000,
         "Ours. A stray log is removed when the running broker has seen it for this long; never with -1.",
         Between(-1, LONG_MAX),
+    ),
+    broker_setting(
+        "log.append.thread",
+        ConfigType.STRING,
+        "auto",
+        "Ours. With `always`, a thread writes each append, so that a hanging disk blocks only its writers."
+        " With `auto`, that holds for several log directories, and after the disk has been slow.",
+        OneOf(("auto", "always")),
     ),
     broker_setting(
         "log.dir.failure.timeout.ms",

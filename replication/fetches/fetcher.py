@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from itertools import islice
 from math import inf
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -76,6 +76,15 @@ class _Asked(msgspec.Struct):
     def streams_from(self, offset: int, leader_epoch: int) -> bool:
         """Whether the leader sends the records from `offset` on without being asked."""
         return self.is_streamed and self.offset == offset and self.leader_epoch == leader_epoch
+
+
+class _InWriting(NamedTuple):
+    """A partition's entry of a reply, whose append is queued."""
+
+    partition: LocalReplica
+    asked: _Asked
+    fetched: FetchedPartition
+    queued: QueuedAppend
 
 
 class ReplicaFetcher:
@@ -373,6 +382,7 @@ class ReplicaFetcher:
         self._applied += 1
         session_epoch = reply.session_epoch or self._session_epoch
         position = 0
+        in_writing: list[_InWriting] = []
         for fetched in reply.partitions:
             records = payload[position : position + fetched.size]
             position += fetched.size
@@ -388,18 +398,28 @@ class ReplicaFetcher:
             if fetched.offset >= 0:
                 asked.offset = fetched.offset
             if fetched.size > _BYTES_FOR_ONE_STEP:
-                yield from self._apply_in_pieces(key, asked, fetched, records, now)
+                queued = yield from self._apply_in_pieces(key, asked, fetched, records, now)
             else:
                 queued = self._apply_one(key, asked, fetched, records, now)
-                if queued is not None:
-                    yield from self._await_append(key, asked, fetched, queued, now)
+            if queued is not None:
+                append = _InWriting(self.partitions[key], asked, fetched, queued)
+                if queued.is_large:
+                    yield from self._await_appends([append], now)
+                else:  # the reply's small appends share a trip to a thread
+                    in_writing.append(append)
             asked.offset = max(fetched.next_offset, asked.offset)
+        if in_writing:
+            yield from self._await_appends(in_writing, now)
 
     def _apply_in_pieces(
         self, key: TopicIdPartition, asked: _Asked, fetched: FetchedPartition, records: memoryview, now: float
-    ) -> LogSteps[None]:
-        """Apply one partition's records in pieces of BATCHES_PER_STEP batches, with a step for each."""
-        log = self.partitions[key].log
+    ) -> LogSteps[QueuedAppend | None]:
+        """Apply one partition's records in pieces of BATCHES_PER_STEP batches, with a step for each.
+
+        Returns the last piece's append if that is queued.
+        """
+        partition = self.partitions[key]
+        log = partition.log
         size = size_of_batches(records, BATCHES_PER_STEP)
         if key in self._slow.debts and size_of_batches(records, _BATCHES_PER_SLOW_WRITE) == len(records):
             size = len(records)
@@ -407,34 +427,37 @@ class ReplicaFetcher:
             end_before = log.end_offset
             queued = self._apply_one(key, asked, fetched, records[:size], now)
             if queued is not None:
-                yield from self._await_append(key, asked, fetched, queued, now)
+                yield from self._await_appends([_InWriting(partition, asked, fetched, queued)], now)
             if log.end_offset <= end_before or key not in self._asked:
-                return  # the piece was ignored or has failed
+                return None  # the piece was ignored or has failed
             last = read_header(records, size_of_batches(records, BATCHES_PER_STEP - 1))
             if log.end_offset != last.next_offset:
-                return  # a batch of a later leader epoch ended the append; the next piece would leave a gap
+                return None  # a batch of a later leader epoch ended the append, so a gap would follow
             asked.offset = log.end_offset
             records = records[size:]
             yield None
             if self._asked.get(key) is not asked:
-                return  # the partition was dropped meanwhile
+                return None  # the partition was dropped meanwhile
             size = size_of_batches(records, BATCHES_PER_STEP)
-        queued = self._apply_one(key, asked, fetched, records, now)
-        if queued is not None:
-            yield from self._await_append(key, asked, fetched, queued, now)
+        return self._apply_one(key, asked, fetched, records, now)
 
-    def _await_append(
-        self,
-        key: TopicIdPartition,
-        asked: _Asked,
-        fetched: FetchedPartition,
-        queued: QueuedAppend,
-        now: float,
-    ) -> LogSteps[None]:
-        """Wait briefly for a large append or a roll. Giving up would discard all replies in flight."""
-        partition = self.partitions[key]
+    def _await_appends(self, appends: Sequence[_InWriting], now: float) -> LogSteps[None]:
+        """Wait briefly for writes and rolls. Giving up would discard a partition's replies in flight.
+
+        The appends run side by side, so at most one wait is in vain, however many logs a stalled disk has.
+        """
         yield None  # the shell may drop the first step of a reply
-        yield queued.busy
+        for partition, _, _, queued in appends:
+            if not queued.busy.is_over and not partition.log.changes.is_disk_stuck:
+                yield queued.busy
+                if not queued.busy.is_over:
+                    break
+        for append in appends:
+            self._end_append(append, now)
+
+    def _end_append(self, append: _InWriting, now: float) -> None:
+        partition, asked, fetched, queued = append
+        key = partition.key
         is_still_asked = self._asked.get(key) is asked
         if not is_still_asked or not partition.follows(self.leader_id, asked.leader_epoch):
             return
@@ -456,7 +479,7 @@ class ReplicaFetcher:
     ) -> QueuedAppend | None:
         """Act on one partition's entry: recover from an error, truncate, or append the records.
 
-        Pass a queued append on to `_await_append`.
+        Pass a queued append on to `_await_appends`.
         """
         partition = self.partitions[key]
         if not partition.follows(self.leader_id, asked.leader_epoch):

@@ -28,6 +28,13 @@ class WatchedStorage(PowerLossStorage):
     """The small files that were replaced without a sync. ext4 writes such a file to the disk at once."""
     named_on_loop: tuple[str, ...] = ()
     """The files that were created, renamed or removed."""
+    written_on_loop: frozenset[str] = frozenset()
+    """The segments that were written."""
+
+    def write(self, path: str, inode: Any, position: int, data: bytes) -> None:
+        if path.endswith(".log") and _callers_on_loop():
+            self.written_on_loop |= {path}
+        super().write(path, inode, position, data)
 
     def open(self, path: str, *, create: bool = False):
         if create and not self.exists(path):

@@ -10,7 +10,7 @@ from logstore.changes import run_job
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.invariants import ViolatedInvariantError
 from logstore.log import Busy, Log, LogAppendInfo, Origin, QueuedAppend
-from logstore.write_chain import MAX_CHAINED
+from logstore.write_chain import MAX_JOBS, MAX_UNCOUNTED
 from tests.served_logs import finish_changes, queued_jobs, serve, when_ready
 
 LARGE = 500
@@ -26,6 +26,12 @@ def copied(offset: int, epoch: int = 0, size: int = LARGE) -> bytearray:
     records = batch(size)
     stamp(records, 0, offset, epoch)
     return records
+
+
+def marker(producer_id: int = 7) -> bytes:
+    return build_control_batch(
+        ControlType.ABORT, timestamp=1, producer_id=producer_id, producer_epoch=0, coordinator_epoch=0
+    )
 
 
 def corrupt(records: bytearray) -> bytearray:
@@ -75,11 +81,8 @@ def test_no_append_overtakes_a_large_one(log: Log, role: str) -> None:
     append_large(log, role)
     busy = log.busy()
     assert isinstance(busy, Busy)
-    marker = build_control_batch(
-        ControlType.ABORT, timestamp=1, producer_id=7, producer_epoch=0, coordinator_epoch=0
-    )
     assert log.append_as_leader(batch(10), 0, 1) is busy
-    assert log.append_as_leader(marker, 0, 1, origin=Origin.COORDINATOR) is busy
+    assert log.append_as_leader(marker(), 0, 1, origin=Origin.COORDINATOR) is busy
     assert log.append_as_follower(copied(0, size=10)) is busy
     assert log.truncate_to(0) is log.reset_to(5) is busy
 
@@ -203,8 +206,8 @@ def test_batches_that_arrive_during_a_write_share_the_next_job(begun: Log) -> No
 
 @pytest.mark.parametrize(
     ("records", "epoch"),
-    [(batch(sequence=1), 0), (batch(sequence=3), 0), (batch(10), 0), (batch(99_500), 0), (batch(), 1)],
-    ids=["retry", "gap", "small", "needs a roll", "new epoch"],
+    [(batch(sequence=1), 0), (batch(sequence=3), 0), (batch(99_500), 0), (batch(), 1)],
+    ids=["retry", "gap", "needs a roll", "new epoch"],
 )
 def test_only_a_plain_successor_queues_behind_a_write(begun: Log, records: bytearray, epoch: int) -> None:
     begun.append_as_leader(batch(sequence=1), 0, 1)
@@ -212,12 +215,13 @@ def test_only_a_plain_successor_queues_behind_a_write(begun: Log, records: bytea
 
 
 def test_queued_batches_are_limited_and_overtake_nobody_who_waits(begun: Log) -> None:
-    for _ in range(MAX_CHAINED):
-        append_large(begun, "leader")
+    append_large(begun, "leader")
+    for _ in range(MAX_UNCOUNTED - 1):
+        assert isinstance(begun.append_as_leader(batch(10), 0, 1), QueuedAppend)
     assert isinstance(begun.append_as_leader(batch(), 0, 1), Busy)
     finish_changes(begun)
     append_large(begun, "leader")
-    begun.append_as_leader(batch(10), 0, 1).waiters[lambda: None] = None
+    begun.busy().waiters[lambda: None] = None
     assert isinstance(begun.append_as_leader(batch(), 0, 1), Busy)
 
 
@@ -250,3 +254,62 @@ def test_the_failure_of_the_log_ends_all_queued_batches(begun: Log) -> None:
     for each in queued:
         with pytest.raises(StorageError):
             each.result()
+
+
+def test_steady_appends_let_a_chain_end(begun: Log) -> None:
+    append_large(begun, "leader")
+    answers = []
+    for job in queued_jobs(begun):
+        answers.append(type(begun.append_as_leader(batch(10), 0, 1)))
+        run_job(job)
+    assert answers == [QueuedAppend] * (MAX_JOBS - 1) + [Busy]
+
+
+# -- logs that queue their small appends too ------------------------------------------------------
+
+
+@pytest.fixture
+def queueing(begun: Log) -> Log:
+    begun.queue_small_appends(True)
+    return begun
+
+
+@pytest.mark.parametrize(
+    "append",
+    [
+        lambda log: log.append_as_leader(batch(10), 0, 1),
+        lambda log: log.append_as_leader(batch(10), 0, 1, origin=Origin.COORDINATOR),
+        lambda log: log.append_as_leader(marker(), 0, 1, origin=Origin.COORDINATOR),
+        lambda log: log.append_as_follower(copied(1, size=10)),
+    ],
+    ids=["client", "coordinator", "marker", "follower"],
+)
+def test_only_a_job_writes_a_queued_small_batch(queueing: Log, memory, append) -> None:
+    size = memory.open(SEGMENT).size()
+    queued = append(queueing)
+    assert (memory.open(SEGMENT).size(), queueing.end_offset, queued.is_large) == (size, 1, False)
+    finish_changes(queueing)
+    assert queued.result().first_offset == 1
+    assert queueing.read(0, 9999, up_to=2).verify()
+
+
+def test_a_marker_and_a_batch_of_its_producer_never_wait_in_one_chain(queueing: Log) -> None:
+    def mark(producer_id: int):
+        return queueing.append_as_leader(marker(producer_id), 0, 1, origin=Origin.COORDINATOR)
+
+    queueing.append_as_leader(batch(10, sequence=1), 0, 1)
+    assert (type(mark(7)), type(mark(8))) == (Busy, QueuedAppend)
+    finish_changes(queueing)
+    mark(7)
+    assert isinstance(queueing.append_as_leader(batch(10, sequence=2), 0, 1), Busy)
+    assert isinstance(mark(7), Busy)
+
+
+def test_steady_appends_leave_a_moment_to_work_that_needs_an_idle_log(queueing: Log) -> None:
+    queueing.append_as_leader(batch(10), 0, 1)
+    waiting = queueing._content.until_idle()
+    assert next(waiting) is queueing.busy()
+    finish_changes(queueing)
+    queueing.append_as_leader(batch(10), 0, 1)  # comes before the waiter's next step
+    assert list(waiting) == []
+    assert isinstance(queueing.append_as_leader(batch(10), 0, 1), QueuedAppend)

@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from functools import cache
 from types import ModuleType
 
+from chaos.simulation.planting import replaced
 from kraft.client import cluster
 from kraft.server.broker import broker
 from kraft.server.broker.cluster import controller_client
@@ -35,15 +36,9 @@ PAUSES: tuple[tuple[ModuleType, str, float], ...] = (
 
 @contextmanager
 def longer_pauses() -> Iterator[None]:
-    """Use the longer polling intervals inside the block."""
-    usual = [(vars(module), name, vars(module)[name]) for module, name, _ in PAUSES]
-    for module, name, seconds in PAUSES:
-        vars(module)[name] = seconds
-    try:
+    """Use the longer polling intervals inside the block. Computation takes no virtual time."""
+    with replaced([*PAUSES, (broker, "thread_time", float)]):
         yield
-    finally:
-        for names, name, seconds in usual:
-            names[name] = seconds
 
 
 @contextmanager

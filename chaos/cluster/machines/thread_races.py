@@ -14,11 +14,14 @@ from chaos.cluster.plan import Plan
 from chaos.simulation.disk import SimulatedDisk
 from chaos.simulation.paused_jobs import JobPauses
 from chaos.simulation.planting import replaced
+from kraft.server.broker import broker
 from kraft.server.broker.disks import change_runner
 
 RACING_SHARE: Final = 0.3
 """The share of the histories with such races. `--without thread-races` leaves them out."""
-LARGE_APPEND_BYTES: Final = (1, 100, 200)
+LARGE_APPEND_BYTES: Final = (1, 100, 200, change_runner.LARGE_APPEND_BYTES)
+ALL_APPENDS_SHARE: Final = 0.6
+"""The share of those histories in which threads write the small appends too, as with several disks."""
 
 
 @contextmanager
@@ -33,9 +36,11 @@ def thread_races(plan: Plan, *, may_pause: bool = True) -> Iterator[None]:
         yield
         return
     pauses, large = JobPauses(rng), rng.choice(LARGE_APPEND_BYTES)
+    writes_all = rng.random() < ALL_APPENDS_SHARE or large == LARGE_APPEND_BYTES[-1]
     try:
         with replaced(
             [
+                *([(broker, "must_use_threads", lambda *_: True)] if writes_all else ()),
                 (SimulatedDisk, "pauses", pauses if may_pause else None),
                 (change_runner, "LARGE_APPEND_BYTES", large),
             ]

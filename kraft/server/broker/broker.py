@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
+from time import thread_time
 from typing import TYPE_CHECKING, Protocol
 
 import msgspec
@@ -42,6 +42,7 @@ from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.coordination.internal_topic_growth import InternalTopicGrowth
 from kraft.server.broker.coordination.internal_topics import InternalTopics
+from kraft.server.broker.disks.append_threads import AppendThreads, must_use_threads
 from kraft.server.broker.disks.directory_watch import DirectoryWatch
 from kraft.server.broker.disks.durability import Durability, DurabilitySettings, SparedRecords
 from kraft.server.broker.disks.durable_starts import DurableStarts
@@ -217,7 +218,12 @@ def _maintenance(
 
 def _stall_detector(session_timeout: float, stalled: Callable[[float, str], None]) -> StallDetector:
     threshold = min(STALL_THRESHOLD, STALL_SHARE * session_timeout)
-    return StallDetector(threshold, STALL_COOLDOWN, stalled, time.thread_time, running_jobs)
+    return StallDetector(threshold, STALL_COOLDOWN, stalled, thread_time, running_jobs)
+
+
+def _append_threads(base: BrokerBase) -> AppendThreads:
+    is_required = must_use_threads(len(base.directories.paths), base.configuration.value("log.append.thread"))
+    return AppendThreads(base.replicas, base.stalls, is_required=is_required)
 
 
 def _log_moves(base: BrokerBase) -> LogMoves:
@@ -554,6 +560,7 @@ class BrokerServer:
         return (
             Housekeeping(base, maintenance.durability, maintenance.moves),  # closes the logs last
             base.stalls,
+            _append_threads(base),
             self._directory_watch,
             base.broker_links,
             Job(Stage.STARTED, self.loop_watch.run),

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from coordinator.transaction.marker_queue import Marker
-from kafkawire.errors import ErrorCode
+from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
 from kraft.server.broker.coordination import host
 from kraft.server.broker.coordination.runtime import LogRecord, ShardDecision, TransactionOwner
@@ -18,6 +18,7 @@ from metadata.image import CONSUMER_OFFSETS
 from tests.background import running
 from tests.broker.coordination.test_coordinator_runtime import Scene, count, error_of, run_callbacks, value
 from tests.served_logs import finish_changes, serve
+from tests.waiting import until
 
 OWNER = TransactionOwner(9, 0)
 
@@ -134,3 +135,68 @@ async def test_a_marker_that_is_sent_again_does_not_overtake_its_waiting_copy(fu
     again = Marker(OWNER, ControlType.COMMIT, 0, (("orders", 0),))
     assert (await writer.write([again]), log.end_offset) == ([[ErrorCode.REQUEST_TIMED_OUT]], 2)
     assert await first == await write_marker(writer, "orders") == [[ErrorCode.NONE]]
+
+
+# -- logs whose appends a thread writes -----------------------------------------------------------
+
+
+@pytest.fixture
+async def queueing(full: Scene) -> Scene:
+    log = full.replica.partition.log
+    log.config = LogConfig()
+    log.queue_small_appends(True)
+    return full
+
+
+def in_transaction(scene: Scene) -> asyncio.Future[None]:
+    return scene.runtime.submit(0, lambda *_: ShardDecision((LogRecord(b"b", b"5"),), None, producer=OWNER))
+
+
+async def test_replies_and_reads_wait_for_the_thread(queueing: Scene) -> None:
+    futures = [*await submit_in_passes(queueing, 3), queueing.runtime.observe(0, value(b"a"))]
+    await run_callbacks()
+    assert (queueing.replica.partition.log.end_offset, [each for each in futures if each.done()]) == (2, [])
+    finish_changes(queueing.replica.partition.log)
+    assert await asyncio.gather(*futures) == [3, 4, 5, 5]
+
+
+@pytest.mark.parametrize("topic", ["orders", CONSUMER_OFFSETS])
+async def test_a_marker_is_written_once_and_acknowledged_after_its_write(
+    queueing: Scene, clock, topic: str
+) -> None:
+    log, writing = queueing.replica.partition.log, write_marker(writer_of(queueing, clock), topic)
+    await run_callbacks()
+    assert (log.end_offset, writing.done()) == (2, False)
+    await finish_rolls(queueing)
+    assert (await writing, log.end_offset) == ([[ErrorCode.NONE]], 3)
+
+
+async def test_no_record_of_a_transaction_gets_behind_its_unwritten_marker(queueing: Scene, clock) -> None:
+    in_transaction(queueing)
+    await finish_rolls(queueing)
+    writing = write_marker(writer_of(queueing, clock), CONSUMER_OFFSETS)
+    await run_callbacks()
+    late = in_transaction(queueing)
+    await finish_rolls(queueing)
+    assert await error_of(late) is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+    assert (await writing, queueing.replica.partition.log.first_undecided()) == ([[ErrorCode.NONE]], None)
+
+
+async def test_a_write_that_fails_in_the_thread_fails_its_replies_and_is_forgotten(queueing: Scene) -> None:
+    storage, futures = queueing.replica.storage, await submit_in_passes(queueing, 2)
+    storage.capacity = storage.used
+    await finish_rolls(queueing)
+    assert {await error_of(each) for each in futures} == {ErrorCode.NOT_COORDINATOR}
+    assert (queueing.replica.partition.log.end_offset, queueing.runtime.shard(0)) == (2, None)
+
+
+async def test_a_reload_waits_for_the_batches_that_a_failed_shard_has_queued(queueing: Scene) -> None:
+    await submit_in_passes(queueing, 1)
+    queueing.runtime._states[0].fail(KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR))
+    async with running(queueing.runtime.run()):
+        for _ in range(5):
+            await run_callbacks()
+        assert queueing.runtime.shard(0) is None
+        await finish_rolls(queueing)
+        await until(lambda: queueing.runtime.shard(0), bool)
+    assert await queueing.runtime.observe(0, value(b"a")) == 3

@@ -55,7 +55,9 @@ async def three_requests() -> tuple[LocalReplica, list[RecordingConnection]]:
     """The first batch awaits its follower, a thread writes the second, and the third awaits that write."""
     replica = served("t")
     handler = OwnHandler(replica)
-    sent = [handler.send(("t", batch(size))) for size in (10, LARGE, 10)]
+    sent = [handler.send(("t", batch(size))) for size in (10, LARGE)]
+    replica.log.busy().waiters[lambda: None] = None  # so that no further batch joins the write
+    sent.append(handler.send(("t", batch(10))))
     await let_requests_run()
     return replica, sent
 
@@ -95,3 +97,17 @@ async def test_a_batch_outlasts_a_new_epoch_while_another_batch_of_its_request_i
     acknowledge_all(first)
     acknowledge_all(second)
     assert await outcomes(sent) == [(0, 0), (0, 0)]
+
+
+async def test_the_small_batches_of_a_request_are_queued_together_and_end_separately() -> None:
+    replicas = [served(topic) for topic in "abc"]
+    for replica in replicas:
+        replica.log.queue_small_appends(True)
+    sent = OwnHandler(*replicas).send(*((topic, batch(10)) for topic in "abc"))
+    assert all(replica.log.changes.blocks_appends for replica in replicas)
+    give_to(replicas[0], 2, epoch=2)  # its disk hangs
+    give_to(replicas[2], 1, epoch=2)
+    for replica in replicas[1:]:
+        await finish_write(replica)
+        acknowledge_all(replica)
+    assert await outcomes(sent) == [(ErrorCode.NOT_LEADER_OR_FOLLOWER, -1), (0, 0), (0, 0)]

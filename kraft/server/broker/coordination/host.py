@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from coordinator.checkpoints import LiveRecords
@@ -25,7 +26,8 @@ from kafkawire.records import BATCH_OVERHEAD, NewRecord, build_batch, build_cont
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from logstore.disk.storage import StorageError, StorageFullError
-from logstore.log import LogAppendInfo, Origin
+from logstore.log import LogAppendInfo, Origin, QueuedAppend
+from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
 S = TypeVar("S", bound=Shard)
@@ -84,6 +86,8 @@ class _UnwrittenBatch(NamedTuple):
     data: bytes
     end_offset: int
     replies: _Replies
+    ended_producer: int = NO_PRODUCER_ID
+    """The producer whose transaction this batch ends, if it is a marker."""
 
 
 def resolve(future: asyncio.Future[Any], reply: Any) -> None:
@@ -103,6 +107,11 @@ def _reply_or(refused: KafkaError, reply: R | None) -> R:
     return reply
 
 
+def leads_in(partition: LocalReplica, epoch: int) -> bool:
+    """Whether the replica leads in this leader epoch."""
+    return isinstance(partition.role, LeaderRole) and partition.role.epoch == epoch
+
+
 def room_in(partition: LocalReplica) -> int:
     """The bytes of records that fit into one batch of the partition (see `size_of`)."""
     config = partition.log.config
@@ -115,7 +124,8 @@ class ShardHost(Generic[S]):
     `on_failed` is called once after a failed append. The shard is then ahead of its log, and must be dropped.
     `on_events` gets the events of each decision that is not refused.
 
-    While the log is busy, as during a roll, the shard goes on deciding, and its batches wait in order.
+    While the log is busy, as during a roll, the shard goes on deciding, and its batches wait in order. It
+    also goes on while a thread writes its batches.
     """
 
     def __init__(
@@ -144,7 +154,11 @@ class ShardHost(Generic[S]):
         self._records: list[NewRecord] = []
         self._size = BATCH_OVERHEAD
         self._unwritten: deque[_UnwrittenBatch] = deque()
+        """The batches that the log has yet to accept."""
+        self._in_writing: deque[_UnwrittenBatch] = deque()
+        """The batches that the log has accepted, and has yet to count."""
         self._unwritten_bytes = 0
+        """The bytes of both."""
         self._replies = _Replies()
         self._replies.open = False
         self._pending_replies: dict[PendingReply, asyncio.Future[Any]] = {}
@@ -238,7 +252,7 @@ class ShardHost(Generic[S]):
         )
         try:
             self._check()
-            if not self._append(batch, now_ms):
+            if (appended := self._append(batch, now_ms)) is None:
                 return None
         except KafkaError as error:
             # Nothing was replayed yet, so the rejection leaves the shard intact.
@@ -250,10 +264,8 @@ class ShardHost(Generic[S]):
             return future
         if self.live is not None:
             self.live.add_marker(marker, self._end)
-        self._end += 1
         self.shard.replay_marker(marker)
-        # The marker must wait for its own commit, not for the commit of the previous batch.
-        self._await_alone(future, None)
+        self._add_single(batch, appended, future, marker.producer_id)
         return future
 
     def append_checkpoint(self, record: LogRecord) -> bool:
@@ -262,20 +274,36 @@ class ShardHost(Generic[S]):
         Returns False if the log cannot take it now. The shard never sees the record, so it stays intact.
         """
         self.flush()
-        if self.partition.log.end_offset != self._end or self.partition.leader_epoch != self.epoch:
+        if self._unwritten or self.partition.leader_epoch != self.epoch:
             return False
         now_ms = self._clock.wall_ms()
+        batch = build_batch([(now_ms, record.key, record.value)])
         try:
             self._check()
-            if not self._append(build_batch([(now_ms, record.key, record.value)]), now_ms):
+            if (appended := self._append(batch, now_ms)) is None:
                 return False
         except (KafkaError, StorageFullError):
             return False
         except StorageError as failure:
             self.fail(failure)
             return False
-        self._end += 1
+        self._add_single(batch, appended)
         return True
+
+    def _add_single(
+        self,
+        data: bytes,
+        appended: LogAppendInfo | QueuedAppend,
+        future: asyncio.Future[None] | None = None,
+        ended_producer: int = NO_PRODUCER_ID,
+    ) -> None:
+        """Go on behind a batch of one record that the log has accepted. `future` waits for its commit."""
+        self._end += 1
+        self._replies = _Replies()
+        if future is not None:
+            self._replies.waiting.append((future, None))
+        self._unwritten_bytes += len(data)
+        self._follow(_UnwrittenBatch(data, self._end, self._replies, ended_producer), appended)
 
     def tick(self, committed: Callable[[Any], None], until: float, is_date_held: Callable[[], bool]) -> None:
         """Run the shard's timers until about `until` (monotonic seconds); the rest stays due.
@@ -326,6 +354,12 @@ class ShardHost(Generic[S]):
             raise KafkaError(
                 ErrorCode.MESSAGE_TOO_LARGE, f"a decision of {size} bytes, {room} fit into a batch"
             )
+        if producer is not None and any(
+            each.ended_producer == producer.producer_id for each in self._in_writing
+        ):
+            # The log still shows the transaction as open, so these records were not verified. Behind the
+            # marker, they would begin a transaction that nobody ends.
+            raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "the transaction is ending")
         if producer is not None or self._size + size > room:
             self.flush()
             if self._unloaded is not None:
@@ -378,22 +412,18 @@ class ShardHost(Generic[S]):
             self._append_unwritten()
 
     def _append_unwritten(self) -> None:
-        for _ in range(min(len(self._unwritten), BATCHES_AT_ONCE)):
-            batch = self._unwritten[0]
+        for _ in range(BATCHES_AT_ONCE):
+            if not self._unwritten:
+                return
             try:
-                if not self._append(batch.data, self._clock.wall_ms()):
-                    self.partition.watchers[self] = None
-                    return
+                appended = self._append(self._unwritten[0].data, self._clock.wall_ms())
             except (KafkaError, StorageError) as failure:
                 self.fail(failure)
                 return
-            if self.partition.log.end_offset != batch.end_offset:
-                # The shard no longer matches its log, and must be reloaded.
-                self.fail(KafkaError(ErrorCode.NOT_COORDINATOR, "another writer appended to the partition"))
+            if appended is None:
+                self.partition.watchers[self] = None
                 return
-            self._unwritten.popleft()
-            self._unwritten_bytes -= len(batch.data)
-            self._await(batch.replies, batch.end_offset)
+            self._follow(self._unwritten.popleft(), appended)
         if self._unwritten:
             asyncio.get_running_loop().call_soon(self._append_unwritten)
 
@@ -403,10 +433,41 @@ class ShardHost(Generic[S]):
             partition.watchers.pop(self, None)
             asyncio.get_running_loop().call_soon(self._append_unwritten)
 
-    def _append(self, batch: bytes, now_ms: int) -> bool:
-        """False if the log is busy."""
+    def _append(self, batch: bytes, now_ms: int) -> LogAppendInfo | QueuedAppend | None:
+        """None if the log is busy."""
         appended = self.partition.append(batch, -1, self._clock.monotonic(), now_ms, Origin.COORDINATOR)
-        return isinstance(appended, LogAppendInfo)
+        return appended if isinstance(appended, LogAppendInfo | QueuedAppend) else None
+
+    def _follow(self, batch: _UnwrittenBatch, appended: LogAppendInfo | QueuedAppend) -> None:
+        """Have the replies of an accepted batch wait for its write, and then for its commit."""
+        self._in_writing.append(batch)
+        if isinstance(appended, LogAppendInfo):
+            self._written(appended)
+        else:
+            appended.busy.waiters[partial(self._write_ended, appended)] = None
+
+    def _write_ended(self, queued: QueuedAppend) -> None:
+        if self._unloaded is not None:
+            return
+        try:
+            appended = queued.result()
+        except StorageFullError as failure:
+            self.fail(failure)
+        except StorageError as failure:  # the log may only be deleted, and its runner reports a failed disk
+            self.fail(KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, str(failure)))
+        else:
+            self._written(appended)
+
+    def _written(self, appended: LogAppendInfo) -> None:
+        if appended.last_offset + 1 != self._in_writing[0].end_offset:
+            # The shard no longer matches its log, and must be reloaded.
+            self.fail(KafkaError(ErrorCode.NOT_COORDINATOR, "another writer appended to the partition"))
+        elif not leads_in(self.partition, self.epoch):  # the next leader's records may get these offsets
+            self.fail(KafkaError(ErrorCode.NOT_COORDINATOR, "the leadership has ended"))
+        else:
+            batch = self._in_writing.popleft()
+            self._unwritten_bytes -= len(batch.data)
+            self._await(batch.replies, batch.end_offset)
 
     # -- replies ----------------------------------------------------------------------------------
 
@@ -446,8 +507,9 @@ class ShardHost(Generic[S]):
         self._unloaded = error = KafkaError(ErrorCode.NOT_COORDINATOR)
         self._records = []
         self.partition.watchers.pop(self, None)
-        while self._unwritten:
-            self._unwritten.popleft().replies.fail(error)
+        for batches in (self._in_writing, self._unwritten):
+            while batches:
+                batches.popleft().replies.fail(error)
         if self._replies.open:
             self._replies.fail(error)
         for future in self._pending_replies.values():

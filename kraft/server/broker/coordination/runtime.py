@@ -41,10 +41,11 @@ from kafkawire.steps import take_while
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.coordination.checkpointing import CheckpointPolicy, write_checkpoint
-from kraft.server.broker.coordination.host import ShardHost, as_coordinator, resolve, room_in
+from kraft.server.broker.coordination.host import ShardHost, as_coordinator, leads_in, resolve, room_in
 from kraft.server.broker.coordination.replaying import LoadPolicy, Replay
 from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.log_waits import until_ready
 from kraft.server.stepping.pace import Pace
 from kraft.server.stepping.runner import run_steps
 from kraft.server.system.stall_grace import grace_for
@@ -329,7 +330,8 @@ class CoordinatorRuntime(Generic[S]):
     def _begin(self, index: int, partition: LocalReplica, delay: float = 0.0) -> None:
         loading = _Loading(partition, partition.leader_epoch, delay=delay)
         self._states[index] = loading
-        if partition.log.start_offset == partition.log.end_offset:
+        log = partition.log
+        if log.start_offset == log.end_offset and log.busy_for_appends() is None:
             self._activate(loading, self._new_replay(loading))
         else:
             self._to_load.append(loading)
@@ -359,7 +361,7 @@ class CoordinatorRuntime(Generic[S]):
         self._events.warning("append.failed", partition=index, reason=str(failure))
         if self._states.get(index) is host:
             self._unload(index, host)
-            if _leads(host.partition, host.epoch):
+            if leads_in(host.partition, host.epoch):
                 # A loaded shard resumes its pending work at once, which would meet the full disk again.
                 self._begin(index, host.partition, BACKOFF if isinstance(failure, StorageFullError) else 0.0)
         if isinstance(failure, StorageError) and not isinstance(failure, StorageFullError):
@@ -435,6 +437,10 @@ class CoordinatorRuntime(Generic[S]):
     async def _load(self, loading: _Loading) -> None:
         if loading.delay:
             await asyncio.sleep(loading.delay)
+        # The replay must not miss the batches that a failed shard has left to a thread.
+        partition = loading.partition
+        while leads_in(partition, loading.epoch) and (busy := partition.log.busy_for_appends()) is not None:
+            await until_ready(busy, partition)
         backoff = Backoff(BACKOFF, 60 * BACKOFF)
         while await self._load_once(loading):
             pause = backoff.next()  # a corrupt segment is about to be repaired
@@ -468,7 +474,7 @@ class CoordinatorRuntime(Generic[S]):
         partition = loading.partition
 
         def is_wanted() -> bool:
-            return self._states.get(partition.index) is loading and _leads(partition, loading.epoch)
+            return self._states.get(partition.index) is loading and leads_in(partition, loading.epoch)
 
         policy = LoadPolicy(self._context.clock)
         await policy.pace.next_turn()  # many loads begin in the same pass
@@ -484,7 +490,3 @@ def _refused(error: KafkaError) -> asyncio.Future[Any]:
     future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
     resolve(future, error)
     return future
-
-
-def _leads(partition: LocalReplica, epoch: int) -> bool:
-    return isinstance(partition.role, LeaderRole) and partition.role.epoch == epoch

@@ -2,7 +2,8 @@
 
 A log with queued changes has exactly one task. The task runs each change's own code on the event loop, and
 waits for the change's jobs. So the jobs of one log never overlap, and a log whose disk hangs holds up nothing
-but its own task and one thread.
+but its own task and one thread. Only small appends share a thread, that of their directory's
+`DirectoryWriter`.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final
 
+from kraft.server.broker.disks.append_threads import DirectoryWriter
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_names import parent_of
 from kraft.server.broker.disks.stalls import StallDetector
@@ -24,9 +26,9 @@ from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 LARGE_APPEND_BYTES = 256 * 1024
-"""The size from which a thread writes an append. A smaller write costs less than the way to a thread."""
+"""The size from which a thread always writes an append. A smaller write costs less than the way there."""
 CHANGES_AT_ONCE: Final = 4
-"""Changes that run at a time in one log directory, apart from large appends."""
+"""Changes that run at a time in one log directory, apart from appends."""
 APPENDS_AT_ONCE: Final = 4
 """Large appends that run at a time in one log directory. They never wait for the rolls of other logs."""
 
@@ -53,6 +55,7 @@ class ChangeRunner:
         paths = directories.states.paths
         self._room_for_changes = {path: asyncio.Semaphore(CHANGES_AT_ONCE) for path in paths}
         self._room_for_appends = {path: asyncio.Semaphore(APPENDS_AT_ONCE) for path in paths}
+        self._writers = {path: DirectoryWriter(path, stalls) for path in paths}
 
     def serve(self, replica: LocalReplica) -> None:
         """Run all further changes of a replica's log."""
@@ -67,6 +70,8 @@ class ChangeRunner:
             raise self._failure
 
     def _start(self, replica: LocalReplica) -> None:
+        log = replica.log
+        log.changes.is_disk_stuck = self._writers[parent_of(log.directory)].is_stuck
         if replica not in self._running:
             self._running.add(replica)
             self._tasks.start(self._run_queue(replica))
@@ -75,10 +80,12 @@ class ChangeRunner:
         log = replica.log
         try:
             while (kind := log.changes.next_kind) is not None:
-                rooms = self._room_for_appends if kind is ChangeKind.APPEND else self._room_for_changes
                 with self._directories.states.tolerating():
-                    async with rooms[parent_of(log.directory)]:
-                        await self._run_next(replica)
+                    if kind is ChangeKind.APPEND:
+                        await self._run_next(replica, self._run_append)
+                    else:
+                        async with self._room_for_changes[parent_of(log.directory)]:
+                            await self._run_next(replica, self._run_file_work)
                     if not log.changes.blocks_appends:
                         self._replicas.resume_after_change(replica)
         except StorageError as error:
@@ -87,17 +94,27 @@ class ChangeRunner:
         finally:
             self._running.remove(replica)
 
-    async def _run_next(self, replica: LocalReplica) -> None:
+    async def _run_next(
+        self, replica: LocalReplica, run: Callable[[LocalReplica, FileWork[Any]], Awaitable[None]]
+    ) -> None:
         log = replica.log
         try:
             for job in log.changes.jobs_of_next():
                 if isinstance(job, FileWork):
-                    await self._run_file_work(replica, job)
+                    await run(replica, job)
                 else:
                     await self._sync_file(job, log.directory)
         except StorageError as error:
             log.fail(str(error))
             raise
+
+    async def _run_append(self, replica: LocalReplica, job: FileWork[Any]) -> None:
+        path = parent_of(replica.log.directory)
+        if job.is_small_append:
+            await self._writers[path].write(job)
+        else:
+            async with self._room_for_appends[path]:
+                await self._run_file_work(replica, job)
 
     async def _run_file_work(self, replica: LocalReplica, job: FileWork[Any]) -> None:
         watched = self._stalls.begin(parent_of(replica.log.directory))

@@ -18,7 +18,7 @@ from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.disks.deleted_logs import Deleted
 from kraft.server.broker.disks.log_directories import LogDirectories
-from kraft.server.broker.disks.log_syncs import LogSyncs
+from kraft.server.broker.disks.log_syncs import LogSyncs, SyncLane, lane_of
 from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
 from kraft.server.stepping.disk_threads import in_disk_thread
@@ -96,11 +96,11 @@ class Durability(Part):
         self._settings = settings
         self._on_failure = on_failure
         self.syncs = syncs
-        # Both are keyed by whether acknowledgements wait for the sync.
-        self._wakes = {True: asyncio.Event(), False: asyncio.Event()}
+        lanes = [SyncLane(path, is_awaited) for path in directories.paths for is_awaited in (True, False)]
+        self._wakes = {lane: asyncio.Event() for lane in lanes}
         self._space_changed = asyncio.Event()
         self._checkpointing = asyncio.Lock()
-        self._unsynced: dict[bool, dict[LocalReplica, None]] = {True: {}, False: {}}
+        self._unsynced: dict[SyncLane, dict[LocalReplica, None]] = {lane: {} for lane in lanes}
         self._events = Events("log")
         self._find_spared = find_spared
         """Asked before each round of retention."""
@@ -113,15 +113,19 @@ class Durability(Part):
 
     def wake(self) -> None:
         """Check for logs that need a sync."""
-        for wake in self._wakes.values():
-            wake.set()
+        unsynced = self._outbox.unsynced
+        for partition in unsynced:
+            lane = lane_of(partition)
+            self._unsynced[lane][partition] = None
+            self._wakes[lane].set()
+        unsynced.clear()
 
     async def run(self) -> None:
         """Run until cancelled, or until a disk fails that the broker cannot do without."""
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._sync_on_demand(awaited=True))
-                group.create_task(self._sync_on_demand(awaited=False))
+                for lane in self._wakes:
+                    group.create_task(self._sync_on_demand(lane))
                 group.create_task(self._often(self._settings.high_watermarks, self._checkpoint_watermarks))
                 group.create_task(self._every(self._settings.recovery_points, self._flush_closed_segments))
                 group.create_task(self._expiring(self._settings.retention, self._retain))
@@ -131,22 +135,13 @@ class Durability(Part):
         except* StorageError as failures:
             self._on_failure(failures.exceptions[0])
 
-    async def _sync_on_demand(self, *, awaited: bool) -> None:
-        wake = self._wakes[awaited]
+    async def _sync_on_demand(self, lane: SyncLane) -> None:
+        wake = self._wakes[lane]
         while True:
             await wake.wait()
             wake.clear()
-            self._sort_unsynced()
-            while wanted := self._unsynced[awaited]:
-                self._unsynced[awaited] = {}
-                await self.syncs.sync(wanted)
-                self._sort_unsynced()
-
-    def _sort_unsynced(self) -> None:
-        unsynced = self._outbox.unsynced
-        for partition in unsynced:
-            self._unsynced[partition.settings.sync_before_acknowledging][partition] = None
-        unsynced.clear()
+            wanted, self._unsynced[lane] = self._unsynced[lane], {}
+            await self.syncs.sync(wanted)
 
     async def sync_for_stop(self) -> None:
         """See `LogSyncs`."""

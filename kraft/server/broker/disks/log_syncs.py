@@ -1,8 +1,9 @@
 """Syncs logs in threads.
 
-Logs whose acknowledgements wait for a sync have their own lane, and never queue behind background syncs. Each
-lane runs one sync at a time; requests that arrive meanwhile share the next sync. After a failed sync the page
-cache cannot be trusted, so the log directory goes offline until a restart (Rebello et al., ATC'20).
+Logs whose acknowledgements wait for a sync have their own lane in each log directory, and never queue behind
+background syncs or another disk. Each lane runs one sync at a time; requests that arrive meanwhile share the
+next sync. After a failed sync the page cache cannot be trusted, so the log directory goes offline until a
+restart (Rebello et al., ATC'20).
 
 The kernel reports a failed write once. A write-back, or the sync within a queued change, may take that report
 from a sync of the same log. So a sync counts only after those have succeeded.
@@ -11,9 +12,10 @@ from a sync of the same log. So a sync counts only after those have succeeded.
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from kraft.process.clock import Clock
 from kraft.server.broker.disks.change_runner import ChangeRunner
@@ -41,6 +43,19 @@ WRITE_BACK_STEP = 2 << 20
 """Bytes after which a write-back shows its progress, so that a slow disk does not seem to hang."""
 
 
+class SyncLane(NamedTuple):
+    """The syncs that wait for each other: those of one log directory, and of the same urgency."""
+
+    path: str
+    is_awaited: bool
+    """Whether acknowledgements wait for the sync."""
+
+
+def lane_of(replica: LocalReplica) -> SyncLane:
+    """The lane of a log's next sync."""
+    return SyncLane(parent_of(replica.log.directory), replica.settings.sync_before_acknowledging)
+
+
 class LogSyncs:
     """Syncs logs on demand. `on_synced` is called with the fetchers that can continue."""
 
@@ -59,7 +74,7 @@ class LogSyncs:
         self._stalls = stalls
         self._on_synced = on_synced
         self._on_failure = on_failure
-        self._lanes = {True: asyncio.Lock(), False: asyncio.Lock()}
+        self._lanes: dict[SyncLane, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._in_flight: dict[asyncio.Future[None], frozenset[LocalReplica]] = {}
         self._failure_takers: dict[asyncio.Future[Any], set[str]] = {}
         """The running and the failed write-backs and syncs of changes, with the directories of their logs."""
@@ -71,11 +86,10 @@ class LogSyncs:
 
     async def sync(self, partitions: Iterable[LocalReplica]) -> None:
         """Sync these logs at least up to their current ends, or take them offline. Raises StorageError."""
-        awaited: list[LocalReplica] = []
-        others: list[LocalReplica] = []
+        by_lane: dict[SyncLane, list[LocalReplica]] = defaultdict(list)
         for each in partitions:
-            (awaited if each.settings.sync_before_acknowledging else others).append(each)
-        for lane, logs in ((True, awaited), (False, others)):
+            by_lane[lane_of(each)].append(each)
+        for lane, logs in sorted(by_lane.items(), key=lambda each: not each[0].is_awaited):
             for first in range(0, len(logs), LOGS_PER_SYNC):
                 async with self._lanes[lane]:
                     await self._sync_by_directory(logs[first : first + LOGS_PER_SYNC])

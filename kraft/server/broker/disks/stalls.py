@@ -7,12 +7,17 @@ is a single hanging operation. Many short operations, or computation, are not a 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from math import inf
 
 from kraft.server.broker.part import Part
 from kraft.server.stepping.disk_threads import ThreadJob
 
 MAX_GAP = 1.0
 """The most seconds counted between two checks. A longer gap means that the process was paused."""
+SLOW_WRITE = 0.1
+"""Seconds for which a write on the event loop must have waited, for its disk to count as slow."""
+SLOW_BETWEEN_CHECKS = 0.5
+"""The same for a thread's operation, and for the event loop's waits between two checks."""
 
 
 class DiskWork:
@@ -71,12 +76,16 @@ class StallDetector(Part):
         self._in_flight: dict[DiskWork, None] = {}
         self._checked_at = float("-inf")
         self._computed = processor_time()
+        self.slow_at = float("-inf")
+        """The monotonic time of the last sign of a slow disk, which need not amount to a stall."""
 
     def measured(self, began: float, ended: float) -> None:
         """Check a write on the event loop from `began` to `ended` (monotonic seconds), less its CPU time."""
-        if ended - began > self._threshold:
+        if ended - began > min(SLOW_WRITE, self._threshold):
             # `tick` has not run since `began`, so this CPU time bounds the computation in between.
             waited = ended - began - (self._processor_time() - self._computed)
+            if waited > SLOW_WRITE:
+                self.slow_at = ended
             if waited > self._threshold:
                 self._start_cooldown(waited, ended)
 
@@ -92,14 +101,19 @@ class StallDetector(Part):
 
     def tick(self, now: float) -> None:
         """Check for operations that hang."""
-        passed = min(now - self._checked_at, MAX_GAP)
-        self._checked_at = now
-        self._computed = self._processor_time()
+        gap, computed = now - self._checked_at, self._processor_time()
+        passed = min(gap, MAX_GAP)
+        # The writes of followers and coordinators are not `measured`. A paused process looks the same.
+        if SLOW_BETWEEN_CHECKS < gap - (computed - self._computed) < inf:
+            self.slow_at = now
+        self._checked_at, self._computed = now, computed
         self._of_jobs = {job: self._of_jobs.get(job) or DiskWork() for job in self._jobs()}
         for job, work in self._of_jobs.items():
             work.reached(job.progress())
         for work in (*self._in_flight, *self._of_jobs.values()):
             hanging = work.check(passed)
+            if hanging > SLOW_BETWEEN_CHECKS:
+                self.slow_at = now
             if hanging > self._threshold:
                 self._start_cooldown(hanging, now, work.directory)
 

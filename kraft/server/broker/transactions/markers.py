@@ -23,7 +23,7 @@ from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import StorageError, StorageFullError
-from logstore.log import LogAppendInfo, Origin
+from logstore.log import LogAppendInfo, Origin, QueuedAppend
 from metadata.image import CONSUMER_OFFSETS, SCHEMAS, SHARE_GROUP_STATE, TRANSACTION_STATE
 from replication.leader import LeaderRole
 from replication.mirrors.rules import takes_markers
@@ -109,16 +109,18 @@ class MarkerWriter:
             refused: asyncio.Future[ErrorCode] = asyncio.get_running_loop().create_future()
             refused.set_result(ErrorCode.REQUEST_TIMED_OUT)
             return refused
-        if (code := self._write(marker, topic, index)) is None:
-            code = waiting.create_task(self._write_later(marker, topic, index))
+        if (code := self._write(marker, topic, index, waiting)) is None:
+            code = waiting.create_task(self._write_later(marker, topic, index, waiting))
             self._waiting.add(key)
             code.add_done_callback(lambda _: self._waiting.remove(key))
         return code
 
-    async def _write_later(self, marker: Marker, topic: str, index: int) -> ErrorCode:
+    async def _write_later(
+        self, marker: Marker, topic: str, index: int, waiting: asyncio.TaskGroup
+    ) -> ErrorCode:
         try:
             async with asyncio.timeout(COMMIT_TIMEOUT):
-                while (code := self._write(marker, topic, index)) is None:
+                while (code := self._write(marker, topic, index, waiting)) is None:
                     partition = self._find(topic, index)
                     if (busy := partition.log.busy_for_appends()) is not None:
                         await until_ready(busy, partition)
@@ -128,7 +130,9 @@ class MarkerWriter:
         except TimeoutError:
             return ErrorCode.REQUEST_TIMED_OUT
 
-    def _write(self, marker: Marker, topic: str, index: int) -> asyncio.Future[ErrorCode] | None:
+    def _write(
+        self, marker: Marker, topic: str, index: int, waiting: asyncio.TaskGroup
+    ) -> asyncio.Future[ErrorCode] | None:
         """None if the marker must wait for a change of the log, such as a roll."""
         is_duplicate = marker.bumped and self._is_duplicate(marker, topic, index)
         written = AwaitedCommit()
@@ -148,9 +152,30 @@ class MarkerWriter:
         else:
             if end is None:
                 return None
+            if isinstance(end, QueuedAppend):
+                return waiting.create_task(self._await_write(partition, partition.leads(), end))
             if partition.await_commit(end, self._clock.monotonic() + COMMIT_TIMEOUT, written):
                 written.code.set_result(ErrorCode.NONE)
         return written.code
+
+    async def _await_write(
+        self, partition: LocalReplica, leader: LeaderRole, queued: QueuedAppend
+    ) -> ErrorCode:
+        """Wait for a marker that a thread writes. After a timeout the marker keeps its place in the log."""
+        deadline = self._clock.monotonic() + COMMIT_TIMEOUT
+        try:
+            async with asyncio.timeout(COMMIT_TIMEOUT):
+                while not queued.busy.is_over and partition.has_led_since(leader):
+                    await until_ready(queued.busy, partition)
+            if not partition.has_led_since(leader):
+                return ErrorCode.NOT_LEADER_OR_FOLLOWER
+            end = queued.result().last_offset + 1
+        except TimeoutError:
+            return ErrorCode.REQUEST_TIMED_OUT
+        except StorageError:  # the log's runner reports a failed disk
+            return ErrorCode.KAFKA_STORAGE_ERROR
+        written = AwaitedCommit()
+        return ErrorCode.NONE if partition.await_commit(end, deadline, written) else await written.code
 
     def _find(self, topic: str, index: int) -> LocalReplica:
         """The partition to write to.
@@ -172,7 +197,8 @@ class MarkerWriter:
         state = partition.log.producers.get(marker.producer.producer_id)
         return state is not None and state.epoch == marker.producer.producer_epoch
 
-    def _append(self, partition: LocalReplica, marker: Marker) -> int | None:
+    def _append(self, partition: LocalReplica, marker: Marker) -> int | QueuedAppend | None:
+        """The offset that must be committed, or the marker's queued append. None if the log is busy."""
         if not takes_markers(partition.settings.mirrored):  # the log has no records of this transaction
             partition.leads()
             return partition.high_watermark
@@ -185,7 +211,9 @@ class MarkerWriter:
             coordinator_epoch=marker.coordinator_epoch,
         )
         appended = partition.append(batch, -1, self._clock.monotonic(), now_ms, Origin.COORDINATOR)
-        return appended.last_offset + 1 if isinstance(appended, LogAppendInfo) else None
+        if isinstance(appended, LogAppendInfo):
+            return appended.last_offset + 1
+        return appended if isinstance(appended, QueuedAppend) else None
 
 
 class MarkerClient:

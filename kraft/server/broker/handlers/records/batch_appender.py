@@ -59,7 +59,7 @@ Uncommitted = list[tuple[LocalReplica, int, ReplicaRole]]
 
 
 class BatchInWriting:
-    """A large batch that a thread writes for the leader `role`. `codec` is the batch's compression."""
+    """A batch that a thread writes for the leader `role`. `codec` is the batch's compression."""
 
     def __init__(self, replica: LocalReplica, queued: QueuedAppend, codec: int) -> None:
         self.replica = replica
@@ -84,6 +84,11 @@ class BatchInWriting:
         if on_end is not None:
             self.replica.watchers.pop(self, None)
             on_end()
+
+    async def until_ended(self) -> None:
+        """Return when the batch has a `result`."""
+        while not self.queued.busy.is_over and self.replica.has_led_since(self.role):
+            await until_ready(self.queued.busy, self.replica)
 
     def result(self) -> LogAppendInfo:
         """The result of the write, or of the end of the leadership. Raises KafkaError, StorageError."""
@@ -272,8 +277,7 @@ class BatchAppender:
             if isinstance(answer, BatchInWriting):
                 part = ready  # the metrics count the stored bytes
             unfinished = answer
-        if unfinished.replica.role is unfinished.role:
-            await until_ready(unfinished.queued.busy, unfinished.replica)
+        await unfinished.until_ended()
         result = self.written(request, produce, part, unfinished, uncommitted)
         if result.error_code:
             # Only a success proves that the thread has ended. A write may still hang in a log that has
@@ -289,7 +293,7 @@ class BatchAppender:
         batch: BatchInWriting,
         uncommitted: Uncommitted,
     ) -> ProduceResult:
-        """The result of a large batch, after the end of its write or of the leadership."""
+        """The result of a queued batch, after the end of its write or of the leadership."""
         try:
             appended = batch.result()
         except KafkaError as error:

@@ -8,13 +8,13 @@ coordinator also adds the partition to the transaction (KIP-890).
 
 Every request enters `ProduceHandler.handle`, which appends one plain batch itself: the fast path. It passes
 any other request to the general path, `_begin`, which usually responds before it returns. A task finishes the
-general path if the request needs the coordinator, has many partitions, or has a large batch, which is decoded
-in steps or written by a thread. The connection's next request waits for that task, so a producer's batches
-stay in order. On both paths `BatchAppender.append` checks the client's right to write, leadership and
-sequence.
+general path if the request needs the coordinator, has many partitions, or has a batch that is decoded in
+steps or written by a thread. The connection's next request waits for that task, so a producer's batches stay
+in order. On both paths `BatchAppender.append` checks the client's right to write, leadership and sequence.
 
-A large batch on the fast path has its place in the log as soon as the log has queued it. The connection's
-next Produce requests therefore start at once, and their batches can share the next trip to a thread.
+A batch has its place in the log as soon as the log has queued it. So on the fast path the connection's next
+Produce requests start at once, and on the general path the request's next batches follow a small batch. They
+all can share the next trip to a thread.
 """
 
 from __future__ import annotations
@@ -67,6 +67,8 @@ from replication.leader import ReplicaRole
 from replication.partition import LocalReplica
 
 _VALID_ACKS: Final = (-1, 0, 1)
+_UNWRITTEN: Final = ProduceResult("", -1, ErrorCode.REQUEST_TIMED_OUT, -1, -1, -1, None, None)
+"""Keeps the place of a batch's result during the batch's write."""
 
 
 class _Progress(msgspec.Struct):
@@ -84,6 +86,8 @@ class _Progress(msgspec.Struct):
     uncommitted: Uncommitted = []
     unfinished: Unfinished | None = None
     """The reason why the next partition's batch has no result yet."""
+    in_writing: list[tuple[int, BatchInWriting]] = []
+    """The small batches that a thread writes, with the positions of their preliminary results."""
     lacks_transaction: bool = False
     """Whether the client may not use the transactional id, which fails every batch of the request."""
 
@@ -137,7 +141,7 @@ class ProduceHandler:
                 partial(self._respond_after_write, _Progress(request, produce), result, buffer, slot)
             )
             return None
-        # A task must wait for the write of a large batch or for a roll, or must decode the batch.
+        # A task must wait for the write of the batch or for a roll, or must decode the batch.
         self._in_task(request, partial(self._finish, _Progress(request, produce, unfinished=result)))
         return None
 
@@ -166,7 +170,7 @@ class ProduceHandler:
     def _respond_after_write(
         self, progress: _Progress, batch: BatchInWriting, buffer: memoryview, slot: ResponseSlot
     ) -> None:
-        """Respond to a request of one large batch, behind which its connection has gone on."""
+        """Respond to a request of one batch, behind which its connection has gone on."""
         request, produce = progress.request, progress.produce
         try:
             result = self._appender.written(
@@ -212,7 +216,7 @@ class ProduceHandler:
                 progress.needs_verification = not self._verify_at_once(progress)
             if not progress.needs_verification:
                 now = self._append_turn(progress)
-                if len(progress.results) == len(produce.partitions):
+                if len(progress.results) == len(produce.partitions) and not progress.in_writing:
                     TransactionVerification.release(progress.checks)
                     return self._respond(request, produce, progress.results, progress.uncommitted, now)
         self._in_task(request, partial(self._finish, progress))
@@ -254,8 +258,11 @@ class ProduceHandler:
             result = refusal or append(request, produce, part, now, uncommitted)
             now = monotonic()
             if not isinstance(result, ProduceResult):
-                progress.unfinished = result
-                break
+                if not isinstance(result, BatchInWriting) or result.queued.is_large:
+                    progress.unfinished = result
+                    break
+                progress.in_writing.append((position, result))
+                result = _UNWRITTEN
             results.append(result)
             if now - began > PASS_BUDGET:
                 break
@@ -306,6 +313,7 @@ class ProduceHandler:
                 if progress.is_short:
                     self._append_turn(progress)  # its first turn does not queue behind long requests
             await self._append_rest(progress)
+            await self._await_writes(progress)
         finally:
             TransactionVerification.release(progress.checks)
         if progress.is_short and progress.produce.acks:
@@ -351,6 +359,16 @@ class ProduceHandler:
                 await self._appends.next_turn()
             if is_wanted(request, produce):
                 self._appends.run_now(lambda _: self._append_turn(progress))
+
+    async def _await_writes(self, progress: _Progress) -> None:
+        """Fill in the last results. A thread needs the request's bytes even if the client has left."""
+        request, produce = progress.request, progress.produce
+        for count, (position, batch) in enumerate(progress.in_writing, 1):
+            part = produce.partitions[position]
+            result = await self._appender.finish(request, produce, part, batch, progress.uncommitted)
+            progress.results[position] = result
+            if count % PRODUCED_PARTITIONS_PER_STEP == 0 and not self._appends.has_time():
+                await self._appends.next_turn()
 
     def _respond_to_short(self, progress: _Progress, slot: ResponseSlot) -> None:
         """Respond like `_respond`, to a short request that has its slot. This costs less than steps."""
@@ -402,10 +420,12 @@ class ProduceHandler:
 
 
 def _go_on_behind(request: Request, batch: BatchInWriting) -> memoryview | None:
-    """As `begin_write`, for a client that stays with one partition.
+    """As `begin_write`, for a small batch, or a client whose large batches stay with one partition.
 
-    Batches of different partitions share no trip. Their threads would only take the cores from other clients.
+    Large batches of different partitions share no trip. Their threads would only take the cores from others.
     """
+    if not batch.queued.is_large:
+        return request.connection.begin_write()
     session = request.connection.session
     previous, session.last_large_write = session.last_large_write, batch.replica.key
     return request.connection.begin_write() if previous in (None, batch.replica.key) else None
