@@ -139,7 +139,7 @@ class ClassicGroup(msgspec.Struct):
 
     @classmethod
     def from_value(cls, group_id: str, value: GroupValue) -> ClassicGroup:
-        """Restore a group from its record. A group with members is stable."""
+        """Restore a group from its record. A group with members is stable, unless it has no leader."""
         group = cls(group_id, since_ms=value.since_ms, generation=value.generation, written=True)
         group.protocol_type = value.protocol_type or None
         group.protocol = value.protocol
@@ -161,6 +161,8 @@ class ClassicGroup(msgspec.Struct):
         if group.members and group.leader is None:
             group.leader = next(iter(group.members))
         group.state = STABLE if group.members else EMPTY
+        if group.members and value.leader is None:
+            group.state = PreparingRebalance()
         group.topics = group.subscribed()
         return group
 

@@ -94,12 +94,14 @@ class ClassicGroups:
             group.held.count_in(None)
 
     def loaded(self, now: float, now_ms: int) -> None:
-        """Start a new session for every member."""
+        """Start a new session for every member, and the timeout of each stored rebalance."""
         for group in self.groups.values():
             if group.since_ms < 0 and group.written:
                 group.since_ms = now_ms
             for member in group.members.values():
                 self.rebalancing.renew_session(group, member, now)
+            if isinstance(group.state, PreparingRebalance):
+                self.rebalancing.timers.put((group.group_id, None), now + group.rebalance_timeout)
 
     # -- time -------------------------------------------------------------------------------------
 

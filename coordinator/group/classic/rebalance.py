@@ -270,6 +270,12 @@ class Rebalancing:
         return SyncReply(ErrorCode.NONE, group.protocol_type, group.protocol, member.assignment)
 
     @staticmethod
-    def write(group: ClassicGroup, out: Effects) -> None:
-        """Write the group's record."""
-        out.write(encode_group_key(group.group_id), encode_group(group.value()))
+    def write(group: ClassicGroup, out: Effects, *, must_rebalance: bool = False) -> None:
+        """Write the group's record. With `must_rebalance`, the next coordinator begins a rebalance.
+
+        Other rebalances need no record: a joining member repeats its request, and a member that has left is
+        still in the last record, so its session ends again.
+        """
+        value = group.value()
+        stored = replace(value, leader=None) if must_rebalance else value
+        out.write(encode_group_key(group.group_id), encode_group(stored))

@@ -223,7 +223,7 @@ class Migration:
             return False
         rebalancing, out = self._classic.rebalancing, Effects()
         draft.delete(out)
-        rebalancing.write(group, out)
+        rebalancing.write(group, out, must_rebalance=reason is not None)
         records = draft.out.records + out.records
         if not self._fits(records):
             return False

@@ -176,6 +176,21 @@ def test_no_upgrade_where_that_is_forbidden(make_groups: Any, policy: MigrationP
     assert host.heartbeat(old, generation) is ErrorCode.NONE
 
 
+def test_the_rebalance_after_a_downgrade_survives_a_restart(host: Any) -> None:
+    old, generation = settle_classic(host)
+    host.come("new")
+    rejoin(host, old, ALL)
+    assert rejoin(host, old, (0, 1)) == (generation + 1, (0, 1))
+    host.beat("new", -1)
+    host.reload()
+    assert host.heartbeat(old, generation + 1) is ErrorCode.REBALANCE_IN_PROGRESS
+    again = host.join(old, protocols=offer((0, 1))).reply
+    assert (again.error, again.leader) == (ErrorCode.NONE, old)
+    host.sync(old, again.generation, assignments={old: write_assignment((("t", ALL),), 1)})
+    host.reload()
+    assert host.heartbeat(old, again.generation) is ErrorCode.NONE
+
+
 def test_no_downgrade_where_that_is_forbidden(make_groups: Any) -> None:
     host = make_groups(consumer={"migration_policy": MigrationPolicy.UPGRADE})
     host.set_topics(t=4)
