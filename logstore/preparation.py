@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from kafkawire.aliases import Buffer
 from kafkawire.batches.unpacking import give_back, unpack
-from kafkawire.compression import DEFAULT_LIMIT, Compression, has_linked_blocks
+from kafkawire.compression import DEFAULT_LIMIT, Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.kernels.cursor import ANY_OFFSETS, RecordCursor
 from kafkawire.kernels.filtering import renumber
@@ -147,16 +147,13 @@ def _renumbered(header: BatchHeader, payload: memoryview) -> LogSteps[memoryview
 
 
 def _decompress(kind: Compression, section: memoryview, limit: int) -> LogSteps[memoryview | None]:
-    unpacking = BlockingCall(lambda: unpack(kind, section, limit))
+    unpacking = BlockingCall(lambda: unpack(kind, section, limit, is_new=True))
     yield unpacking
     try:
-        payload = unpacking.result
+        return unpacking.result
     except KafkaError as error:
         if limit < MAX_DECOMPRESSED_BYTES:
             return None
-        if error.code is ErrorCode.CORRUPT_MESSAGE:
+        if error.code in (ErrorCode.CORRUPT_MESSAGE, ErrorCode.INVALID_RECORD):
             raise InvalidRecordsError(error.code, [(0, error.message)]) from None
         raise
-    if has_linked_blocks(kind, section):
-        raise InvalidRecordsError(ErrorCode.INVALID_RECORD, [(0, "lz4 blocks must be independent")])
-    return payload

@@ -13,9 +13,10 @@ from typing import Final
 import msgspec
 
 from kafkawire.aliases import Buffer
+from kafkawire.batches.framing import lz4_flaw
 from kafkawire.batches.header import COMPRESSION_MASK, CONTROL, LOG_APPEND_TIME, TRANSACTIONAL
 from kafkawire.batches.unpacked_size import LARGEST_RATIOS, may_exceed
-from kafkawire.compression import LONGEST_START, USUAL_STARTS
+from kafkawire.compression import LONGEST_START, USUAL_STARTS, Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
     BATCH_OVERHEAD,
@@ -29,6 +30,9 @@ from kafkawire.records import (
 from logstore.config import CREATE_TIME, LogConfig
 from logstore.producers.replay import control_of
 
+_LZ4 = Compression.LZ4.value
+_PLAUSIBLE_LZ4_BLOCKS = 512
+"""Clients write blocks of 64 KiB. The headers of more blocks are checked in a thread."""
 _PLAUSIBLE_RECORDS_PER_BYTE: Final = 4
 
 _REFUSED: Final = LOG_APPEND_TIME | CONTROL
@@ -94,6 +98,8 @@ def check_client_batch(records: Buffer, header: BatchHeader, config: LogConfig, 
             raise KafkaError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"compression type {codec}")
         start = bytes(records[BATCH_OVERHEAD : BATCH_OVERHEAD + LONGEST_START])
         if count > _PLAUSIBLE_RECORDS_PER_BYTE * size or not start.startswith(USUAL_STARTS[codec]):
+            return True
+        if codec == _LZ4 and lz4_flaw(memoryview(records)[BATCH_OVERHEAD:], _PLAUSIBLE_LZ4_BLOCKS):
             return True
         limit = config.undecoded_limit
         if size * LARGEST_RATIOS[codec] > limit and may_exceed(codec, records, limit):

@@ -12,8 +12,9 @@ import zlib
 from itertools import islice
 
 from kafkawire.aliases import Buffer
+from kafkawire.batches.framing import lz4_flaw
 from kafkawire.compression import DEFAULT_LIMIT, GZIP_WINDOW, Compression, corrupt, snappy_blocks, too_large
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.system.memory import discard_pages
 
 QUICK_BYTES = 1280 * 1024
@@ -30,10 +31,13 @@ _NO_ROOM = "whole buffer"
 """The codecs' error text for a full output buffer."""
 
 
-def unpack(kind: Compression, data: Buffer, limit: int = DEFAULT_LIMIT) -> memoryview:
+def unpack(
+    kind: Compression, data: Buffer, limit: int = DEFAULT_LIMIT, *, is_new: bool = False
+) -> memoryview:
     """Decompress `data` to at most `limit` bytes. Uncompressed data is returned as is.
 
-    Raises KafkaError: CORRUPT_MESSAGE if `data` is damaged, MESSAGE_TOO_LARGE past `limit`.
+    Raises KafkaError: CORRUPT_MESSAGE if `data` is damaged, MESSAGE_TOO_LARGE past `limit`. Data that
+    `is_new` is not stored yet, and must also be readable by both Java and librdkafka: else INVALID_RECORD.
     """
     view = memoryview(data)
     if kind is Compression.NONE:
@@ -41,7 +45,12 @@ def unpack(kind: Compression, data: Buffer, limit: int = DEFAULT_LIMIT) -> memor
             raise too_large(limit)
         return view
     output = _new_output(limit)
-    return output[: _unpack_into(kind, view, output)].toreadonly()
+    if is_new and kind is Compression.GZIP:
+        return output[: _gunzip(view, output, is_one_member=True)].toreadonly()
+    size = _unpack_into(kind, view, output)
+    if is_new and kind is Compression.LZ4 and (flaw := lz4_flaw(view, len(view))):
+        raise KafkaError(ErrorCode.INVALID_RECORD, flaw)
+    return output[:size].toreadonly()
 
 
 def unpack_quickly(codec: int, data: memoryview, limit: int = QUICK_BYTES) -> bytes | None:
@@ -105,7 +114,7 @@ def _gunzip_quickly(data: memoryview, limit: int) -> bytes | None:
     return unpacked if member.eof and not member.unused_data else None
 
 
-def _gunzip(data: memoryview, output: memoryview) -> int:
+def _gunzip(data: memoryview, output: memoryview, *, is_one_member: bool = False) -> int:
     size = position = 0
     member = zlib.decompressobj(GZIP_WINDOW)
     if not data:
@@ -127,6 +136,8 @@ def _gunzip(data: memoryview, output: memoryview) -> int:
         if member.eof:  # a gzip file is a sequence of members
             rest = member.unused_data
             if rest or position < len(data):
+                if is_one_member:  # librdkafka drops the records of further members, or crashes
+                    raise KafkaError(ErrorCode.INVALID_RECORD, "gzip data must be a single member")
                 member = zlib.decompressobj(GZIP_WINDOW)
     while not member.eof and (piece := member.decompress(b"", _PIECE)):
         if size + len(piece) > len(output):
@@ -151,6 +162,8 @@ def _unpack_snappy(data: memoryview, output: memoryview) -> int:
                 raise too_large(len(output))
             if following > size:
                 cramjam.snappy.decompress_raw_into(block, output[size:following])
+            elif len(block) > 1:
+                raise corrupt("a snappy block without content has further bytes")
         except cramjam.DecompressionError as error:
             raise corrupt(error) from None
         size = following

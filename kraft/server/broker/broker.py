@@ -222,7 +222,8 @@ def _stall_detector(session_timeout: float, stalled: Callable[[float, str], None
 
 
 def _append_threads(base: BrokerBase) -> AppendThreads:
-    is_required = must_use_threads(len(base.directories.paths), base.configuration.value("log.append.thread"))
+    setting = str(base.configuration.value("log.append.thread"))
+    is_required = must_use_threads(len(base.directories.paths), setting)
     return AppendThreads(base.replicas, base.stalls, is_required=is_required)
 
 
