@@ -25,7 +25,7 @@ from kraft.server.http_api.relay.dialing import Relay
 from kraft.server.http_api.relay.serving import RelayedCaller
 from kraft.server.http_api.table import RestServices, find_route
 from kraft.server.security.http_callers import HttpCallers
-from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.fair_shares import RequestQueue, WorkClass
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.stepping.scheduler import Lane
 
@@ -70,7 +70,7 @@ class HttpApi:
     async def _serve(self, request: web.Request) -> web.StreamResponse:
         route, path = find_route(request.method, request.rel_url.raw_path)
         self._check_available()  # a closed API asks for no password
-        await Lane(WorkClass.REQUESTS, self._broker.context.clock.monotonic).next_turn()
+        await Lane(WorkClass.REQUESTS, self._broker.context.clock.monotonic, RequestQueue.OTHER).next_turn()
         caller = await self._callers.admit(request)
         self._check_available()  # the broker may have begun to stop meanwhile
         context, principal = self._broker.context, caller.identity.principal

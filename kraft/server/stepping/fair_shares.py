@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import heapq
 from collections import OrderedDict
-from enum import StrEnum
+from enum import IntEnum, StrEnum, auto
 from itertools import count
 from typing import Final, Generic, TypeVar
 
@@ -20,6 +20,17 @@ class WorkClass(StrEnum):
     RESPONSES = "responses"
     REQUESTS = "requests"
     BACKGROUND = "background"
+
+
+class RequestQueue(IntEnum):
+    """The kind of request for which a connection wants its turn."""
+
+    URGENT = auto()
+    """Logins, the search for leaders and coordinators, and membership in groups."""
+    OTHER = auto()
+    """All further requests without records, such as commits and administration."""
+    FEW_RECORDS = auto()
+    RECORDS = auto()
 
 
 SHARES: Final = {
@@ -35,10 +46,15 @@ MAX_DEBT: Final = 0.05
 """The most seconds of past work that count against a lane, or that one turn counts against a class."""
 FIRST_DEBT: Final = 0.00025
 """The debt with which a lane begins. Without it, a stream of new connections would always go first."""
-LIGHT_TURN: Final = 0.001
-"""A lane is light if its last turn took fewer seconds than this."""
-LIGHT_SHARE: Final = 0.25
-"""The part of a class's time for which light lanes may go ahead of the fair order."""
+QUEUE_SHARES: Final = {
+    RequestQueue.URGENT: 1 / 4,
+    RequestQueue.OTHER: 1 / 8,
+    RequestQueue.FEW_RECORDS: 1 / 8,
+    RequestQueue.RECORDS: 1 / 8,
+}
+"""The part of a class's time for which each queue may go ahead of the fair order, the first queue first."""
+MAX_CREDIT: Final = 0.2
+"""Seconds of a class's time over which a queue may save its share."""
 OVERDUE: Final = 1.0
 """Seconds of waiting after which a lane may go ahead of the fair order."""
 
@@ -49,9 +65,10 @@ class Account:
     def __init__(self, work_class: WorkClass) -> None:
         self.work_class = work_class
         self.virtual_time = 0.0
-        self.is_light = True
-        self.has_gone_ahead = False
-        """Whether the lane's latest turn counts against LIGHT_SHARE."""
+        self.queue: RequestQueue | None = None
+        """The queue in which a client's lane waits, or has last waited. Set it before the lane waits."""
+        self.went_ahead_in: RequestQueue | None = None
+        """The queue against whose share the lane's running turn counts."""
         self.backlog = 0.0
         """How far the lane's job is behind: 0 for not at all, and 1 or more for the largest share."""
 
@@ -81,9 +98,10 @@ class ClassQueue(Generic[AccountT]):
         """The lane of each ticket, and the time at which that lane began to wait."""
         self._by_virtual_time: list[tuple[float, int]] = []
         """A heap of tickets. The ticket of a lane that has gone ahead stays here, and is skipped."""
-        self._light: OrderedDict[int, None] = OrderedDict()
-        self._light_seconds = 0.0
-        """What is left of LIGHT_SHARE."""
+        self._queues = {queue: OrderedDict[int, None]() for queue in QUEUE_SHARES}
+        """The tickets of each queue, by arrival."""
+        self._credit = dict.fromkeys(QUEUE_SHARES, 0.0)
+        """The seconds that are left of each queue's share."""
 
     def __len__(self) -> int:
         return len(self._by_arrival)
@@ -98,15 +116,15 @@ class ClassQueue(Generic[AccountT]):
         is_new = not account.virtual_time
         account.virtual_time = max(account.virtual_time, self._lane_time + (FIRST_DEBT if is_new else 0))
         self._by_arrival[ticket] = account, now
-        if account.is_light:
-            self._light[ticket] = None
+        if account.queue is not None:
+            self._queues[account.queue][ticket] = None
         heapq.heappush(self._by_virtual_time, (account.virtual_time, ticket))
 
     def pop(self, now: float) -> AccountT:
         """Remove the lane whose turn it is."""
-        goes_ahead = bool(self._light) and self._light_seconds > 0
-        if goes_ahead:
-            ticket = next(iter(self._light))
+        ahead = next((each for each, held in self._queues.items() if held and self._credit[each] > 0), None)
+        if ahead is not None:
+            ticket = next(iter(self._queues[ahead]))
         elif self._may_serve_overdue and self.longest_wait(now) > OVERDUE:
             self._may_serve_overdue = False
             ticket = next(iter(self._by_arrival))
@@ -117,8 +135,9 @@ class ClassQueue(Generic[AccountT]):
                 start, ticket = heapq.heappop(self._by_virtual_time)
             self._lane_time = max(self._lane_time, start)
         account, since = self._by_arrival.pop(ticket)
-        self._light.pop(ticket, None)
-        account.has_gone_ahead = goes_ahead
+        for tickets in self._queues.values():
+            tickets.pop(ticket, None)
+        account.went_ahead_in = ahead
         self.turns += 1
         self.waited += now - since
         return account
@@ -126,10 +145,11 @@ class ClassQueue(Generic[AccountT]):
     def charge(self, account: AccountT, seconds: float) -> None:
         """Advance a lane's virtual time."""
         account.virtual_time = min(account.virtual_time + seconds, self._lane_time + MAX_DEBT)
-        account.is_light = seconds < LIGHT_TURN
-        spent = seconds if account.has_gone_ahead else 0.0
-        self._light_seconds = min(self._light_seconds + LIGHT_SHARE * seconds - spent, MAX_DEBT)
-        account.has_gone_ahead = False
+        if account.queue is not None:
+            for queue, share in QUEUE_SHARES.items():
+                spent = seconds if queue is account.went_ahead_in else 0.0
+                self._credit[queue] = min(self._credit[queue] + share * seconds - spent, share * MAX_CREDIT)
+        account.went_ahead_in = None
 
 
 class FairShares(Generic[AccountT]):

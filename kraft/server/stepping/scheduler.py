@@ -12,7 +12,7 @@ from functools import cached_property, partial
 from typing import NamedTuple, TypeVar
 from weakref import WeakKeyDictionary
 
-from kraft.server.stepping.fair_shares import MAX_WEIGHT, Account, FairShares, WorkClass
+from kraft.server.stepping.fair_shares import MAX_WEIGHT, Account, FairShares, RequestQueue, WorkClass
 
 T = TypeVar("T")
 
@@ -127,8 +127,11 @@ def turn_length(lane: Account, waited: float) -> float:
 class Lane(Account):
     """The work of one client or job, which waits in the order of arrival. `now` gives monotonic seconds."""
 
-    def __init__(self, work_class: WorkClass, now: Callable[[], float]) -> None:
+    def __init__(
+        self, work_class: WorkClass, now: Callable[[], float], queue: RequestQueue | None = None
+    ) -> None:
         super().__init__(work_class)
+        self.queue = queue
         self.now = now
         self.waiting: deque[Work | asyncio.Future[float]] = deque()
         """Work, and the futures of coroutines. The lane waits for a turn exactly while this has entries."""

@@ -6,6 +6,7 @@ returns the response. Short work finishes within the call. Longer work gets its 
 Partly built responses take memory, so only a few requests are worked on at a time. A request passes through
 three stages, each with a lane of its own, so that a short request never waits behind long ones: new requests
 have not had a whole turn yet, young requests have used little time, and old requests have used much.
+Urgent requests have a first stage of their own, in which they do not wait behind records.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from typing import Any, Final, Protocol, TypeVar
 import msgspec
 
 from kafkawire.steps import Done, Steps, advance
-from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.fair_shares import RequestQueue, WorkClass
 from kraft.server.stepping.scheduler import Lane, Work
 from kraft.server.stepping.steps import collect
 
@@ -91,6 +92,7 @@ class Turns:
         self.lane = Lane(work_class, now)
         """For the other work of started requests, which is no generator."""
         self._new = _Stage(Lane(work_class, now), math.inf)
+        self._new_urgent = _Stage(Lane(work_class, now), math.inf)
         self._young = _Stage(Lane(work_class, now), MAX_YOUNG)
         self._old = _Stage(Lane(work_class, now), MAX_OLD)
         self._jobs: dict[_Job, None] = {}
@@ -122,7 +124,9 @@ class Turns:
                 self._notify_observers(payer, self._now() - began)
         job = _Job(steps, asyncio.get_running_loop().create_future(), client, payer)
         self._jobs[job] = None
-        self._new.enter(partial(self._take_turn, job, self._new))
+        is_urgent = client is not None and client.lane.queue is RequestQueue.URGENT
+        stage = self._new_urgent if is_urgent else self._new
+        stage.enter(partial(self._take_turn, job, stage))
         return job.result
 
     async def finish(

@@ -95,7 +95,7 @@ async def test_a_long_request_does_not_keep_a_less_long_one_waiting(work: Work) 
 
 
 async def test_work_for_a_client_that_left_is_given_up(work: Work) -> None:
-    client = SimpleNamespace(closed=False)
+    client = SimpleNamespace(closed=False, lane=work.turns.lane)
     begun = [work.turns.begin(work.steps("left", 1_000_000), client) for _ in range(200)]
     client.closed = True
     taken = len(work.taken)

@@ -86,6 +86,56 @@ async def test_a_coroutine_in_a_lane_handles_its_own_timeout():
     assert await run_in_lane(Lane(WorkClass.RESPONSES, float), work()) == "result"
 
 
+def request_of(key, size=100):
+    return framed(key.value.to_bytes(2) + bytes(size))
+
+
+class Saturated:
+    """A thousand producers with a backlog of quick requests. `started` has the keys in the order of turns."""
+
+    def __init__(self):
+        self.time, self.started = Time(), []
+        self.shared = SharedByConnections(self.time, RequestMemory())
+
+    def dispatch(self, _connection, frame):
+        self.time.seconds += TURN / 4
+        self.started.append(int.from_bytes(frame[:2]))
+
+    async def fill(self, sent):
+        for _ in range(1000):
+            connect(self.dispatch, self.shared, sent)
+        await passes(20)
+        self.started.clear()
+
+
+@pytest.mark.parametrize(
+    "key", [ApiKey.API_VERSIONS, ApiKey.METADATA, ApiKey.HEARTBEAT, ApiKey.OFFSET_COMMIT, ApiKey.FETCH]
+)
+async def test_a_small_request_does_not_wait_for_a_round_of_producers(key):
+    broker = Saturated()
+    await broker.fill(request_of(ApiKey.PRODUCE, 3000))
+    connect(broker.dispatch, broker.shared, request_of(key))
+    await passes(200)
+    assert broker.started.index(key) < 30
+
+
+async def test_records_gain_nothing_by_following_an_urgent_request():
+    broker = Saturated()
+    await broker.fill(request_of(ApiKey.PRODUCE, 3000) * 5)
+    for _ in range(10):
+        connect(broker.dispatch, broker.shared, request_of(ApiKey.METADATA) + request_of(ApiKey.FETCH, 3000))
+    await passes(10)
+    assert (broker.started.count(ApiKey.METADATA), broker.started.count(ApiKey.FETCH)) == (10, 0)
+
+
+async def test_a_storm_of_urgent_requests_leaves_time_for_records():
+    broker = Saturated()
+    await broker.fill(request_of(ApiKey.METADATA) * 5)
+    connect(broker.dispatch, broker.shared, request_of(ApiKey.PRODUCE, 3000) * 5)
+    await passes(20)
+    assert broker.started.count(ApiKey.PRODUCE) == 5
+
+
 async def test_a_client_that_waits_for_its_turn_is_not_taken_for_stalled():
     time, memory = Time(), RequestMemory()
 

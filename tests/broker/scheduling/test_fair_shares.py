@@ -4,13 +4,23 @@ from collections import Counter
 
 import pytest
 
-from kraft.server.stepping.fair_shares import MAX_WEIGHT, OVERDUE, SHARES, Account, FairShares, WorkClass
+from kraft.server.stepping.fair_shares import (
+    MAX_WEIGHT,
+    OVERDUE,
+    QUEUE_SHARES,
+    SHARES,
+    Account,
+    FairShares,
+    RequestQueue,
+    WorkClass,
+)
 
 
 class Busy(Account):
-    def __init__(self, cost=0.001, work_class=WorkClass.REQUESTS):
+    def __init__(self, cost=0.001, work_class=WorkClass.REQUESTS, queue=RequestQueue.RECORDS):
         super().__init__(work_class)
         self.cost = cost
+        self.queue = queue if work_class is WorkClass.REQUESTS else None
 
 
 class Loop:
@@ -55,19 +65,27 @@ def test_a_rare_request_goes_ahead_of_busy_clients():
     loop.shares.charge(rare := Busy(), 0.001)
     loop.run(2)
     loop.add(rare)
-    assert loop.turn() is rare
+    assert rare in (loop.turn(), loop.turn())  # the head of the queue of records may be due
 
 
 def test_a_series_of_small_requests_is_quick_beside_busy_clients_and_a_storm_of_connections():
-    loop, doctor = Loop(*(Busy(0.002) for _ in range(300))), Busy(0.0003)
+    loop, doctor = Loop(*(Busy(0.002) for _ in range(300))), Busy(0.0003, queue=RequestQueue.OTHER)
     loop.run(1)
-    loop.add(*(Busy(0.0002) for _ in range(10)))
+    loop.add(*(Busy(0.0002, queue=RequestQueue.URGENT) for _ in range(10)))
     began = loop.now
     for _ in range(50):
         loop.add(doctor)
         while (lane := loop.turn()) is not doctor:
-            loop.add(lane if lane.cost == 0.002 else Busy(0.0002))
+            loop.add(lane if lane.cost == 0.002 else Busy(0.0002, queue=RequestQueue.URGENT))
     assert loop.now - began < 1
+
+
+@pytest.mark.parametrize("crowded", RequestQueue)
+def test_no_queue_starves_another(crowded):
+    few = [Busy(queue=queue) for queue in RequestQueue if queue is not crowded]
+    used = Loop(*(Busy(queue=crowded) for _ in range(1000)), *few).run(2)
+    for lane in few:
+        assert used[lane] >= 0.9 * 2 * QUEUE_SHARES[lane.queue]
 
 
 @pytest.mark.parametrize("work_class", [WorkClass.REQUESTS, WorkClass.RESPONSES])

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import socket
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -24,11 +25,12 @@ from kraft.server.broker.network.outgoing import Outgoing, ResponsePart, bytes_i
 from kraft.server.broker.network.polled_sockets import PolledSockets
 from kraft.server.broker.network.request_buffer import RequestBuffer
 from kraft.server.broker.network.request_memory import RebalanceMemory, RequestMemory
+from kraft.server.broker.network.request_queues import queue_of
 from kraft.server.broker.network.response_slot import Amend, ResponseSlot
 from kraft.server.broker.network.session import ClientSession
 from kraft.server.broker.network.unread_responses import COUNTED_FROM, UnreadResponses
 from kraft.server.broker.network.working_memory import WorkingMemory
-from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.fair_shares import RequestQueue, WorkClass
 from kraft.server.stepping.scheduler import Lane
 
 REQUEST_BYTES_PER_TURN: Final = 256 * 1024
@@ -76,6 +78,8 @@ class SharedByConnections:
         self.polled = PolledSockets()
         self.writes = Lane(WorkClass.RESPONSES, now)
         """Writes the finished responses of connections that cannot have a turn now."""
+        self.urgent_writes = Lane(WorkClass.RESPONSES, now)
+        """As `writes`, for the responses that must not wait behind those to records."""
         self.refusals = RefusalLog()
 
 
@@ -177,6 +181,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: BaseException | None) -> None:  # noqa: ARG002 - asyncio calls it so
         self._flow.lose()
+        self.lane.queue = RequestQueue.RECORDS  # for its leftovers
         self._shared.polled.remove(self._transport)
         if self._gate is not None:
             self._gate.lost()
@@ -400,20 +405,34 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _go_on_without_turn(self) -> None:
         """Only a new request needs a turn. Finished responses leave, and an admitted request arrives."""
+        was_urgent = self.lane.queue is RequestQueue.URGENT
         if self._flow.turn is _IDLE and self._frames.needs_turn and not self._next_must_wait():
             self._flow.turn = Turn.YIELDED
-            self.lane.run_later(self._take_queued_turn)
+            self._queue_for_turn()
         if self._ready:
-            self._shared.writes.call(self._flush)
+            (self._shared.urgent_writes if was_urgent else self._shared.writes).call(self._flush)
         if self._flow.turn is _IDLE:
             self._prepare_to_read()
         else:
             self._adjust_reading()
 
+    def _queue_for_turn(self) -> None:
+        frames = self._frames
+        if self._dispatch is self._gate:  # the frames of a login need not have an API key
+            self.lane.queue = RequestQueue.URGENT
+        else:
+            self.lane.queue = queue_of(frames.next_api_key, max(frames.buffered, frames.arriving))
+        self.lane.run_later(self._take_queued_turn)
+
     def _take_queued_turn(self, until: float) -> bool:
-        """Close after a failure, as the event loop does after a read. The socket would stay paused."""
+        """Close after a failure, as the event loop does after a read. The socket would stay paused.
+
+        A turn that went ahead for a request without records starts only that request. Otherwise the records
+        behind a Metadata request would be appended while the other urgent requests wait.
+        """
+        is_for_one_request = self.lane.went_ahead_in in (RequestQueue.URGENT, RequestQueue.OTHER)
         try:
-            return self._take_turn(until)
+            return self._take_turn(-math.inf if is_for_one_request else until)
         except Exception:
             self.abort()
             raise
@@ -467,7 +486,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         """Leave the other requests to a later turn. Reading stops, or uvloop would go on with this socket."""
         self._flow.turn, self._bytes_in_turn = Turn.YIELDED, 0
         # Callbacks run before sockets are read. The extra pass lets requests that have just arrived go first.
-        self._loop.call_soon(self.lane.run_later, self._take_queued_turn)
+        self._loop.call_soon(self._queue_for_turn)
 
     def _close_after_bad_frame(self, reason: str) -> None:
         if self._gate is None or not self._gate.bad_frame(reason):

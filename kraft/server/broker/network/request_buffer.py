@@ -14,7 +14,9 @@ MAX_WRITES: Final = 4
 """The requests of one connection whose batches may wait for their write at a time."""
 LARGEST_SHARED: Final = 2 * 1024 * 1024
 """Bytes of the largest buffer that a connection may have several of."""
-_PRODUCE: Final = ApiKey.PRODUCE.value.to_bytes(2)
+_PRODUCE: Final = ApiKey.PRODUCE.value
+_API_KEY_ENDS: Final = 6
+"""Bytes of a frame's size and its API key."""
 
 
 class BufferOwner(Protocol):
@@ -68,6 +70,13 @@ class RequestBuffer(FrameReader):
     def needs_turn(self) -> bool:
         """Whether a whole request waits, or a request for which no memory is reserved yet."""
         return self.has_frame or self.arriving > max(self._capacity, self.taken - self._kept)
+
+    @property
+    def next_api_key(self) -> int:
+        """The API key of the next request. Produce's, 0, while the key has not arrived."""
+        if self.buffered < _API_KEY_ENDS:
+            return 0
+        return int.from_bytes(self._view[self._read + _API_KEY_ENDS - 2 : self._read + _API_KEY_ENDS])
 
     def take_memory(self, *, is_held: bool) -> None:
         """Reserve memory for the arriving request, or wait for memory.
@@ -223,8 +232,7 @@ class RequestBuffer(FrameReader):
     @property
     def waits_for_writes(self) -> bool:
         """Whether the next request waits for a write. All but Produce must find the batches in the log."""
-        api_key = self._view[self._read + 4 : self._read + 6]
-        return len(self.in_writing) >= MAX_WRITES or (self.has_frame and api_key != _PRODUCE)
+        return len(self.in_writing) >= MAX_WRITES or (self.has_frame and self.next_api_key != _PRODUCE)
 
     def get_buffer(self, sizehint: int = -1) -> memoryview:
         """As in `FrameReader`, but the frames that are `in_writing` stay valid."""
