@@ -19,7 +19,7 @@ _TLS_HANDSHAKE: Final = 0x1603
 _READ_EXACTLY: Final = 65_536
 
 # Less room than this is not worth a read.
-_LEAST_ROOM: Final = 4_096
+LEAST_ROOM: Final = 4_096
 
 # The initial buffer size. Many connections only send small requests, and never need more.
 _FIRST_CAPACITY: Final = 16_384
@@ -31,7 +31,7 @@ _SMALL_ROUNDS: Final = 32
 
 # Clearing and copying a larger buffer would hold the event loop. Such a buffer is mapped instead, and the
 # kernel provides its pages as bytes arrive.
-_MAPPED_ABOVE: Final = 4 * 1024 * 1024
+MAPPED_ABOVE: Final = 4 * 1024 * 1024
 
 
 class FrameError(Exception):
@@ -53,12 +53,12 @@ class FrameReader:
     so an announced size alone cannot exhaust memory.
 
     A subclass can bound the memory of many readers with `may_grow`. For frames larger than the buffer, the
-    subclass checks `arriving` before requesting more room.
+    subclass overrides `_make_room`, and enlarges the buffer when it has the memory.
     """
 
     def __init__(self, max_frame: int, capacity: int = 262_144) -> None:
-        if capacity < 2 * _LEAST_ROOM:
-            raise ValueError(f"a capacity of {capacity} bytes is less than {2 * _LEAST_ROOM}")
+        if capacity < 2 * LEAST_ROOM:
+            raise ValueError(f"a capacity of {capacity} bytes is less than {2 * LEAST_ROOM}")
         self._max_frame = max_frame
         self._usual = capacity
         self._capacity = self._least = min(capacity, _FIRST_CAPACITY)
@@ -103,7 +103,7 @@ class FrameReader:
         return self.buffered >= _SIZE_BYTES and not self.arriving
 
     def _fits_first_buffer(self) -> bool:
-        return max(self.buffered, self.arriving) <= self._least - _LEAST_ROOM
+        return max(self.buffered, self.arriving) <= self._least - LEAST_ROOM
 
     def give_back(self) -> None:
         """Release an enlarged buffer, unless the buffered bytes or the arriving frame need its room."""
@@ -112,7 +112,7 @@ class FrameReader:
 
     def _is_full(self) -> bool:
         buffered = self._write - self._read
-        return self._capacity - buffered < _LEAST_ROOM and buffered >= _SIZE_BYTES + self._waiting_size()
+        return self._capacity - buffered < LEAST_ROOM and buffered >= _SIZE_BYTES + self._waiting_size()
 
     def get_buffer(self, sizehint: int = -1) -> memoryview:  # noqa: ARG002
         """A non-empty buffer to receive into. Invalidates all frames returned so far.
@@ -130,8 +130,8 @@ class FrameReader:
             if is_partial and frame_size >= _READ_EXACTLY:
                 rest_of_frame = self._view[self._write : min(self._read + frame_size, self._capacity)]
                 # A mapped buffer is filled in parts: its pages are slow, and uvloop reads 32 times a pass.
-                return rest_of_frame if frame_size <= _MAPPED_ABOVE else rest_of_frame[: self._usual // 2]
-        if self._capacity - self._write < _LEAST_ROOM and self._read:
+                return rest_of_frame if frame_size <= MAPPED_ABOVE else rest_of_frame[: self._usual // 2]
+        if self._capacity - self._write < LEAST_ROOM and self._read:
             self._move_to(self._capacity)  # to the front of the same buffer
         if self._write == self._capacity:
             raise BufferError("frames have to be taken before more is read")
@@ -145,7 +145,7 @@ class FrameReader:
         buffered = self._write - self._read
         if self._capacity < self._usual and (frame_size > self._capacity or self.may_grow(self._usual)):
             self._move_to(self._usual)
-        elif frame_size > self._capacity and buffered + _LEAST_ROOM > self._capacity:
+        elif frame_size > self._capacity and buffered + LEAST_ROOM > self._capacity:
             self._grow(frame_size)
         elif self._read:
             self._move_to(self._capacity)  # to the front of the same buffer
@@ -154,7 +154,7 @@ class FrameReader:
         """Record that `count` bytes were written to the buffer from `get_buffer`."""
         self._write += count
         self._received += count
-        if self._capacity - self._write < _LEAST_ROOM:
+        if self._capacity - self._write < LEAST_ROOM:
             if self._capacity < self._usual and not self.arriving and self.may_grow(self._usual):
                 self._move_to(self._usual)
             self.full = self._is_full()
@@ -195,9 +195,13 @@ class FrameReader:
     def _grow(self, needed: int) -> None:
         """Enlarge the buffer for a frame of `needed` bytes."""
         capacity = self._grown(needed)
-        if needed <= _MAPPED_ABOVE:
+        if needed <= MAPPED_ABOVE:
             self._move_to(capacity)
-            return
+        else:
+            self._map(capacity, needed)
+
+    def _map(self, capacity: int, needed: int) -> None:
+        """Use the first `capacity` bytes of a mapping, which can grow to `needed` bytes without a copy."""
         if len(self._buffer) < self._read + needed:
             self._switch_to(mmap.mmap(-1, max(needed, capacity), access=mmap.ACCESS_COPY))
         self._view = memoryview(self._buffer)[:capacity]
@@ -221,7 +225,7 @@ class FrameReader:
     def keep(self) -> None:
         """Keep the returned frames valid, by switching to a new buffer."""
         buffered = self._write - self._read
-        self._replace(self._usual if buffered > _FIRST_CAPACITY - _LEAST_ROOM else self._least)
+        self._replace(self._usual if buffered > _FIRST_CAPACITY - LEAST_ROOM else self._least)
         self.full = self._is_full()
 
     def _replace(self, capacity: int) -> None:

@@ -24,6 +24,8 @@ class LoopLoad(msgspec.Struct, frozen=True):
     """The mean wait of the turns that were queued, by class."""
     is_overloaded: bool
     """Whether clients had to queue during nearly all of a full window."""
+    memory_shortage: float = 0.0
+    """The share of the window in which requests waited for the memory budget."""
 
     @property
     def client_delay_ms(self) -> float:

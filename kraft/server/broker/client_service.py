@@ -80,6 +80,7 @@ class ClientService(Part):
             ListenerSecurity(security.protocols, configuration.tls, audit, logins),
             None if security.published_port is None else partial(self._listener_of, security.published_port),
         )
+        context.load.memory_waits = self.listeners.memory_waits
 
     def _listener_of(self, published: PublishedPort, listener: str, client: str, own: str) -> str:
         """Only a single broker is reached through a published port. Other brokers lack that address."""

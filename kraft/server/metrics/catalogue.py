@@ -567,6 +567,9 @@ class LoadMetrics:
         "kraft_request_memory_limit_bytes",
         "Memory budget for requests and responses: `queued.max.request.bytes`.",
     )
+    MEMORY_WAITS = plain(
+        "kraft_request_memory_waiting_connections", "Connections whose request waits for that budget."
+    )
     MEMORY_USED = plain(
         "kraft_request_memory_used_bytes",
         "Used part of that budget: `incoming`, `working`, `unread`, `rebalances`, `fetches` or `http`.",

@@ -9,6 +9,7 @@ from kraft.admin.operations.doctor.load_rules import load_findings
 from kraft.server.broker.disks.log_cleaner import FULL_BACKLOG_BYTES
 from kraft.server.broker.monitoring.load_monitor import LoadMonitor
 from kraft.server.broker.monitoring.load_window import LoopSample, loop_load
+from kraft.server.broker.network.request_memory import Client, MemoryWaits
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.scheduler import ClassUsage
 
@@ -56,6 +57,19 @@ def test_only_sustained_queueing_of_clients_is_overload(load) -> None:
 def test_the_advice_depends_on_whether_the_broker_gets_its_core(load, advice) -> None:
     (finding,) = load_findings(1, load)
     assert advice in finding.advice
+
+
+async def test_waits_for_memory_are_overload_although_the_loop_is_idle(caplog) -> None:
+    monitor = LoadMonitor(lambda: 0, ())
+    monitor.memory_waits = lambda: MemoryWaits(7, (Client("User:a", "fleet"), 1000))
+    for second in range(31):
+        monitor.tick(second)
+    (finding,) = load_findings(1, monitor.describe(30))
+    assert (finding.rule, "queued.max.request.bytes" in finding.advice) == ("broker-overloaded", True)
+    (warning,) = [
+        each.kraft_fields for each in caplog.records if each.getMessage() == "requests.wait_for_memory"
+    ]
+    assert (warning["connections"], warning["client"]) == (7, "fleet")
 
 
 async def test_the_cleaner_is_behind_only_while_its_backlog_lasts() -> None:

@@ -15,7 +15,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.messages import encode_request, request_class, response_class
 from kraft.server.broker.access.gate import PermissionGate
 from kraft.server.broker.access.permissions import PERMISSIONS
-from kraft.server.broker.network import unread_responses
+from kraft.server.broker.network import request_memory, unread_responses
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.dispatch import Dispatcher, Request, admit_long
 from kraft.server.broker.network.listener import Listeners
@@ -62,7 +62,9 @@ class Server:
             response.groups = [response.ListedGroup("g" * 30_000)] * (RESPONSE // 30_000)
         return response
 
-    async def send(self, key: ApiKey, count: int = 1, **fields: Any) -> list[socket.socket]:
+    async def send(
+        self, key: ApiKey, count: int = 1, client_id: str = "", **fields: Any
+    ) -> list[socket.socket]:
         """Send a request on each of `count` new connections, and wait until all have arrived."""
         loop, expected = asyncio.get_running_loop(), self.received + count
         for _ in range(count):
@@ -73,7 +75,9 @@ class Server:
             client.setblocking(False)
             self.clients.append(client)
             await loop.connect_accepted_socket(lambda: self.listeners.connection("PLAINTEXT"), accepted)
-            await loop.sock_sendall(client, encode_request(key, 2, 1, request_class(key)(**fields)))
+            await loop.sock_sendall(
+                client, encode_request(key, 2, 1, request_class(key)(**fields), client_id)
+            )
         await until(lambda: self.received == expected)
         return self.clients[-count:]
 
@@ -91,6 +95,7 @@ async def read(client: socket.socket) -> None:
 @pytest.fixture
 async def server(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Server]:
     monkeypatch.setattr(unread_responses, "INTERVAL", 3600)
+    monkeypatch.setattr(request_memory, "REVIEW_INTERVAL", 3600)
     made = Server()
     yield made
     made.go_on.set()
@@ -123,6 +128,15 @@ async def test_a_storm_of_reads_waits_for_started_work_and_for_unread_responses(
     await read(*await server.send(SMALL_READ))
     assert server.started * RESPONSE <= MIN_BUDGET
     await asyncio.gather(*map(read, clients))
+
+
+async def test_a_storm_of_one_client_does_not_hold_up_the_reads_of_another(server: Server) -> None:
+    await server.send(LARGE_READ, CLIENTS, "storm")
+    (victim,) = await server.send(LARGE_READ, 1, "victim")
+    assert server.listeners.memory_waits().connections == CLIENTS + 1 - server.started
+    server.go_on.set()
+    await read(victim)
+    assert server.started < CLIENTS
 
 
 async def test_clients_that_do_not_read_give_way(server: Server) -> None:
@@ -178,7 +192,7 @@ async def test_http_shares_the_budget_and_takes_over_spare_buffers(server: Serve
             http.check("User:a")
         http.check("User:b")
     server.dispatcher.wrap_handlers(lambda *_: lambda _request: None)  # keeps its buffer, as Produce does
-    await server.send(SMALL_READ, 30, groups=["g" * 30_000] * 33)
+    await server.send(SMALL_READ, 22, groups=["g" * 30_000] * 33)
     assert budget.http.allowance < MIN_BUDGET // 2
     with http.holding("User:a", MIN_BUDGET // 4):
         http.check("User:a")

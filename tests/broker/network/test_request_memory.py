@@ -23,6 +23,7 @@ from kraft.server.broker.network.request_memory import (
     RebalanceMemory,
     RequestMemory,
 )
+from kraft.server.broker.network.request_memory import Client as Holder
 from tests.waiting import until
 
 LARGE = 1_000_000
@@ -114,7 +115,9 @@ async def test_a_stalled_client_makes_room_for_waiting_clients(
     memory.disconnect_stalled()
     await until_quiet(listeners)
     assert len(listeners.connections) == 9, "they have had no time yet"
-    memory.disconnect_stalled()
+    for _ in range(3):  # those that were waiting for memory themselves stall only after they have got it
+        memory.disconnect_stalled()
+        await until_quiet(listeners)
     assert await receive(reader) == b"%d" % LARGE
 
 
@@ -134,8 +137,9 @@ async def test_a_kept_buffer_makes_room_for_others(connect: Connect, listeners: 
 class Slow:
     """A connection whose request of `size` bytes comes in parts."""
 
-    def __init__(self, size: int) -> None:
+    def __init__(self, size: int, client_id: str = "", user: str = "") -> None:
         self.size = size
+        self.client = Holder(user, client_id)
         self.arrived = 0
         self.aborted = False
 
@@ -144,6 +148,9 @@ class Slow:
 
     def give_back(self) -> None:
         """The connection is in the middle of a request."""
+
+    def review(self) -> None:
+        """The connection uses all of its buffer."""
 
     def memory_released(self) -> None:
         """Called when memory is granted."""
@@ -154,10 +161,10 @@ class Slow:
 
 async def test_progress_is_measured_by_the_size() -> None:
     memory = RequestMemory(300_000_000)
-    trickles, flows, small = Slow(100_000_000), Slow(100_000_000), Slow(200_000)
+    trickles, flows, small = Slow(100_000_000), Slow(100_000_000, "b", "b"), Slow(200_000, "c", "c")
     for each in (trickles, flows, small):
         assert memory.take(each, each.size)
-    memory.wait(Slow(1))
+    memory.wait(Slow(1), 1)
     for _ in range(3):
         memory.disconnect_stalled()
         trickles.arrived += MIN_PROGRESS
@@ -193,8 +200,10 @@ async def test_connections_that_wait_for_each_other_do_not_deadlock() -> None:
         if memory.take(each, each.size):
             served.append(each)
         else:
-            memory.wait(each)
-    assert served == receivers[-1:]
+            memory.wait(each, each.size)
+    assert served == receivers[:1]
+    memory.leave(served[0])
+    assert memory.take(receivers[1], 900_000)
 
 
 async def test_successive_requests_of_one_size_are_not_taken_for_a_stalled_one() -> None:
@@ -202,7 +211,7 @@ async def test_successive_requests_of_one_size_are_not_taken_for_a_stalled_one()
     producer = Slow(LARGE)
     for _ in range(3):
         assert memory.take(producer, LARGE)
-        memory.wait(Slow(LARGE))
+        memory.wait(Slow(LARGE, "another"), LARGE)
         memory.disconnect_stalled()
         memory.set(producer, 0)
     assert not producer.aborted
@@ -211,15 +220,15 @@ async def test_successive_requests_of_one_size_are_not_taken_for_a_stalled_one()
 async def test_only_the_first_waiting_connection_searches_for_unused_buffers() -> None:
     asked = []
 
-    class Holder(Slow):
+    class Keeper(Slow):
         def give_back(self) -> None:
             asked.append(self)
 
     memory = RequestMemory(LARGE)
-    assert memory.take(Holder(LARGE), LARGE)
+    assert memory.take(Keeper(LARGE), LARGE)
     for waiting in [Slow(LARGE) for _ in range(10)]:
-        assert not memory.take(waiting, LARGE)
-        memory.wait(waiting)
+        assert not memory.take_part(waiting, LARGE // 2, LARGE)
+        memory.wait(waiting, LARGE)
     assert len(asked) == 1
 
 
@@ -247,7 +256,7 @@ async def test_a_stream_of_equal_requests_is_not_taken_for_a_stalled_request(
         writer.write((request[50:] + request[:50]) * count)
         for _ in range(count):
             assert await receive(reader) == b"%d" % size
-        memory.wait(Slow(LARGE))
+        memory.wait(Slow(LARGE), LARGE)
         memory.disconnect_stalled()
 
 
@@ -263,7 +272,7 @@ async def test_clients_that_stop_within_a_size_prefix_make_room(
     assert await receive(reader) == b"%d" % LARGE
 
 
-def test_stalled_requests_of_the_largest_size_leave_room_for_ordinary_batches() -> None:
+async def test_stalled_requests_of_the_largest_size_leave_room_for_ordinary_batches() -> None:
     memory, largest = RequestMemory(), 100 * 1024 * 1024
     assert sum(memory.take(Slow(largest), largest) for _ in range(10)) > 1
-    assert all(memory.take(Slow(LARGE), LARGE) for _ in range(50))
+    assert all(memory.take(Slow(LARGE, "another"), LARGE) for _ in range(50))

@@ -145,7 +145,7 @@ async def test_a_client_that_waits_for_its_turn_is_not_taken_for_stalled():
     connection = connect(use_up_the_turn, SharedByConnections(time, memory), framed(bytes(200_000)) * 2)
     small_first = connect(use_up_the_turn, connection.shared, framed(b"x") + framed(bytes(500_000)))
     await passes(1)
-    memory.wait(Slow(1))
+    memory.wait(Slow(1), 1)
     memory.disconnect_stalled()
     memory.disconnect_stalled()
     assert not connection.closed_by_broker
@@ -155,9 +155,9 @@ async def test_a_client_that_waits_for_its_turn_is_not_taken_for_stalled():
 async def test_a_muted_client_is_still_read_so_that_its_leaving_is_noticed(monkeypatch):
     monkeypatch.setattr(scheduler, "PASS_BUDGET", 0.0)
     shared = SharedByConnections(float, RequestMemory())
-    connection = connect(lambda client, _: client.mute(3600), shared, framed(bytes(996)) * 50)
+    connection = connect(lambda client, _: client.mute(3600), shared, framed(bytes(996)) * 10)
     await passes(10)
-    assert (connection._frames.buffered, connection._flow.is_reading) == (49_000, True)
+    assert (connection._frames.buffered, connection._flow.is_reading) == (9_000, True)
 
 
 async def test_a_failure_in_a_queued_turn_closes_the_connection(monkeypatch):

@@ -14,6 +14,7 @@ MAX_CLEANER_BEHIND_MS: Final = 30 * 60_000
 """Each roll of a large segment leaves a backlog for some minutes."""
 MAX_COORDINATOR_LOAD_MS: Final = 15_000
 """A third of a consumer's default session."""
+_MOSTLY: Final = 0.5
 _STARVED_CPU: Final = 0.6
 """An overloaded loop is never idle. If it uses less of a core than this, something else holds it back."""
 
@@ -38,7 +39,8 @@ def load_findings(broker_id: int, load: BrokerLoad) -> Iterator[Finding]:
     """The findings of one broker."""
     subjects = (f"broker {broker_id}",)
     if load.loop is not None and load.loop.is_overloaded:
-        yield _overloaded(broker_id, load.loop)
+        is_short_of_memory = load.loop.memory_shortage >= _MOSTLY
+        yield (_short_of_memory if is_short_of_memory else _overloaded)(broker_id, load.loop)
     if load.cleaner_behind_ms >= MAX_CLEANER_BEHIND_MS:
         summary = (
             f"Compaction has been behind for {format_age(load.cleaner_behind_ms)}: "
@@ -58,6 +60,16 @@ def load_findings(broker_id: int, load: BrokerLoad) -> Iterator[Finding]:
         )
         command = f"kraft brokers describe {broker_id}"
         yield Finding("slow-coordinator-load", "note", summary, (*subjects, *slow), advice, command)
+
+
+def _short_of_memory(broker_id: int, loop: LoopLoad) -> Finding:
+    summary = f"A broker is overloaded: requests waited for memory {loop.memory_shortage:.0%} of the time."
+    advice = (
+        "Raise queued.max.request.bytes, add brokers, or let clients send smaller requests. "
+        "The broker logs requests.wait_for_memory with the client that holds the most."
+    )
+    command = f"kraft brokers describe {broker_id}"
+    return Finding("broker-overloaded", "warning", summary, (f"broker {broker_id}",), advice, command)
 
 
 def _overloaded(broker_id: int, loop: LoopLoad) -> Finding:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, Final
 
 from kafkawire.kernels import IS_COMPILED
 from kafkawire.private.load import BrokerLoad
+from kraft.process.events import Events
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime
 from kraft.server.broker.disks.log_cleaner import FULL_BACKLOG_BYTES
 from kraft.server.broker.monitoring.load_window import (
@@ -17,8 +19,15 @@ from kraft.server.broker.monitoring.load_window import (
     LoopSample,
     loop_load,
 )
+from kraft.server.broker.network.request_memory import MemoryWaits
 from kraft.server.broker.part import Part
 from kraft.server.stepping.scheduler import Scheduler
+
+SHORT_FOR: Final = 5
+"""Consecutive samples with waits for memory after which the broker warns."""
+WARNING_INTERVAL: Final = 60.0
+
+_EVENTS = Events("listener")
 
 
 def sample_loop(now: float) -> LoopSample:
@@ -36,16 +45,33 @@ class LoadMonitor(Part):
         self._coordinators = coordinators
         self._samples: deque[LoopSample] = deque(maxlen=WINDOW_INTERVALS + 1)
         self._behind_since: float | None = None
+        self._short_samples = 0
+        self._next_warning = -math.inf
+        self.memory_waits: Callable[[], MemoryWaits] = MemoryWaits
+        """The listeners set this. They are created later, because their handlers need this part."""
 
     def tick(self, now: float) -> None:
         """See `Part`."""
         if self._samples and now < self._samples[-1].at + SAMPLE_INTERVAL:
             return
-        self._samples.append(sample_loop(now))
+        waits = self.memory_waits()
+        self._samples.append(sample_loop(now)._replace(waits_for_memory=waits.connections > 0))
+        self._warn_of_shortage(waits, now)
         if self._cleaner_backlog() < FULL_BACKLOG_BYTES:
             self._behind_since = None
         elif self._behind_since is None:
             self._behind_since = now
+
+    def _warn_of_shortage(self, waits: MemoryWaits, now: float) -> None:
+        self._short_samples = self._short_samples + 1 if waits.connections else 0
+        if self._short_samples < SHORT_FOR or now < self._next_warning:
+            return
+        self._next_warning = now + WARNING_INTERVAL
+        holder: dict[str, Any] = {}
+        if waits.largest_holder is not None:
+            client, size = waits.largest_holder
+            holder = {"principal": client.user, "client": client.client_id, "bytes": size}
+        _EVENTS.warning("requests.wait_for_memory", connections=waits.connections, **holder)
 
     def describe(self, now: float) -> BrokerLoad:
         """The reply to DESCRIBE_LOAD."""

@@ -27,6 +27,7 @@ class LoopSample(NamedTuple):
     at: float
     cpu: float
     usage: Mapping[WorkClass, ClassUsage]
+    waits_for_memory: bool = False
 
 
 def busy_seconds(first: LoopSample, last: LoopSample) -> dict[str, float]:
@@ -51,6 +52,7 @@ def loop_load(samples: Sequence[LoopSample]) -> LoopLoad | None:
         utilization={name: busy / seconds for name, busy in busy_seconds(first, last).items()},
         delay_ms={each.value: 1000 * _mean_wait(first.usage[each], last.usage[each]) for each in WorkClass},
         is_overloaded=sum(_is_congested(*pair) for pair in pairwise(samples)) >= OVERLOADED_INTERVALS,
+        memory_shortage=sum(each.waits_for_memory for _, each in pairwise(samples)) / (len(samples) - 1),
     )
 
 
@@ -59,11 +61,13 @@ def _mean_wait(first: ClassUsage, last: ClassUsage) -> float:
 
 
 def _is_congested(before: LoopSample, after: LoopSample) -> bool:
-    """Whether clients are queued at the end of an interval, either for long or behind a fully used core.
+    """Whether clients are queued at the end of an interval, for memory, for long, or behind a full core.
 
     Many responses share one lane, whose own wait stays short however many they are. A full core alone proves
     nothing, since background jobs use all idle time.
     """
+    if after.waits_for_memory:
+        return True
     clients = after.usage[WorkClass.REQUESTS], after.usage[WorkClass.RESPONSES]
     is_core_full = after.cpu - before.cpu >= FULL_CORE * (after.at - before.at)
     return any(each.waiting_lanes and (is_core_full or each.longest_wait >= LONG_WAIT) for each in clients)

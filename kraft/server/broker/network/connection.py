@@ -16,6 +16,7 @@ from typing import Final, Protocol, cast
 from kafkawire.errors import KafkaError
 from kafkawire.frames import FrameError
 from kafkawire.messages import LONG_REQUEST
+from kafkawire.produce import expects_no_response
 from kraft.process.events import Events
 from kraft.process.line_budget import LineBudget
 from kraft.process.lost_transport import LOST_TRANSPORT
@@ -28,10 +29,11 @@ from kraft.server.broker.network.request_memory import RebalanceMemory, RequestM
 from kraft.server.broker.network.request_queues import queue_of
 from kraft.server.broker.network.response_slot import Amend, ResponseSlot
 from kraft.server.broker.network.session import ClientSession
-from kraft.server.broker.network.unread_responses import COUNTED_FROM, UnreadResponses
+from kraft.server.broker.network.unread_responses import LARGE_BACKLOG, UnreadResponses
 from kraft.server.broker.network.working_memory import WorkingMemory
 from kraft.server.stepping.fair_shares import RequestQueue, WorkClass
 from kraft.server.stepping.scheduler import Lane
+from kraft.server.system.departures import Departures
 
 REQUEST_BYTES_PER_TURN: Final = 256 * 1024
 """Bytes of long requests after which a connection yields. uvloop reads a full socket 32 times in a row."""
@@ -76,6 +78,7 @@ class SharedByConnections:
         self.open: dict[ClientConnection, None] = {}
         """Open connections, oldest first."""
         self.polled = PolledSockets()
+        self.departures = Departures()
         self.writes = Lane(WorkClass.RESPONSES, now)
         """Writes the finished responses of connections that cannot have a turn now."""
         self.urgent_writes = Lane(WorkClass.RESPONSES, now)
@@ -107,6 +110,12 @@ def _ignore(connection: ClientConnection, frame: memoryview) -> None:
     """The dispatcher of a connection that is gone."""
 
 
+def _dispatch_unanswered(dispatch: Dispatch, connection: ClientConnection, frame: memoryview) -> None:
+    """The dispatcher of a client that has left. A producer counts its requests with acks=0 as delivered."""
+    if expects_no_response(frame):
+        dispatch(connection, frame)
+
+
 class ClientConnection(asyncio.BufferedProtocol):
     """The protocol of one accepted socket."""
 
@@ -133,6 +142,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._ready: list[ResponsePart] = []
         """The finished responses that the next `_flush` writes."""
         self._ready_size = 0
+        self._held_back = 0
+        """Bytes of the finished responses in `_waiting`."""
         self._has_unread = False
         """Whether the memory budget may still count responses of this connection."""
         self._bytes_in_turn = 0
@@ -144,6 +155,9 @@ class ClientConnection(asyncio.BufferedProtocol):
         self.before_sending: tuple[Amend, ...] = ()
         """An amendment applies to each response that is deferred while the amendment is listed."""
         self._mute_ends: asyncio.TimerHandle | None = None
+        self._descriptor = -1
+        self._has_departed = False
+        """Whether a muted client has closed its socket, whose last bytes are still being read."""
 
     @property
     def shared(self) -> SharedByConnections:
@@ -154,6 +168,11 @@ class ClientConnection(asyncio.BufferedProtocol):
     def closed(self) -> bool:
         """Whether the socket is gone."""
         return self._flow.life in WITHOUT_SOCKET
+
+    @property
+    def has_left(self) -> bool:
+        """Whether nobody waits for responses, so that a mute would only keep the socket open."""
+        return self._has_departed or self.closed
 
     @property
     def closed_by_broker(self) -> bool:
@@ -169,6 +188,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._outgoing = Outgoing(self._transport, self._drained)
         sock = transport.get_extra_info("socket")
         if sock is not None:
+            self._descriptor = sock.fileno()
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             # Keepalive detects clients whose machine has died, as in Kafka.
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -195,6 +215,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         while self.on_lost:
             self.on_lost.pop()()
         self.unmute()
+        self._descriptor = -1
         self._process_leftovers()
 
     def _process_leftovers(self) -> None:
@@ -244,8 +265,12 @@ class ClientConnection(asyncio.BufferedProtocol):
         """See `SlowClient`. Finished responses also count while they wait for a write or for earlier ones."""
         if self.closed:
             return 0
-        held_back = sum([bytes_in_memory(slot.parts) for slot in self._waiting if slot.parts])
-        return self._outgoing.in_memory + bytes_in_memory(self._ready) + held_back
+        return self._outgoing.in_memory + bytes_in_memory(self._ready) + self._held_back
+
+    @property
+    def is_blocked(self) -> bool:
+        """See `SlowClient`."""
+        return self._outgoing.busy
 
     @property
     def position(self) -> int:
@@ -318,12 +343,25 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._mute_ends.cancel()
         self._mute_ends = self._loop.call_later(seconds, self.unmute)
         self._flow.pause(Pause.THROTTLED)
+        self._frames.be_frugal()
+        self._watch_for_departure()
+
+    def _watch_for_departure(self) -> None:
+        """A mute may last for hours. A client that gives up and reconnects must not pile up sockets."""
+        if self.is_muted and not self._flow.is_reading and self._descriptor >= 0:
+            self._shared.departures.watch(self._descriptor, self._read_to_the_end)
+
+    def _read_to_the_end(self) -> None:
+        self._has_departed = True
+        self._dispatch = partial(_dispatch_unanswered, self._dispatch)
+        self.unmute()
 
     def unmute(self) -> None:
         """End the wait of `mute`, if there is a wait."""
         if self._mute_ends is not None:
             self._mute_ends.cancel()
             self._mute_ends = self._idle_since = None
+            self._shared.departures.forget(self._descriptor)
             self.resume(Pause.THROTTLED)
 
     def put_back(self, size: int) -> bool:
@@ -331,7 +369,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
         Returns False instead if the client has left, or if other connections may need the memory.
         """
-        if self.closed or not self._shared.memory.is_plentiful:
+        if self.has_left or not self._shared.memory.is_plentiful:
             return False
         self._frames.put_back(size)
         return True
@@ -386,6 +424,10 @@ class ClientConnection(asyncio.BufferedProtocol):
     def is_reading(self) -> bool:
         """See `BufferOwner`."""
         return self._flow.is_reading
+
+    def principal(self) -> str:
+        """See `BufferOwner`."""
+        return self.session.principal
 
     def _process_scheduled(self) -> None:
         self._next_turn = None
@@ -499,8 +541,6 @@ class ClientConnection(asyncio.BufferedProtocol):
         flow, frames = self._flow, self._frames
         if frames.needs_accounting and not self._frames.is_lent:  # a lent buffer stays as it is
             frames.take_memory(is_held=self._next_must_wait())
-            if frames.full and self.is_muted:
-                frames.enlarge()  # a mute may last for long, and only a read shows that the client has left
         may_have_to_pause = frames.full or frames.lacks_memory or flow.turn is not _IDLE
         if may_have_to_pause or not flow.is_reading:
             self._adjust_reading()
@@ -539,12 +579,16 @@ class ClientConnection(asyncio.BufferedProtocol):
         if slot.holds:
             self._flow.release()
             self._frames.end_keeping()
-        if slot.parts and len(slot.parts[0]) >= COUNTED_FROM:
-            self._count_unread()
         waiting = self._waiting
+        is_held_back = waiting[0] is not slot
+        if is_held_back:
+            self._held_back += bytes_in_memory(slot.parts or ())
         while waiting and (parts := waiting[0].parts) is not None:
-            waiting.popleft()
+            if waiting.popleft() is not slot:
+                self._held_back -= bytes_in_memory(parts)
             self._ready.extend(parts)
+        if is_held_back or (slot.parts and len(slot.parts[0]) >= LARGE_BACKLOG):
+            self._count_unread()
         self._process_later()
 
     def send_at_once(self, slot: ResponseSlot, parts: Sequence[ResponsePart]) -> None:
@@ -594,3 +638,4 @@ class ClientConnection(asyncio.BufferedProtocol):
             else:
                 self._transport.pause_reading()
                 self._shared.polled.remove(self._transport)
+                self._watch_for_departure()

@@ -27,6 +27,7 @@ from kafkawire.streams_groups import STREAMS_GROUP_HEARTBEAT, refused_streams_he
 from kraft.process.events import Events
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.outgoing import ResponsePart
+from kraft.server.broker.network.request_memory import Client
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.broker.network.unsupported_clients import STREAMS_REMEDY, UnsupportedClients
 from kraft.server.broker.network.working_memory import RequestKind, Reservation
@@ -60,6 +61,10 @@ class Request(msgspec.Struct, frozen=True):
     @property
     def version(self) -> int:
         return self.header.api_version
+
+    @property
+    def client(self) -> Client:
+        return Client(self.connection.session.principal, self.header.client_id or "")
 
 
 ResponseT = TypeVar("ResponseT", bound=Message)
@@ -197,7 +202,7 @@ class Dispatcher:
         else:
             request = Request(connection, request.header, memoryview(bytes(request.body)))
         slot = connection.defer(hold=True)
-        reservation = connection.shared.working.reserve(kind, slot)
+        reservation = connection.shared.working.reserve(kind, slot, request.client)
         self._tasks.start(self._respond(api, request, None, slot, reservation))
 
     async def _decode_and_handle(self, api: Api, request: Request, reservation: Reservation) -> list[Message]:
@@ -266,7 +271,9 @@ def admit_long(request: Request, start: Callable[[Request, ResponseSlot, Reserva
     connection, memory = request.connection, request.connection.shared.working
     connection.keep_frame()
     slot = connection.defer(hold=True)
-    reservation = memory.reserve(memory.kind_of(request.header.api_key, len(request.body)), slot)
+    reservation = memory.reserve(
+        memory.kind_of(request.header.api_key, len(request.body)), slot, request.client
+    )
     slot.when_over(partial(reservation.release, 0))  # these responses grow only with their requests
 
     def begin(_: None) -> None:

@@ -64,7 +64,7 @@ class Pause(Enum):
     LONG_REQUEST = auto()
     """A request is worked on in steps. The connection keeps its bytes, and takes no further request's."""
     THROTTLED = auto()
-    """The client has exceeded a quota. The socket is still read, until the buffer is full."""
+    """The client has exceeded a quota. The socket is still read, but the buffer does not grow."""
     SLOW_DISK = auto()
     """The client produces faster than the disk writes."""
     SLOW_CLEANER = auto()

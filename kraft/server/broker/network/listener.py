@@ -20,7 +20,7 @@ from kraft.server.broker.network.connection import ClientConnection, Dispatch, S
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.connection_quota import UNLIMITED, ConnectionCounts, ConnectionQuota
 from kraft.server.broker.network.logins import Logins
-from kraft.server.broker.network.request_memory import RequestMemory
+from kraft.server.broker.network.request_memory import MemoryWaits, RequestMemory
 from kraft.server.broker.network.tls_handshakes import Handshake, Handshakes, NewConnection
 from kraft.server.config.values import SecurityProtocol
 from kraft.server.security.audit import AuditLog
@@ -114,6 +114,12 @@ class Listeners:
     def connections(self) -> dict[ClientConnection, None]:
         """Open connections, oldest first."""
         return self._shared.open
+
+    def memory_waits(self) -> MemoryWaits:
+        """Who waits for the memory budget now, and who holds it."""
+        shared = self._shared
+        count = shared.memory.waiting + shared.working.waiting
+        return MemoryWaits(count, shared.memory.largest_holder() if shared.memory.waiting else None)
 
     async def bind(self, name: str, host: str, port: int) -> int:
         """Bind a listener on every address of `host`, without accepting.

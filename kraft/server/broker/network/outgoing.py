@@ -81,8 +81,8 @@ class Outgoing:
         """
         self._next_pass: asyncio.Handle | None = None
         if self.socket is not None:
-            # Files are sent only when nothing is buffered in front of them.
-            transport.set_write_buffer_limits(high=64 * 1024, low=0)
+            # Each unsent byte is reported, and files are sent only when nothing is buffered in front of them.
+            transport.set_write_buffer_limits(high=0, low=0)
 
     @property
     def busy(self) -> bool:

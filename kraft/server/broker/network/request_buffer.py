@@ -1,4 +1,9 @@
-"""The receive buffer of one connection, and its share of the memory of all connections."""
+"""The receive buffer of one connection, and its share of the memory of all connections.
+
+A buffer is charged at its real size. Room beyond the arrived bytes saves reads and allocations, so a quick
+connection has such room while memory is plentiful. A connection that is new, throttled or slow is *frugal*:
+its buffer grows in steps as a request arrives, and shrinks to the first buffer after that request.
+"""
 
 from __future__ import annotations
 
@@ -6,14 +11,24 @@ from collections.abc import Callable
 from typing import Final, Protocol, cast
 
 from kafkawire.apis import ApiKey
-from kafkawire.frames import FrameError, FrameReader
+from kafkawire.frames import LEAST_ROOM, MAPPED_ABOVE, FrameError, FrameReader
 from kafkawire.produce import expects_no_response
-from kraft.server.broker.network.request_memory import ArrivingRequest, RequestMemory
+from kraft.server.broker.network.request_memory import ArrivingRequest, Client, RequestMemory
 
 MAX_WRITES: Final = 4
 """The requests of one connection whose batches may wait for their write at a time."""
 LARGEST_SHARED: Final = 2 * 1024 * 1024
 """Bytes of the largest buffer that a connection may have several of."""
+FRUGAL_AT_FIRST: Final = 32 * 1024
+FRUGAL_AFTER_WAIT: Final = 4 * 1024 * 1024
+"""Bytes that a new connection, and a throttled or slow one, must send before it gets spare room."""
+SMALLEST_STEP: Final = 32 * 1024
+USUAL_STEP: Final = 128 * 1024
+"""Bytes by which a frugal buffer grows."""
+_NOBODY: Final = Client("", "")
+_CLIENT_ID_BEGINS: Final = 14
+_MAX_CLIENT_ID: Final = 255
+"""Longer client ids count by their beginning."""
 _PRODUCE: Final = ApiKey.PRODUCE.value
 _API_KEY_ENDS: Final = 6
 """Bytes of a frame's size and its API key."""
@@ -31,6 +46,8 @@ class BufferOwner(Protocol):
     def is_reading(self) -> bool:
         """Whether the socket is read at present."""
 
+    def principal(self) -> str: ...
+
     def abort(self) -> None: ...
 
 
@@ -43,6 +60,14 @@ class RequestBuffer(FrameReader):
         self._owner: BufferOwner | None = owner
         self._first_capacity = self.taken = self.capacity
         """The buffer's initial size and its currently accounted size, in bytes."""
+        self.client = _NOBODY
+        """The sender of the latest request for which the buffer has grown."""
+        self._frugal_until = FRUGAL_AT_FIRST
+        self._admitted_until = 0
+        self._promised_until = 0
+        """Stream positions: the ends of the latest request with a first step, and with its whole size."""
+        self._reviewed_at = 0
+        """The stream position at the latest `review`."""
         self._kept = 0
         """Bytes of a request in progress that lie outside the current buffer."""
         self.is_lent = False
@@ -63,13 +88,22 @@ class RequestBuffer(FrameReader):
         return (
             self._write != self._read
             or self._capacity + self._kept != self.taken
-            or (self.taken != self._first_capacity and (self._memory.is_short or self.taken > self._usual))
+            or (self.taken != self._first_capacity and (self.taken > self._usual or self._must_economize))
         )
 
     @property
     def needs_turn(self) -> bool:
         """Whether a whole request waits, or a request for which no memory is reserved yet."""
-        return self.has_frame or self.arriving > max(self._capacity, self.taken - self._kept)
+        return self.has_frame or (self._needs_room and self._received >= self._admitted_until)
+
+    @property
+    def _needs_room(self) -> bool:
+        """Whether the arriving request has almost filled the buffer, and does not fit."""
+        return self.buffered + LEAST_ROOM > self._capacity and self.arriving > self._capacity
+
+    @property
+    def _must_economize(self) -> bool:
+        return self._received < self._frugal_until or self._memory.is_short
 
     @property
     def next_api_key(self) -> int:
@@ -87,24 +121,87 @@ class RequestBuffer(FrameReader):
             return
         if is_held and not self.in_writing and self.buffered <= self._usual < self._capacity:
             # A fetch may wait for minutes. Later requests must not occupy a large buffer meanwhile.
-            super().keep()
-            self._account()
-        if self._memory.is_short:
-            self.give_back()
-        arriving = self.arriving
-        if arriving <= self._capacity:
-            self._account()
-            self.lacks_memory = False
-        elif is_held:
-            self.lacks_memory = True
-        elif arriving + self._kept <= self.taken:
-            self.lacks_memory = False
-        elif self._reserve(arriving):
-            self.lacks_memory = False
-            self.get_buffer()  # allocates now, so that the time counts as a part of the connection's turn
+            self._leave_buffer()
+        if self._must_economize:
+            self._trim(is_held=is_held)
+        self._account()
+        if not is_held and self._needs_room:
+            self.lacks_memory = not self._take_step()
+            return
+        if self.lacks_memory:
+            self._memory.stop_waiting(self)
+        self.lacks_memory = is_held and self.arriving > self._capacity
+
+    def be_frugal(self) -> None:
+        """Go without spare room, until the client has shown that it is quick."""
+        self._frugal_until = self._received + FRUGAL_AFTER_WAIT
+
+    def _may_have_spare_room(self) -> bool:
+        self._identify()
+        return not self._must_economize and self._memory.can_spare(self.client)
+
+    def _identify(self) -> None:
+        """Read the client id of the next request, if its header has arrived."""
+        begins = self._read + _CLIENT_ID_BEGINS
+        if self._owner is not None and begins <= self._write:
+            length = int.from_bytes(self._view[begins - 2 : begins], signed=True)
+            ends = min(begins + min(max(length, 0), _MAX_CLIENT_ID), self._write)
+            self.client = Client(self._owner.principal(), str(self._view[begins:ends], "utf-8", "replace"))
+
+    def _next_step(self) -> int:
+        """The capacity to which a frugal buffer grows for the arriving request."""
+        buffered = self.buffered
+        step = max(SMALLEST_STEP, min(buffered, USUAL_STEP), buffered // 8)
+        return min(buffered + step, _rounded_up(self.arriving))
+
+    def _take_step(self) -> bool:
+        """Enlarge the buffer for the arriving request. Returns False if the connection must wait."""
+        arriving, has_spare_room = self.arriving, self._may_have_spare_room()
+        if not has_spare_room:
+            capacity = self._next_step()
         else:
-            self._memory.wait(self)
-            self.lacks_memory = True
+            capacity = self._usual if self._capacity < self._usual else self._grown(arriving)
+        request_ends = self._received - self.buffered + arriving
+        whole = self._share(arriving + self._kept)
+        if not self._memory.take_part(self, self._share(capacity + self._kept), whole):
+            if not self._memory.take(self, whole):
+                self._memory.wait(self, whole)
+                return False
+            capacity, self._promised_until = arriving, request_ends
+        self._admitted_until = request_ends
+        self.taken = capacity + self._kept
+        if capacity <= self._usual or (has_spare_room and arriving <= MAPPED_ABOVE):
+            self._replace(capacity)
+        else:
+            if self._read or self.in_writing:  # a mapping grows in place only under a lone request
+                self._replace(self._capacity)
+            self._map(capacity, _rounded_up(arriving))
+            self._drop_spares()
+        return True
+
+    def _trim(self, *, is_held: bool) -> None:
+        """Release the room that the buffered bytes do not need, if that is worth a copy."""
+        self._drop_spares()
+        if self.is_lent or self.in_writing or self._received < self._promised_until:
+            return
+        needed = self.buffered
+        if needed + LEAST_ROOM > self._least and self.arriving and not is_held:
+            needed = self._next_step()
+        if self._capacity > (self._least if needed + LEAST_ROOM <= self._least else 2 * needed):
+            self._shrink_to(needed)
+            self._account()
+
+    def _shrink_to(self, needed: int) -> None:
+        self._replace(max(self._least, needed + LEAST_ROOM))
+        self.full = self._is_full()
+
+    def _make_room(self, frame_size: int) -> None:  # noqa: ARG002 - `take_memory` enlarges for the frame
+        if self._capacity < self._usual and self.may_grow(self._usual):
+            self._move_to(self._usual)
+        elif self.buffered == self._capacity:  # `keep` has left no room, and the next turn charges this
+            self._replace(self._capacity + LEAST_ROOM)
+        elif self._read:
+            self._move_to(self._capacity)  # to the front of the same buffer
 
     def _account(self) -> None:
         """Report the current size of the buffers."""
@@ -119,20 +216,10 @@ class RequestBuffer(FrameReader):
 
     def may_grow(self, capacity: int) -> bool:
         """A larger buffer only saves reads. Requests that must wait anyway can stay in the socket."""
-        is_useful = self._owner is not None and self._owner.has_time()
-        return is_useful and self._memory.is_plentiful and self._reserve(capacity)
-
-    def enlarge(self) -> None:
-        """Grow to the usual capacity if memory is plentiful, whether or not the connection has time."""
-        if self._capacity < self._usual and self._memory.is_plentiful and self._reserve(self._usual):
-            self._move_to(self._usual)
-            self.full = self._is_full()
-
-    def _reserve(self, capacity: int) -> bool:
-        size = capacity + self._kept
-        if not self._memory.take(self, self._share(size)):
+        if self._owner is None or not self._owner.has_time() or not self._may_have_spare_room():
             return False
-        self.taken = size
+        self.taken = capacity + self._kept
+        self._memory.set(self, self._share(self.taken))
         return True
 
     def change_limits(self, max_frame: int, memory: RequestMemory) -> None:
@@ -147,7 +234,13 @@ class RequestBuffer(FrameReader):
     def keep(self) -> None:
         self.is_lent = False
         self._kept = self.capacity
-        super().keep()
+        self._leave_buffer()
+
+    def _leave_buffer(self) -> None:
+        if self._may_have_spare_room():
+            FrameReader.keep(self)
+        else:
+            self._shrink_to(self.buffered)
 
     def put_back(self, size: int) -> None:
         """Undo the latest `next_frame`, whose frame has `size` bytes with its length."""
@@ -188,14 +281,23 @@ class RequestBuffer(FrameReader):
     def give_back(self) -> None:
         """See `Receiver`."""
         self._drop_spares()
-        if self._fits_first_buffer():
+        if self._fits_first_buffer() and not self.is_lent:
             super().give_back()
             self._account()
 
     def memory_released(self) -> None:
         """See `Receiver`."""
         if self._owner is not None:
+            if self._needs_room:
+                self.lacks_memory = not self._take_step()
             self._owner.process_soon()
+
+    def review(self) -> None:
+        """See `Receiver`. A connection is slow if it would need more than four reviews to fill its buffer."""
+        arrived, self._reviewed_at = self._received - self._reviewed_at, self._received
+        if self._owner is not None and arrived < self._capacity // 4:
+            self.be_frugal()
+            self._trim(is_held=False)
 
     def abort(self) -> None:
         """See `Receiver`."""
@@ -265,3 +367,8 @@ class RequestBuffer(FrameReader):
         if size != self._spare_bytes and self._owner is not None:
             self._spare_bytes = size
             self._memory.set(self, self._share(self.taken))
+
+
+def _rounded_up(size: int) -> int:
+    """A buffer size that also fits a slightly larger request."""
+    return -(-size // LEAST_ROOM) * LEAST_ROOM

@@ -83,6 +83,7 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
     def start(self) -> None:
         """Take over the socket, whose reading is paused. Requests may have come with the handshake."""
         self._raw.set_protocol(self)
+        self._raw.set_write_buffer_limits(high=0, low=0)  # the memory budget counts each unsent byte
         self._connection.connection_made(self)
         self._deliver()
 

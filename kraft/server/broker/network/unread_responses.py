@@ -3,6 +3,8 @@
 Records stay in their files, but other responses, such as a large cluster's metadata, wait in memory. While
 the budget has no room for them, no further large responses are begun (see `WorkingMemory`), and clients that
 hardly read are disconnected, the largest backlog first.
+
+Every response counts, whatever its API and size, once a full socket or an earlier response holds it back.
 """
 
 from __future__ import annotations
@@ -12,8 +14,8 @@ from typing import Final, Protocol
 
 from kraft.server.broker.network.memory_budget import MemoryAccount
 
-COUNTED_FROM: Final = 64 * 1024
-"""Bytes from which a backlog counts. A smaller one belongs to the fixed cost of a connection."""
+LARGE_BACKLOG: Final = 64 * 1024
+"""Bytes from which a response, or a connection's backlog, is large."""
 INTERVAL: Final = 1.0
 """Seconds between checks."""
 MIN_READ_BYTES: Final = 64 * 1024
@@ -31,6 +33,10 @@ class SlowClient(Protocol):
     def position(self) -> int:
         """Grows by the bytes that the client reads."""
 
+    @property
+    def is_blocked(self) -> bool:
+        """Whether the responses wait for the client, and not only for an earlier response."""
+
     def abort(self) -> None: ...
 
 
@@ -44,13 +50,13 @@ class UnreadResponses:
         self._next_check: asyncio.TimerHandle | None = None
 
     def count(self, reader: SlowClient) -> bool:
-        """Count a client's present backlog. Returns False if it is too small to count."""
-        if (unread := reader.unread) < COUNTED_FROM:
+        """Count a client's present backlog. Returns False if there is none."""
+        if not (unread := reader.unread):
             self.end(reader)
             return False
         before, self._unread[reader] = self._unread.get(reader, 0), unread
         self._account.add(unread - before)
-        if self._next_check is None:
+        if self._next_check is None and (unread >= LARGE_BACKLOG or reader.is_blocked):
             self._schedule_check()
         return True
 
@@ -69,10 +75,16 @@ class UnreadResponses:
             self.count(reader)
         before, self._at_last_check = self._at_last_check, {each: each.position for each in self._unread}
         for reader in sorted(self._unread, key=self._unread.__getitem__, reverse=True):
-            is_stalled = reader in before and reader.position - before[reader] < MIN_READ_BYTES
+            is_stalled = reader in before and self._is_stalled(reader, reader.position - before[reader])
             if is_stalled and not self._account.has_room():
                 self.end(reader)
                 reader.abort()
         self._next_check = None
         if self._unread:
             self._schedule_check()
+
+    def _is_stalled(self, reader: SlowClient, read: int) -> bool:
+        """A small backlog is no reason to read quickly, so only a client that reads nothing is to blame."""
+        if self._unread[reader] >= LARGE_BACKLOG:
+            return read < MIN_READ_BYTES
+        return reader.is_blocked and not read

@@ -5,6 +5,7 @@ size and from the recent responses of its *kind*: the requests of the same API a
 room it waits undecoded, and its connection starts nothing else. A waiting request leaves with its client.
 
 Each kind has its own queue and at most half of the memory, so a storm of one kind does not stop the others.
+Within a queue the clients take turns, so a storm of one client does not stop the others either.
 While unread responses have no room, kinds with large responses wait too.
 
 Short requests that change something never wait here. Heartbeats and commits must not queue behind reads, and
@@ -18,8 +19,9 @@ from collections import OrderedDict
 from typing import Final
 
 from kraft.server.broker.network.memory_budget import MemoryBudget
+from kraft.server.broker.network.request_memory import Client
 from kraft.server.broker.network.response_slot import ResponseSlot
-from kraft.server.broker.network.unread_responses import COUNTED_FROM
+from kraft.server.broker.network.unread_responses import LARGE_BACKLOG
 
 REQUEST_GROWTH: Final = 32
 RESPONSE_GROWTH: Final = 10
@@ -41,7 +43,23 @@ class RequestKind:
         self.response_size = 0
         self.estimate = self._decoded + FIRST_ESTIMATE
         self.running = 0
-        self.waiting: OrderedDict[Reservation, None] = OrderedDict()
+        self.waiting: OrderedDict[Client, OrderedDict[Reservation, None]] = OrderedDict()
+        """The requests of each client. The client that was served longest ago comes first."""
+
+    def remove(self, reservation: Reservation) -> None:
+        """Take a request out of the queue, if it waits."""
+        client = reservation.client
+        if client is not None and reservation in self.waiting.get(client, ()):
+            del self.waiting[client][reservation]
+            if not self.waiting[client]:
+                del self.waiting[client]
+
+    def pop(self) -> Reservation:
+        """Remove the first request of the client whose turn it is."""
+        client, requests = next(iter(self.waiting.items()))
+        self.waiting.move_to_end(client)
+        self.remove(reservation := next(iter(requests)))
+        return reservation
 
     def note_response(self, size: int) -> None:
         """Follow a larger response at once, and smaller responses slowly."""
@@ -52,10 +70,12 @@ class RequestKind:
 class Reservation:
     """The memory of one request. `granted` is cancelled if the client leaves first."""
 
-    __slots__ = ("_memory", "granted", "kind", "size")
+    __slots__ = ("_memory", "client", "granted", "kind", "size")
 
-    def __init__(self, memory: WorkingMemory, kind: RequestKind) -> None:
+    def __init__(self, memory: WorkingMemory, kind: RequestKind, client: Client | None = None) -> None:
         self._memory = memory
+        self.client = client
+        """None for a request that has not waited."""
         self.kind = kind
         self.size = 0
         self.granted: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -71,7 +91,7 @@ class Reservation:
 
     def stop_waiting(self) -> None:
         """Leave the queue. A request that has started keeps its memory."""
-        self.kind.waiting.pop(self, None)
+        self.kind.remove(self)
         self.granted.cancel()
 
 
@@ -85,6 +105,11 @@ class WorkingMemory:
         """The kinds with waiting requests. The one that was served longest ago comes first."""
         self._is_serving = False
         budget.on_release.append(self._serve_waiting)
+
+    @property
+    def waiting(self) -> int:
+        """The number of requests that wait for memory."""
+        return sum(len(requests) for kind in self._queued for requests in kind.waiting.values())
 
     def kind_of(self, api_key: int, size: int) -> RequestKind:
         """The kind of a request whose body has `size` bytes."""
@@ -101,12 +126,12 @@ class WorkingMemory:
         self._grant(reservation)
         return reservation
 
-    def reserve(self, kind: RequestKind, slot: ResponseSlot) -> Reservation:
+    def reserve(self, kind: RequestKind, slot: ResponseSlot, client: Client) -> Reservation:
         """Reserve memory now, or after the earlier requests of this kind."""
         if self.may_start(kind):
             return self.reserve_started(kind)
-        reservation = Reservation(self, kind)
-        kind.waiting[reservation] = self._queued[kind] = None
+        reservation = Reservation(self, kind, client)
+        kind.waiting.setdefault(client, OrderedDict())[reservation] = self._queued[kind] = None
         slot.on_lost += (reservation.stop_waiting,)
         return reservation
 
@@ -117,7 +142,7 @@ class WorkingMemory:
         self._serve_waiting()
 
     def _has_room(self, kind: RequestKind) -> bool:
-        if kind.response_size >= COUNTED_FROM and not self._unread.has_room():
+        if kind.response_size >= LARGE_BACKLOG and not self._unread.has_room():
             return False
         if not kind.running:
             return kind.estimate < 2 * MIN_ESTIMATE or self._account.has_room()
@@ -136,7 +161,7 @@ class WorkingMemory:
         self._is_serving = True
         for kind in tuple(self._queued):
             while kind.waiting and self._has_room(kind):
-                reservation = kind.waiting.popitem(last=False)[0]
+                reservation = kind.pop()
                 if not reservation.granted.cancelled():
                     self._grant(reservation)
                 self._queued[kind] = self._queued.pop(kind)

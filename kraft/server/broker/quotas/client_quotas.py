@@ -280,7 +280,7 @@ class ClientQuotas:
         if wait <= 0 or account is None or not (wait := milliseconds(wait) / 1000):
             return
         added = now + wait - (max(now, account.muted_until) if connection.is_muted else now)
-        if added > 0 and not connection.closed:
+        if added > 0 and not connection.has_left:
             account.muted_until = now + wait
             connection.mute(wait)
             self.report.note(kind, limit, added, connection.session.peer, now)

@@ -38,6 +38,7 @@ async def collect_broker_load(broker: BrokerServer, out: Exposition) -> None:
     out.add(LoadMetrics.OVERLOADED, load.loop is not None and load.loop.is_overloaded)
     out.add(LoadMetrics.CLEANER_BACKLOG, load.cleaner_backlog_bytes)
     out.add(LoadMetrics.MEMORY_LIMIT, budget.limit)
+    out.add(LoadMetrics.MEMORY_WAITS, broker.listeners.memory_waits().connections)
     accounts = {
         "incoming": budget.incoming,
         "working": budget.working,

@@ -31,7 +31,7 @@ from kraft.server.broker.handlers.shares.share_fetch import DelayedShareFetch, l
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.dispatch import Request, admit_long, continue_in_turns
 from kraft.server.broker.network.response_slot import ResponseSlot
-from kraft.server.broker.network.unread_responses import COUNTED_FROM
+from kraft.server.broker.network.unread_responses import LARGE_BACKLOG
 from kraft.server.broker.network.working_memory import Reservation
 from metadata.image import RELAY_LISTENER
 from metadata.levels import require_share_groups
@@ -78,7 +78,7 @@ class ShareRequestHandler:
     def _response_limit(self, request: Request) -> int:
         """Responses are small while the memory budget has no room for unread ones."""
         has_room = request.connection.shared.memory.budget.unread.has_room()
-        return self._max_bytes if has_room else min(self._max_bytes, COUNTED_FROM)
+        return self._max_bytes if has_room else min(self._max_bytes, LARGE_BACKLOG)
 
     def _start(self, request: Request, slot: ResponseSlot | None, decoded: Message) -> None:
         """Reserve the response's slot, and apply the acknowledgements. The delayed request responds."""
