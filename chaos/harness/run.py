@@ -24,6 +24,7 @@ from chaos.harness.nemeses.behind import SNAPSHOT_BYTES, ControllerBehind
 from chaos.harness.nemeses.clocks import ClockSkew
 from chaos.harness.nemeses.directories import FailedDirectory
 from chaos.harness.nemeses.disks import NoSpace
+from chaos.harness.nemeses.neighbours import SMALL_BUDGET, OverQuota, SlowUploads
 from chaos.harness.nemeses.power import PowerLoss
 from chaos.harness.options import HarnessOptions, Workload
 from chaos.harness.picture import Scene, describe, failovers, picture, status_line
@@ -82,6 +83,7 @@ class Run:
     replaced: int = 0
     differing: Sequence[str] = ()
     needless_failovers: Sequence[str] = ()
+    starved: Sequence[str] = ()
 
     async def execute(self) -> None:
         """Execute the run without judging it. Never leaves a process behind."""
@@ -127,7 +129,7 @@ class Run:
             finally:
                 self.ended = time.monotonic()
                 self.journals, self.replaced = crew.journals, crew.replaced
-                self.needless_failovers = stage.needless_failovers
+                self.needless_failovers, self.starved = stage.needless_failovers, stage.starved
                 self.tracebacks = _tracebacks(nodes)
 
     async def _act(self, scene: Scene, crew: Crew, people: Cast, client: ClusterClient) -> None:
@@ -211,6 +213,7 @@ class Run:
             **SETTINGS,
             **flushed,  # only synced records survive a cluster-wide power loss
             **(between if ControllerBehind.name in self.options.nemeses else {}),
+            **(SMALL_BUDGET if {OverQuota.name, SlowUploads.name} & set(self.options.nemeses) else {}),
             **(QUEUE_SETTINGS if Workload.QUEUE in self.options.workloads else {}),
             "offsets.topic.replication.factor": factor,
             "transaction.state.log.replication.factor": factor,

@@ -50,6 +50,8 @@ class Stage:
     crew: Crew | None = None
     needless_failovers: list[str] = field(default_factory=list)
     """Failovers during faults that must cause none. The run goes on, and fails in the end."""
+    starved: list[str] = field(default_factory=list)
+    """The victims' requests that a fault has held up. These fail the run in the same way."""
 
     @property
     def brokers(self) -> list[int]:

@@ -91,7 +91,7 @@ def held(run: Run, judgement: Judgement) -> bool:
 
 def complaints(run: Run) -> list[str]:
     """Problems found outside the history."""
-    return [*run.differing, *run.needless_failovers, *_complaints_of_logs(run)]
+    return [*run.differing, *run.needless_failovers, *run.starved, *_complaints_of_logs(run)]
 
 
 def _complaints_of_logs(run: Run) -> list[str]:
@@ -119,6 +119,8 @@ def _verdict(run: Run, judgement: Judgement) -> str:
         return "NODES HAD INTERNAL ERRORS: their logs have tracebacks"
     if run.needless_failovers:
         return "THE CLUSTER FAILED OVER ALTHOUGH NO NODE HAD FAILED"
+    if run.starved:
+        return "A CLIENT STARVED BECAUSE OF A FAULT THAT DID NOT CONCERN IT"
     reason = unproven(run, judgement)
     if reason is not None:
         return f"not finished: {reason}"

@@ -13,6 +13,7 @@ from chaos.harness.clients.crew import CrewError
 from chaos.harness.clients.crowd import CrowdPlan
 from chaos.harness.nemeses.base import Nemesis
 from chaos.harness.nemeses.topics import create_big_topic, delete_big_topic
+from chaos.harness.nemeses.victims import create_topic_at, judged_victim, logins_of
 from chaos.launch import module_command
 from kafkawire.private.call import Nothing
 from kafkawire.private.load import DESCRIBE_LOAD
@@ -54,7 +55,9 @@ def _has_failed_over(old: Partition, new: Partition) -> bool:
 
 
 class Overload(Nemesis):
-    """Producers, wide consumers, commits, metadata requests and reconnects. Any failover fails the run.
+    """Producers, wide consumers, commits, metadata requests and reconnects.
+
+    The run fails after any failover, and if a victim at one of the brokers starves.
 
     The load begins and ends within `inject`, so a short `--every` does not shorten it, and an interrupted run
     leaves no crowd behind.
@@ -79,15 +82,19 @@ class Overload(Nemesis):
     async def _saturate(self) -> str:
         stage, until = self.stage, self.stage.observer.until
         self.hit = stage.brokers
+        broker, victims_topic = self.rng.choice(stage.brokers), f"beside-{self._topic}"
+        await create_topic_at(stage, broker, victims_topic)
         before = await until(self._leadership)
-        async with self._crowds():
+        async with self._crowds(), judged_victim(stage, self.name, broker, victims_topic) as waits:
             await asyncio.sleep(DURATION)
         after = await until(self._leadership)
+        await delete_big_topic(stage, victims_topic)
         stage.needless_failovers += (
             f"under overload alone, {each}" for each in failovers_between(before, after)
         )
         loop = (await until(lambda: stage.call(DESCRIBE_LOAD, Nothing()))).loop
-        return "every broker" + (f" (queueing delay {loop.client_delay_ms:,.0f} ms)" if loop else "")
+        delay = f"queueing delay {loop.client_delay_ms:,.0f} ms; " if loop else ""
+        return f"every broker ({delay}the victim waited up to {waits.longest:.2f} s)"
 
     async def _leadership(self) -> Leadership:
         """The newest state that any broker knows."""
@@ -117,7 +124,7 @@ class Overload(Nemesis):
     def _crowd(self, broker: int) -> ManagedProcess:
         nodes, name = self.stage.nodes, f"crowd-{broker}"
         ports = {each.node_id: each.kafka_port for each in nodes.plan.nodes if each.kafka_port is not None}
-        plan = CrowdPlan(broker, ports, self._topic, str(nodes.security.clients) if nodes.security else "")
+        plan = CrowdPlan(broker, ports, self._topic, logins_of(self.stage))
         command = module_command("chaos.harness.clients.crowd", msgspec.json.encode(plan).decode())
         return ManagedProcess(name, command, nodes.plan.directory / f"{name}.log")
 

@@ -10,6 +10,7 @@ from chaos.harness.nemeses.clocks import ClockSkew
 from chaos.harness.nemeses.directories import FailedDirectory
 from chaos.harness.nemeses.disks import BitFlip, FullDisk, NoSpace, Truncation
 from chaos.harness.nemeses.lost import LostMachine
+from chaos.harness.nemeses.neighbours import OverQuota, SlowUploads
 from chaos.harness.nemeses.network import (
     Disconnect,
     IsolateController,
@@ -51,6 +52,8 @@ ALL: tuple[type[Nemesis], ...] = (
     BigTopics,
     Overload,
     OverloadKill,
+    OverQuota,
+    SlowUploads,
     ReplacedDisk,
     FailedDirectory,
     LostMachine,

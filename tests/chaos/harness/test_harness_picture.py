@@ -138,6 +138,7 @@ READ_BACK = [
         ({"differing": ["t-0 differs"]}, READ_BACK, Verdict.BROKEN, "THE CLUSTER VIOLATED ITS GUARANTEES"),
         ({"tracebacks": ["broker-1"]}, READ_BACK, Verdict.BROKEN, "NODES HAD INTERNAL ERRORS"),
         ({"needless_failovers": ["a new term"]}, READ_BACK, Verdict.BROKEN, "THE CLUSTER FAILED OVER"),
+        ({"starved": ["a read waited for 9.0 s"]}, READ_BACK, Verdict.BROKEN, "A CLIENT STARVED"),
         ({}, READ_BACK[:2] + READ_BACK[3:], Verdict.BROKEN, "THE CLUSTER VIOLATED ITS GUARANTEES"),
     ],
 )
