@@ -22,6 +22,7 @@ from benchmarks import machine, pages, results, tables
 from benchmarks.bench import Bench
 from benchmarks.figures import Figure, text_table
 from benchmarks.measured.broker_loads import LOADS
+from benchmarks.measured.neighbours import TRIALS
 from benchmarks.profiles import Profiles
 from kafkawire.kernels import IS_COMPILED
 
@@ -36,6 +37,7 @@ MEASURED = (
     "long_line",
     "paused_leader",
     "overload",
+    "neighbours",
     "autopilot",
     "test_kit",
     "large_restarts",
@@ -79,6 +81,13 @@ def arguments() -> argparse.Namespace:
         help="only this load of broker_loads; repeatable",
     )
     parser.add_argument(
+        "--neighbour",
+        action="append",
+        choices=TRIALS,
+        default=[],
+        help="only this trial of neighbours; repeatable",
+    )
+    parser.add_argument(
         "--against",
         type=os.path.abspath,
         metavar="PYTHON",
@@ -111,6 +120,8 @@ def arguments() -> argparse.Namespace:
         chosen.names = list(dict.fromkeys([*chosen.names, "broker_loads", "beside_kafka"]))
     if (chosen.load or chosen.against) and chosen.names != ["broker_loads"]:
         parser.error("--load and --against need the one name broker_loads")
+    if chosen.neighbour and chosen.names != ["neighbours"]:
+        parser.error("--neighbour needs the one name neighbours")
     if chosen.against and chosen.write_page:
         parser.error("the pages compare with Apache Kafka, so --write-page excludes --against")
     if chosen.write_page and (unlisted := set(chosen.names) - set(tables.SUBJECTS)):
@@ -160,7 +171,7 @@ def main() -> int:
     """Return 1 if a benchmark has failed. A missed bound gives 0, since the machine may be loaded."""
     chosen = arguments()
     profiles = Profiles(chosen.profile, chosen.clock) if chosen.profile else None
-    bench = Bench(chosen.quick, chosen.directory, profiles, chosen.load, chosen.against)
+    bench = Bench(chosen.quick, chosen.directory, profiles, chosen.load, chosen.against, chosen.neighbour)
     if chosen.from_json:
         document = json.loads(chosen.from_json.read_text(encoding="utf-8"))
         figures = [

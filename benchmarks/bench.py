@@ -48,6 +48,8 @@ class Bench:
     """The loads of `broker_loads` to run; all by default."""
     against: str | None = None
     """The interpreter of another kraft-node, which takes the place of Kafka in `broker_loads`."""
+    neighbours: Sequence[str] = ()
+    """The trials of `neighbours` to run; all by default."""
     failures: list[str] = field(default_factory=list)
 
     def rounds(self, full: int, quick: int) -> int:

@@ -30,7 +30,7 @@ def renew(new_results: Mapping[str, Result]) -> None:
     """Store these results in place of the same benchmarks' earlier results, and write both pages."""
     stored = results.load()
     for name, result in new_results.items():
-        runs_in_parts = name == summary.LOADS and name in stored
+        runs_in_parts = name in (summary.LOADS, "neighbours") and name in stored
         stored[name] = stored[name].updated_by(result) if runs_in_parts else result
     results.save(stored)
     for page, text in rendered(stored).items():

@@ -29,6 +29,7 @@ SUBJECTS = {
     "arrow": "Reading into Arrow",
     "clients": "The SDK beside other Python clients",
     "overload": "Overload",
+    "neighbours": "A modest client beside its neighbours",
     "small_requests": "Small requests",
     "processes": "Several processes",
     "acls": "ACLs",
