@@ -227,7 +227,7 @@ async def test_only_the_first_waiting_connection_searches_for_unused_buffers() -
     memory = RequestMemory(LARGE)
     assert memory.take(Keeper(LARGE), LARGE)
     for waiting in [Slow(LARGE) for _ in range(10)]:
-        assert not memory.take_part(waiting, LARGE // 2, LARGE)
+        assert not memory.take(waiting, LARGE)
         memory.wait(waiting, LARGE)
     assert len(asked) == 1
 

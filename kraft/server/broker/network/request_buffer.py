@@ -168,6 +168,8 @@ class RequestBuffer(FrameReader):
                 self._memory.wait(self, whole)
                 return False
             capacity, self._promised_until = arriving, request_ends
+            # The reservation may exceed the limit, so the buffer must not stay for the next request.
+            self._frugal_until = max(self._frugal_until, request_ends + 1)
         self._admitted_until = request_ends
         self.taken = capacity + self._kept
         if capacity <= self._usual or (has_spare_room and arriving <= MAPPED_ABOVE):

@@ -129,7 +129,7 @@ class RequestMemory:
         self._next_check: asyncio.TimerHandle | None = None
         self._is_serving_due = self._is_review_due = False
         self.is_short = False
-        """Whether connections wait, or one exceeds the limit. All then release their spare buffers."""
+        """Whether connections wait for memory. Other connections then release their spare buffers."""
 
     @property
     def total(self) -> int:
@@ -163,11 +163,7 @@ class RequestMemory:
     def take_part(self, receiver: Receiver, size: int, whole: int) -> bool:
         """Raise a reservation to `size` bytes, for a request that may need `whole`. See `take`."""
         need, margin = self._need(receiver, whole), self._allowance // WHOLE_DIVISOR
-        if self._must_queue(receiver, need):
-            return False
-        if not self._has_room(need, margin) and not self.is_short:
-            self._release_spare_buffers()  # during a shortage, connections do that by themselves
-        if not self._has_room(need, margin):
+        if self._must_queue(receiver, need) or not self._has_room(need, margin):
             return False
         self._grant(receiver, size)
         return True
@@ -175,6 +171,8 @@ class RequestMemory:
     def take(self, receiver: Receiver, size: int) -> bool:
         """Raise a reservation to all `size` bytes that a request needs. False means that it must wait."""
         need = self._need(receiver, size)
+        if not self._has_room(need) and not self.is_short:
+            self._release_spare_buffers()  # during a shortage, connections do that by themselves
         if self._must_queue(receiver, need) or not self._admits(need):
             return False
         if not self._has_room(need):
@@ -218,7 +216,6 @@ class RequestMemory:
             self._progress.pop(receiver, None)  # the next request starts from zero
             if receiver is self._overdrawn:
                 self._overdrawn = None
-                self.is_short = bool(self._waiting)
             self._serve_soon()
         elif not self._is_review_due:
             self._schedule_review()
@@ -258,7 +255,7 @@ class RequestMemory:
             del self._queues[need][receiver]
             if not self._queues[need]:
                 del self._queues[need]
-        self.is_short = bool(self._waiting) or self._overdrawn is not None
+        self.is_short = bool(self._waiting)
 
     def _serve_soon(self) -> None:
         if self._waiting and not self._is_serving_due:
