@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
+import time
 from pathlib import Path
 
 import pytest
@@ -37,7 +37,8 @@ async def test_a_request_without_a_response_counts(tmp_path: Path, monkeypatch: 
         async with Victim(Place(plan.nodes[0].kafka_port, "t")).watch() as waits:
             await until(lambda: waits.seconds[LARGE])
             cluster.processes[1].pause()
-            await asyncio.sleep(0.5)
+            paused = time.monotonic()
+            await until(lambda: time.monotonic() > paused + 0.5)
         cluster.processes[1].resume()
     assert not waits.failures
     assert min(max(waits.seconds[kind]) for kind in (SMALL, METADATA)) > 0.3
