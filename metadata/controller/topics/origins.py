@@ -13,7 +13,7 @@ from metadata.controller.decision import View
 from metadata.controller.settings.min_isr import MIN_ISR
 from metadata.image import INTERNAL_TOPICS, MetadataImage
 from metadata.levels import Level, allows
-from metadata.machines import count_machines
+from metadata.new_replicas import takes_new_replicas
 from metadata.records import MetadataRecord, TopicOrigin, TopicPlacementRecord
 
 
@@ -21,7 +21,12 @@ def default_factor(view: View) -> int:
     """The replication factor of a topic that names none. With the autopilot, the topic starts as grown."""
     factor = view.config.default_replication_factor
     if factor < GROWN_REPLICAS and is_enabled(view.image):
-        return GROWN_REPLICAS if count_machines(view.brokers_for_new_replicas()) >= GROWN_REPLICAS else factor
+        machines = set[int]()
+        for broker in view.image.brokers.values():
+            if takes_new_replicas(view.image, broker):
+                machines.add(broker.machine)
+            if len(machines) == GROWN_REPLICAS:
+                return GROWN_REPLICAS
     return factor
 
 

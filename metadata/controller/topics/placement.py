@@ -1,215 +1,235 @@
 """Places new replicas evenly over brokers and racks, avoiding fenced brokers.
 
-Each partition takes the brokers with the fewest replicas of the topic, from racks that it does not use yet,
-and never two brokers of one machine. Ties are broken by:
+1. The leader of a partition is the broker that leads the fewest partitions of the topic.
+2. Each follower is the broker with the fewest replicas of the topic, in a rack that the partition uses least,
+   and never on a machine that the partition has already.
+3. Among such brokers, the one with the least total load wins, and then chance decides.
 
-1. fewer leaderships,
-2. fewer partitions shared with the brokers already chosen,
-3. round robin.
+So each topic spreads over all brokers, and its remainder evens out the totals. For example, three brokers
+lead 100 partitions each, and a fourth broker is new. Of a topic with five partitions, the new broker leads
+two, and not all five: the new topic may be the busiest.
 
-The chosen broker with the fewest leaderships is the preferred leader, and leaderships are then evened out.
-The second replica varies, so that a failed broker's leaderships spread over many brokers.
-If racks differ in size, rack diversity wins over balance, as in Kafka's `StripedReplicaPlacer`.
+Chance gives a broker other partners in each partition, so a failed broker's leaderships spread over many
+brokers. If racks differ in size, rack diversity wins over balance, as in Kafka's `StripedReplicaPlacer`.
 """
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Generator, Iterable, Sequence
+from bisect import bisect_left, insort
+from collections import Counter
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
+from itertools import chain
 from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.steps import run_to_end
+from metadata.controller.decision import RandomSource
 from metadata.image import BrokerImage
 from metadata.machines import count_machines
+from metadata.topic_index import BrokerLoad
 
 ReplicaIds = tuple[int, ...]
 
-_MAX_ROUND_PARTITIONS: Final = 1000
-"""Limit of the partitions in one placement round, unless there are more brokers."""
+_ROUND_PARTITIONS: Final = 1000
+"""About so many partitions are placed individually. A larger topic repeats them if they are even."""
+_REPLICA_MICROSECONDS: Final = 10
+_BROKERS_PER_MICROSECOND: Final = 4
+"""The pace of a search through the brokers."""
 
 
-def check_replication_factor(brokers: Sequence[BrokerImage], factor: int) -> None:
-    """Raise KafkaError(INVALID_REPLICATION_FACTOR) if the brokers cannot satisfy the factor."""
-    problem = ""
-    machines = count_machines(brokers)
-    if machines < factor and machines < len(brokers):
-        problem = (
-            f"The target replication factor of {factor} cannot be reached because the {len(brokers)} brokers "
-            f"run on only {machines} machine(s), and no two replicas share a machine."
+class BrokerPool:
+    """The brokers that take new replicas. A broker without a rack has a rack of its own."""
+
+    def __init__(self, brokers: Sequence[BrokerImage]) -> None:
+        self.racks = {each.broker_id: each.broker_id if each.rack is None else each.rack for each in brokers}
+        self.machines = {each.broker_id: each.machine for each in brokers}
+        self.active = frozenset(each.broker_id for each in brokers if each.active)
+        self.active_racks = len({self.racks[each] for each in self.active})
+        self._machine_count = count_machines(brokers)
+
+    def check(self, factor: int) -> None:
+        """Raise KafkaError(INVALID_REPLICATION_FACTOR) if the brokers cannot satisfy the factor."""
+        problem, brokers, machines = "", len(self.machines), self._machine_count
+        if machines < factor and machines < brokers:
+            problem = (
+                f"The target replication factor of {factor} cannot be reached because the {brokers} brokers "
+                f"run on only {machines} machine(s), and no two replicas share a machine."
+            )
+        elif factor > brokers:
+            problem = (
+                f"The target replication factor of {factor} cannot be reached because only {brokers} "
+                "broker(s) are registered."
+            )
+        elif not self.active:
+            problem = "All brokers are currently fenced or in controlled shutdown."
+        if problem:
+            raise KafkaError(
+                ErrorCode.INVALID_REPLICATION_FACTOR,
+                f"Unable to replicate the partition {factor} time(s): {problem}",
+            )
+
+
+class _Ranking:
+    """Brokers in the order of their count in the current topic, then of their total count, then of chance."""
+
+    def __init__(self, totals: Mapping[int, int], random: RandomSource) -> None:
+        self._random = random
+        self._keys = {broker: (0, total, random.getrandbits(30), broker) for broker, total in totals.items()}
+        self.order = sorted(self._keys.values())
+        self.in_topic = Counter[int]()
+
+    def add(self, broker: int, in_topic: int = 1, total: int = 1) -> None:
+        """Raise a broker's counts. Brokers outside the ranking are ignored."""
+        if (old := self._keys.get(broker)) is not None:
+            new = self._keys[broker] = old[0] + in_topic, old[1] + total, self._random.getrandbits(30), broker
+            del self.order[bisect_left(self.order, old)]
+            insort(self.order, new)
+            self.in_topic[broker] = new[0]
+
+    def begin_topic(self) -> None:
+        """Forget the counts of the current topic."""
+        for broker, count in list(self.in_topic.items()):
+            self.add(broker, -count, 0)
+        self.in_topic.clear()
+
+
+class Placement:
+    """Places the topics of one command. The replicas of each topic count towards the load for the next."""
+
+    def __init__(self, pool: BrokerPool, load_of: Callable[[int], BrokerLoad], random: RandomSource) -> None:
+        self._pool = pool
+        self._random = random
+        loads = {broker: load_of(broker) for broker in sorted(pool.machines)}
+        active = {broker: load for broker, load in loads.items() if broker in pool.active}
+        self._led = _Ranking({broker: load.preferred for broker, load in active.items()}, random)
+        self._held = _Ranking({broker: load.replicas for broker, load in active.items()}, random)
+        self._held_by_inactive = _Ranking(
+            {broker: load.replicas for broker, load in loads.items() if broker not in active}, random
         )
-    elif factor > len(brokers):
-        problem = (
-            f"The target replication factor of {factor} cannot be reached because only {len(brokers)} "
-            "broker(s) are registered."
-        )
-    elif not any(broker.active for broker in brokers):
-        problem = "All brokers are currently fenced or in controlled shutdown."
-    if problem:
-        raise KafkaError(
-            ErrorCode.INVALID_REPLICATION_FACTOR,
-            f"Unable to replicate the partition {factor} time(s): {problem}",
-        )
+        self._inherited = Counter[tuple[int, ...]]()
+        """The partitions so far, by their leader and the broker that would take over."""
+        self._searched = 0
 
+    def place(
+        self, count: int, factor: int, existing: Iterable[ReplicaIds] = ()
+    ) -> Generator[int, None, list[ReplicaIds]]:
+        """Replicas for `count` partitions, preferred leader first. Yields estimated microseconds of work.
 
-def place(
-    brokers: Sequence[BrokerImage],
-    count: int,
-    factor: int,
-    rotation: int,
-    existing: Iterable[ReplicaIds] = (),
-) -> list[ReplicaIds]:
-    """Replicas for `count` partitions, preferred leader first.
+        `existing` holds the topic's current partitions. Raises like `BrokerPool.check`.
+        """
+        self._pool.check(factor)
+        for ranking in (self._led, self._held, self._held_by_inactive):
+            ranking.begin_topic()
+        yield from self._count(existing, 1, is_new=False)
+        brokers = len(self._pool.active)
+        size = brokers * max(2, _ROUND_PARTITIONS // brokers)
+        placed: list[ReplicaIds] = []
+        while len(placed) < count:
+            block = yield from self._round(min(size, count - len(placed)), factor)
+            placed += block
+            if (repeats := (count - len(placed)) // size) and _is_even(block, brokers):
+                placed += block * repeats
+                yield from self._count(block, repeats, is_new=True)
+        return placed
 
-    `rotation` breaks ties. `existing` holds the topic's current partitions. Raises like
-    `check_replication_factor`.
-    """
-    return run_to_end(place_in_steps(brokers, count, factor, rotation, existing))
+    def _count(
+        self, partitions: Iterable[ReplicaIds], times: int, *, is_new: bool
+    ) -> Generator[int, None, None]:
+        """Count partitions of the topic. The totals already include those that are not new."""
+        led, held = Counter[int](), Counter[int]()
+        for replicas in partitions:
+            led[replicas[0]] += times
+            for broker in replicas:
+                held[broker] += times
+            yield 1 + len(replicas) // 2
+        for ranking, counts in ((self._led, led), (self._held, held), (self._held_by_inactive, held)):
+            for broker, count in counts.items():
+                ranking.add(broker, count, count if is_new else 0)
+                yield 3
 
-
-def place_in_steps(
-    brokers: Sequence[BrokerImage],
-    count: int,
-    factor: int,
-    rotation: int,
-    existing: Iterable[ReplicaIds] = (),
-) -> Generator[int, None, list[ReplicaIds]]:
-    """Like `place`, which is slow with many brokers. Regularly yields estimated microseconds of work."""
-    check_replication_factor(brokers, factor)
-    placement = _Placement(brokers, factor, rotation)
-    for replicas, times in Counter(existing).items():
-        placement.count(replicas, times)
-        yield 5
-    placed: list[ReplicaIds] = []
-    while len(placed) < count:
+    def _round(self, count: int, factor: int) -> Generator[int, None, list[ReplicaIds]]:
+        """Place partitions. All leaders come first, so that the followers even out the leaders' replicas."""
+        partitions: list[list[int]] = []
+        for _ in range(count):
+            leader = self._led.order[0][-1]
+            self._led.add(leader)
+            self._held.add(leader)
+            partitions.append([leader])
+            yield _REPLICA_MICROSECONDS
+        for chosen in partitions:
+            while len(chosen) < factor:
+                self._searched = 0
+                chosen.append(self._take_follower(chosen))
+                yield _REPLICA_MICROSECONDS + self._searched // _BROKERS_PER_MICROSECOND
+        last = partitions[-len(self._pool.active) :]
+        for chosen in last[-factor:]:
+            yield from self._fill_up(chosen[0], last)
         block = []
-        for _ in range(min(placement.round, count - len(placed))):
-            block.append(placement.next())
-            yield 20 + 3 * placement.size * factor
-        yield from placement.even_out(block)
-        placed += block
-        if len(block) == placement.round and _is_even(block, placement.size):
-            # All counts grew equally, so the next round would repeat this round.
-            rounds = (count - len(placed)) // len(block)
-            placed += block * rounds
-            for replicas in block:
-                placement.count(replicas, rounds)
-        yield 10 * len(block)
-    return placed
+        for chosen in partitions:
+            block.append(self._in_order(chosen))
+            yield 2 * factor
+        return block
+
+    def _take_follower(self, chosen: Sequence[int]) -> int:
+        """Choose and count a further replica: on an inactive broker only if no active machine is left."""
+        for ranking in (self._held, self._held_by_inactive):
+            if (broker := self._best(ranking, chosen)) is not None:
+                ranking.add(broker)
+                return broker
+        raise AssertionError("the pool has checked that it has enough machines")
+
+    def _best(self, ranking: _Ranking, chosen: Sequence[int]) -> int | None:
+        """The first broker of the ranking among those in the least used racks, on a machine of its own."""
+        racks, machines = self._pool.racks, self._pool.machines
+        used, taken = [racks[each] for each in chosen], [machines[each] for each in chosen]
+        has_unused_rack = len({*used}) < self._pool.active_racks or ranking is not self._held
+        least_possible = 0 if has_unused_rack else min(map(used.count, used))
+        best, least = None, len(chosen) + 1
+        for *_, broker in ranking.order:
+            self._searched += 1
+            if (in_rack := used.count(racks[broker])) < least and machines[broker] not in taken:
+                best, least = broker, in_rack
+                if least == least_possible:
+                    break
+        return best
+
+    def _fill_up(self, light: int, partitions: Sequence[list[int]]) -> Generator[int, None, None]:
+        """Let a broker replace followers that have at least two more replicas of the topic.
+
+        A broker cannot follow where it leads, so the leaders of the last partitions may have missed a turn.
+        """
+        racks, machines, held = self._pool.racks, self._pool.machines, self._held
+        for chosen in partitions:
+            if held.order[-1][0] - held.in_topic[light] < 2:
+                return
+            used = [racks[each] for each in chosen]
+            for position, heavy in enumerate(chosen[1:], 1):
+                is_heavier = held.in_topic[heavy] - held.in_topic[light] >= 2
+                keeps_racks = racks[light] == racks[heavy] or (
+                    used.count(racks[light]) < used.count(racks[heavy])
+                )
+                if is_heavier and keeps_racks and all(machines[each] != machines[light] for each in chosen):
+                    chosen[position] = light
+                    held.add(heavy, -1, -1)
+                    held.add(light)
+                    break
+            yield 2 * len(chosen)
+
+    def _in_order(self, chosen: Sequence[int]) -> ReplicaIds:
+        """A partition's brokers. The second is the one that would inherit the least from the leader."""
+        leader, *followers = chosen
+        followers.sort(
+            key=lambda broker: (
+                broker not in self._pool.active,
+                self._inherited[leader, broker],
+                self._random.getrandbits(30),
+            )
+        )
+        replicas = (leader, *followers)
+        self._inherited[replicas[:2]] += 1
+        return replicas
 
 
 def _is_even(block: Sequence[ReplicaIds], brokers: int) -> bool:
     """Whether all brokers got the same number of replicas and of leaderships."""
-    held = Counter(broker for replicas in block for broker in replicas)
-    led = Counter(replicas[0] for replicas in block)
+    held, led = Counter(chain.from_iterable(block)), Counter([replicas[0] for replicas in block])
     return len(held) == len(led) == brokers and len({*held.values()}) == len({*led.values()}) == 1
-
-
-class _Placement:
-    """Counters of the partitions placed so far."""
-
-    def __init__(self, brokers: Sequence[BrokerImage], factor: int, rotation: int) -> None:
-        active = [broker for broker in brokers if broker.active]
-        pool = active if count_machines(active) >= factor else list(brokers)
-        self._racks = {broker.broker_id: broker.rack for broker in pool}
-        self._machines = {broker.broker_id: broker.machine for broker in pool}
-        self._inactive = {broker.broker_id for broker in pool if not broker.active}
-        self._order = sorted(self._racks)
-        self._factor = factor
-        self._rotation = rotation
-        self._held: Counter[int] = Counter()
-        self._led: Counter[int] = Counter()
-        self._together: Counter[tuple[int, int]] = Counter()
-        self._next: Counter[tuple[int, ...]] = Counter()
-        self.size = len(self._order)
-        """The number of participating brokers."""
-        self.round = self.size * max(2, min(2 * (self.size - 1), _MAX_ROUND_PARTITIONS // self.size))
-        """The number of partitions that are placed individually: a multiple of the broker count.
-
-        If the limit allows, each pair of leader and follower occurs twice.
-        """
-
-    def count(self, replicas: ReplicaIds, times: int = 1) -> None:
-        """Count partitions with these replicas."""
-        for one in replicas:
-            self._held[one] += times
-            for other in replicas:
-                self._together[one, other] += times
-        self._led[replicas[0]] += times
-        self._next[replicas[:2]] += times
-
-    def next(self) -> ReplicaIds:
-        """The replicas of the next partition."""
-        first = self._rotation % len(self._order)
-        self._rotation += 1
-        by_turn = self._order[first:] + self._order[:first]
-        chosen: list[int] = []
-        while len(chosen) < self._factor:
-            chosen.append(self._best(by_turn, chosen))
-        replicas = self._in_order(chosen)
-        self.count(replicas)
-        return replicas
-
-    def even_out(self, placed: list[ReplicaIds]) -> Generator[int, None, None]:
-        """Change leaders until their counts are as even as these replicas allow. Yields microseconds of work.
-
-        With racks, a broker that leads too much may share no partition with a broker that leads too little.
-        Each broker of a chain between the two then passes one leadership on.
-        """
-        while chain := self._chain(placed):
-            for number, leader in chain:
-                old = placed[number]
-                self._led[old[0]] -= 1
-                self._next[old[:2]] -= 1
-                new = placed[number] = self._led_by(leader, old)
-                self._led[leader] += 1
-                self._next[new[:2]] += 1
-            yield len(placed) * self._factor
-
-    def _chain(self, placed: Sequence[ReplicaIds]) -> list[tuple[int, int]]:
-        """Partitions and new leaders, which move one leadership to a broker with at least two fewer."""
-        led_by: defaultdict[int, list[int]] = defaultdict(list)
-        for number, replicas in enumerate(placed):
-            led_by[replicas[0]].append(number)
-        seen = set(self._inactive)
-        for first in sorted(led_by, key=lambda broker: -self._led[broker]):
-            if first in seen:  # a broker that leads no less has tried all of its chains
-                continue
-            seen.add(first)
-            reached: list[tuple[int, list[tuple[int, int]]]] = [(first, [])]
-            for broker, chain in reached:
-                if self._led[broker] < self._led[first] - 1:
-                    return chain
-                for number in led_by[broker]:
-                    unseen = [follower for follower in placed[number] if follower not in seen]
-                    seen.update(unseen)
-                    reached += [(follower, [*chain, (number, follower)]) for follower in unseen]
-        return []
-
-    def _in_order(self, chosen: Sequence[int]) -> ReplicaIds:
-        """A partition's brokers, in order of leader preference."""
-        leader = min(chosen, key=lambda broker: (broker in self._inactive, self._led[broker]))
-        return self._led_by(leader, chosen)
-
-    def _led_by(self, leader: int, chosen: Sequence[int]) -> ReplicaIds:
-        followers = sorted(
-            (broker for broker in chosen if broker != leader),
-            key=lambda broker: (broker in self._inactive, self._next[leader, broker]),
-        )
-        return (leader, *followers)
-
-    def _best(self, by_turn: Sequence[int], chosen: Sequence[int]) -> int:
-        used = [self._racks[broker] for broker in chosen]
-        taken = [self._machines[broker] for broker in chosen]
-
-        def cost(broker: int) -> tuple[bool, int, int, int, int]:
-            rack = self._racks[broker]
-            return (
-                broker in self._inactive,
-                0 if rack is None else used.count(rack),
-                self._held[broker],
-                self._led[broker],
-                sum(self._together[broker, other] for other in chosen),
-            )
-
-        return min((broker for broker in by_turn if self._machines[broker] not in taken), key=cost)

@@ -42,7 +42,7 @@ from metadata.controller.settings.configs import check_topic_configs
 from metadata.controller.topics.assignment import check_replicas, numbered
 from metadata.controller.topics.origins import default_factor, origin_and_configs, placed_at_creation
 from metadata.controller.topics.placement import ReplicaIds
-from metadata.controller.topics.placer import Placer
+from metadata.controller.topics.placer import Placer, Wanted
 from metadata.controller.topics.topic_names import (
     METADATA_LOG_NAME,
     TakenNames,
@@ -71,6 +71,8 @@ from metadata.records import (
 
 MAX_PARTITIONS_PER_BATCH: Final = 10_000
 """Partitions that one command may create (Kafka's constant of that name)."""
+_PARTITIONS_PER_ITEM: Final = 5
+"""New partitions that cost as much as one item of a step."""
 
 _COMPACTED: Final = {"cleanup.policy": "compact", "compression.type": "producer"}
 INTERNAL_TOPIC_CONFIGS: Final = {
@@ -169,15 +171,13 @@ class Topics:
     def __init__(self, random: RandomSource, quota_windows: Windows) -> None:
         self._buckets = Buckets(TokenBucket, quota_windows)
         self._random = random
-        self._placer = Placer(random.getrandbits(16))
+        self._placer = Placer(random)
 
     def create(self, view: View, command: CreateTopics, now: float) -> DecisionSteps[CreateTopicsReply]:
         """Create each valid topic. Raises KafkaError(POLICY_VIOLATION) for too many partitions."""
         _check_batch(len(topic.assignments) or max(1, _size(view, topic)[0]) for topic in command.topics)
         repeated = _repeated(topic.name for topic in command.topics)
-        sizes = {topic.name: _size(view, topic) for topic in command.topics if _is_placed_here(topic)}
-        view, placements = yield from self._placer.find(view, list(sizes.values()))
-        placed = dict(zip(sizes, placements, strict=True))
+        view, placements = yield from self._placer.find(view, (_new(view, each) for each in command.topics))
         if len(command.topics) > ITEMS_PER_STEP:
             view = yield ()  # validation and placement used up a step
         taken = TakenNames(view.image.topics, view.config.name_rules)
@@ -186,7 +186,7 @@ class Topics:
         added = Additions(view)
         results: list[CreateTopicResult] = []
         items = 0
-        for topic in command.topics:
+        for topic, placed in zip(command.topics, placements, strict=True):
             if items >= ITEMS_PER_STEP:
                 items = 0
                 so_far = CreateTopicsReply(tuple(results))
@@ -199,13 +199,14 @@ class Topics:
                 check_new_name(view.image, topic.name, taken)
                 if topic.name == SCHEMAS and not command.internal:
                     check_not_internal(topic.name)
-                replicas = self._replicas(view, topic, placed.get(topic.name, []))
+                replicas = self._replicas(view, topic, placed)
                 overrides = _overrides(view, topic)
                 charges.charge(len(replicas))
             except KafkaError as error:
                 results.append(CreateTopicResult(topic.name, error.code, shorten_message(error)))
                 continue
             taken.add(topic.name)
+            items += len(replicas) // _PARTITIONS_PER_ITEM
             results.append(self._create(topic, overrides, replicas, added, configs))
         if command.validate_only:
             return Decision((), CreateTopicsReply(tuple(map(_without_id, results)), configs.defaults))
@@ -219,27 +220,23 @@ class Topics:
         """Grow each valid topic. Raises KafkaError(POLICY_VIOLATION) for too many partitions."""
         _check_batch(topic.count - _partition_count(view.image, topic.name) for topic in command.topics)
         repeated = _repeated(topic.name for topic in command.topics)
-        placed: dict[str, list[ReplicaIds]] = {}
-        for topic in command.topics:
-            present = view.image.topics.get(topic.name)
-            if present is not None and topic.assignments is None and topic.count > len(present.partitions):
-                size = topic.count - len(present.partitions), _target_factor(present)
-                existing = [partition.replicas for partition in present.partitions]
-                _, (placed[topic.name],) = yield from self._placer.find(view, [size], existing)
-                view = yield ()
+        view, placements = yield from self._placer.find(view, (_added(view, each) for each in command.topics))
         added = Additions(view)
         charges = MutationCharges(self._buckets, None if command.validate_only else command.quota, now)
         results: list[CreatePartitionsResult] = []
-        for number, topic in enumerate(command.topics):
-            if step_is_full(number):
+        items = 0
+        for topic, placed in zip(command.topics, placements, strict=True):
+            if items >= ITEMS_PER_STEP:
+                items = 0
                 so_far = CreatePartitionsReply(tuple(results))
                 view = yield () if command.validate_only else Progress(added.records(), so_far)
                 added = Additions(view)
+            items += 1 + len(topic.assignments or placed) // _PARTITIONS_PER_ITEM
             try:
                 _check_unique(topic.name, repeated)
                 if not for_mirror:
                     _check_not_mirrored(view.image.topics.get(topic.name))
-                self._grow(view, topic, placed.get(topic.name, []), added, charges)
+                self._grow(view, topic, placed, added, charges)
             except KafkaError as error:
                 results.append(CreatePartitionsResult(topic.name, error.code, shorten_message(error)))
             else:
@@ -259,8 +256,10 @@ class Topics:
         self, view: View, sizes: Sequence[tuple[int, int]]
     ) -> Generator[Sequence[MetadataRecord], View, tuple[View, list[list[ReplicaIds]]]]:
         """As `Placer.find`, but raises KafkaError for a topic without a placement."""
-        view, found = yield from self._placer.find(view, sizes)
-        return view, [self._still_led(view, each, *size) for each, size in zip(found, sizes, strict=True)]
+        view, found = yield from self._placer.find(view, [Wanted(*size) for size in sizes])
+        return view, [
+            self._placer.confirm(view, each, *size) for each, size in zip(found, sizes, strict=True)
+        ]
 
     def _create(
         self,
@@ -309,14 +308,7 @@ class Topics:
                 ErrorCode.INVALID_PARTITIONS,
                 "Number of partitions was set to an invalid non-positive value.",
             )
-        return self._still_led(view, placed, *_size(view, topic))
-
-    def _still_led(self, view: View, placed: list[ReplicaIds], count: int, factor: int) -> list[ReplicaIds]:
-        """The placement, redone if a partition has no active replica left. Raises KafkaError on failure."""
-        active = {broker.broker_id for broker in view.brokers() if broker.active}
-        if placed and not any(active.isdisjoint(replicas) for replicas in {*placed}):
-            return placed
-        return self._placer.at_once(view, count, factor)
+        return self._placer.confirm(view, placed, *_size(view, topic))
 
     def _grow(
         self,
@@ -340,7 +332,7 @@ class Topics:
             check_replicas(view.image, replicas, factor, count)
         else:
             usable = placed if len(placed) == missing else []  # the topic may have grown in the meantime
-            replicas = self._still_led(view, usable, missing, factor)
+            replicas = self._placer.confirm(view, usable, missing, factor)
         charges.charge(missing)
         chosen = () if topic.assignments is None else range(count, topic.count)
         added.add(
@@ -437,10 +429,20 @@ def _overrides(view: View, topic: NewTopic) -> dict[str, str]:
     return overrides
 
 
-def _is_placed_here(topic: NewTopic) -> bool:
-    """Whether the topic has no manual assignment, and valid counts for automatic placement."""
+def _new(view: View, topic: NewTopic) -> Wanted | None:
+    """The partitions to place, unless the topic exists, has a manual assignment, or has invalid counts."""
     numbers = topic.num_partitions, topic.replication_factor
-    return not topic.assignments and 0 not in numbers and min(numbers) >= -1
+    if topic.assignments or 0 in numbers or min(numbers) < -1 or topic.name in view.image.topics:
+        return None
+    return Wanted(*_size(view, topic))
+
+
+def _added(view: View, topic: NewPartitions) -> Wanted | None:
+    """The partitions to place, if the topic exists and grows without a manual assignment."""
+    present = view.image.topics.get(topic.name)
+    if present is None or topic.assignments is not None or topic.count <= len(present.partitions):
+        return None
+    return Wanted(topic.count - len(present.partitions), _target_factor(present), present.partitions)
 
 
 def _size(view: View, topic: NewTopic) -> tuple[int, int]:
