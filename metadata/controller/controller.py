@@ -83,6 +83,7 @@ from metadata.controller.partitions.partitions import (
     balance_leaders,
     elect_for_leaderless,
     elect_leaders,
+    ends_outage,
     has_many_leaderless,
     leads_anything,
     withdraw,
@@ -108,6 +109,12 @@ from metadata.records import MetadataIdRecord, MetadataRecord, ProducerIdsRecord
 
 BALANCE_DELAY = 30.0
 """Seconds from an ISR change, or the election of a controller, until preferred leaders are elected."""
+RECOVERY_TIME: Final = 120.0
+"""Seconds after an outage in which a preferred leader is elected as soon as it is in sync.
+
+After a restart of the whole cluster, only the brokers that stopped last have all records, and must lead at
+first. They have just started too, so nothing is gained by leaving them all the load for BALANCE_DELAY.
+"""
 
 BLOCK_LENGTH: Final = 1000
 """Ids in a block (Kafka's `ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`)."""
@@ -177,6 +184,7 @@ class Controller:
         self._tokens = DelegationTokens(config, image, now)
         self._random = random
         self._next_balance = self._after_balance(now)
+        self._recovers_until = -inf
         self._balance_soon(now)
         self._leaving: set[int] = set()
         """Brokers that stay active while they are being removed from their partitions."""
@@ -225,8 +233,9 @@ class Controller:
                 return (yield from self._heartbeat(view, command, now, now_ms))
             case AlterPartition():
                 brokers.check_epoch(view, command.broker_id, command.broker_epoch)
+                decision = yield from alter_partition(view, command)
                 self._balance_soon(now)
-                return (yield from alter_partition(view, command))
+                return decision
             case RegisterBroker():
                 return (yield from self._register(view, command, now, now_ms))
             case UnregisterBroker():
@@ -332,7 +341,10 @@ class Controller:
             view = yield from self._withdraw(view, frozenset({broker.broker_id}))
         decision = brokers.heartbeat(view, self._sessions, command, now, led=led)
         self._copies.note(command)
-        has_many = broker.fenced and bool(decision.records) and has_many_leaderless(view, broker.broker_id)
+        is_unfenced = broker.fenced and bool(decision.records)
+        if is_unfenced and ends_outage(view, broker.broker_id):
+            self._recovers_until = now + RECOVERY_TIME
+        has_many = is_unfenced and has_many_leaderless(view, broker.broker_id)
         if decision.records and (has_many or command.log_ends):
             view = yield decision.records
             decision = Decision((), decision.reply)
@@ -442,7 +454,8 @@ class Controller:
     def _balance_soon(self, now: float) -> None:
         """Balance leaders earlier: a preferred leader may have rejoined an ISR."""
         if self.config.leader_balance_interval is not None:
-            self._next_balance = min(self._next_balance, now + BALANCE_DELAY)
+            delay = 0.0 if now < self._recovers_until else BALANCE_DELAY
+            self._next_balance = min(self._next_balance, now + delay)
 
     def _after_balance(self, now: float) -> float:
         interval = self.config.leader_balance_interval

@@ -27,6 +27,7 @@ from metadata.controller.partitions.best_copy import BestCopies
 from metadata.controller.partitions.broken_links import is_reached_by_replicas
 from metadata.controller.partitions.bulk_changes import (
     AT_ONCE,
+    EFFORT_PER_STEP,
     BulkChanges,
     Pick,
     change_in_steps,
@@ -132,6 +133,12 @@ def has_many_leaderless(view: View, broker_id: int) -> bool:
     """Whether the elections for the leaderless partitions of a broker may need several steps."""
     topics = view.image.topics
     return min(topics.leaderless_count, topics.load_of(broker_id).replicas) > AT_ONCE
+
+
+def ends_outage(view: View, broker_id: int) -> bool:
+    """Whether a returning broker may have to lead in place of a preferred leader. Judged by a sample."""
+    sample = islice(view.image.topics.partitions_of(_to_elect(view, broker_id)), EFFORT_PER_STEP)
+    return any(not partition.has_leader and broker_id in partition.replicas[1:] for _, _, partition in sample)
 
 
 def _to_elect(view: View, broker_id: int) -> Label:

@@ -21,6 +21,7 @@ from metadata.controller.commands.all_commands import (
     IsrMember,
     RequestedPartition,
 )
+from metadata.controller.controller import RECOVERY_TIME
 from metadata.records import NO_LEADER, ConfigResourceType, LeaderRecoveryState
 
 
@@ -379,3 +380,35 @@ def test_leaderships_return_within_a_minute_of_a_rolling_restart(make_cluster, c
     cluster.pass_time(wait)
     assert cluster.partition().leader == 1
     assert cluster.controller.next_deadline(cluster.now) == cluster.now + 300
+
+
+def restart_all(cluster):
+    """Broker 3 stops last, and must lead everything at first. Returns the leaders once all are in sync."""
+    cluster.start(1, 2, 3)
+    cluster.create("t", (1, 2, 3), (2, 3, 1), (3, 1, 2))
+    cluster.fence(1, 2, 3)
+    for broker_id in (1, 2, 3):
+        cluster.restart(broker_id, clean=True)
+        cluster.heartbeat(broker_id)
+    assert [cluster.partition("t", number).leader for number in range(3)] == [3, 3, 3]
+    for number in range(3):
+        cluster.alter_isr(cluster.proposal((3, 1, 2), number), sender=3)
+    cluster.pass_time(0.0)
+    return [cluster.partition("t", number).leader for number in range(3)]
+
+
+def test_after_a_restart_of_all_brokers_preferred_leaders_lead_as_soon_as_they_are_in_sync(make_cluster):
+    cluster = make_cluster()
+    assert restart_all(cluster) == [1, 2, 3]
+    cluster.now += RECOVERY_TIME
+    cluster.heartbeat(2)
+    cluster.heartbeat(3)
+    cluster.fence(1)
+    cluster.heartbeat(1)
+    cluster.alter_isr(cluster.proposal((2, 3, 1)))
+    cluster.pass_time(0.0)
+    assert cluster.partition().leader == 2, "a broker that returns alone waits for the next balancing"
+
+
+def test_without_balancing_the_leaders_stay_after_a_restart_of_all_brokers(make_cluster):
+    assert restart_all(make_cluster(leader_balance_interval=None)) == [3, 3, 3]
