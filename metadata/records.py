@@ -489,7 +489,8 @@ class AutopilotRecord(msgspec.Struct, frozen=True):
 
     def moving(self, topic_id: UUID) -> frozenset[int]:
         """The topic's partitions among the moves."""
-        return frozenset(each.partition for each in self.moves if each.topic_id == topic_id)
+        wanted = topic_id.int  # an int is cheaper to compare
+        return frozenset([each.partition for each in self.moves if each.topic_id.int == wanted])
 
 
 class MirrorRecord(msgspec.Struct, frozen=True):

@@ -16,15 +16,25 @@ to ROOMY, and a replica does not return to a broker that it has lately left.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
+from heapq import nlargest
 from math import ceil
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from kafkawire.steps import Steps
 from metadata.autopilot.obstacles import ObstacleKind
 from metadata.autopilot.repairs import CROWDED
-from metadata.autopilot.survey import SMALLEST_WEIGHT, Entry, Load, ReplicaCounts, in_steps, swapped
+from metadata.autopilot.survey import (
+    MAX_COPIES,
+    SMALLEST_WEIGHT,
+    Entry,
+    Load,
+    ReplicaCounts,
+    in_steps,
+    swapped,
+)
 from metadata.records import MoveReason
 
 ROOMY: Final = 0.75
@@ -32,7 +42,7 @@ ROOMY: Final = 0.75
 TOLERANCE: Final = 0.1
 """The difference between two brokers that is left alone, as a share of the mean."""
 MAX_CANDIDATES: Final = 256
-"""Partitions that are compared for the moves between two brokers."""
+"""Partitions that are compared at a time for the moves between two brokers."""
 
 
 _Kind = tuple[str, int]
@@ -45,6 +55,7 @@ class _Measure(NamedTuple):
     of_broker: Callable[[Load], int]
     of_partition: Callable[[Entry], int]
     held: Callable[[Entry, Load], bool]
+    offered: Callable[[Load, Load], Steps[Sequence[Entry]]]
     may_move: Callable[[Entry, Load, Load], bool]
     moved: Callable[[tuple[int, ...], int, int], tuple[int, ...]]
     reason: MoveReason
@@ -68,7 +79,13 @@ class BalancePlanner:
             for broker_id, load in survey.loads.items()
             if image.is_active(broker_id) and image.autopilot.drain_of(broker_id) is None
         ]
-        self._offers: dict[tuple[MoveReason, int, str | None], list[Entry]] = {}
+        self._offers: dict[tuple[int, str | None], list[Entry]] = {}
+        """By source and the rack of a target."""
+        self._led: dict[int, dict[int, list[Entry]]] = {}
+        """By preferred leader and follower."""
+        self._candidates: dict[tuple[MoveReason, int, int], list[tuple[_Kind, Entry]]] = {}
+        """By source and target."""
+        self._kind_counts: dict[tuple[MoveReason, int], Counter[_Kind]] = {}
         self._all_are_tight = all(load.used_share() > ROOMY for load in survey.targets)
         """Brokers that share one volume look alike. A move between them changes nothing on the disk."""
 
@@ -110,9 +127,13 @@ class BalancePlanner:
     def _copy(self, entry: Entry, source: Load, targets: Sequence[Load], reason: MoveReason) -> bool:
         """Move the replica to the lightest of `targets` that may take it. Returns whether one may."""
         survey = self._survey
-        allowed = [target for target in targets if self._may_copy(entry, source, target)]
-        target = min(allowed, key=survey.weight, default=None)
-        if target is not None and not survey.is_busy(target):
+        allowed = (
+            target for target in survey.lightest_first(targets) if self._may_copy(entry, source, target)
+        )
+        target = next(allowed, None)
+        if target is not None and survey.is_busy(target):
+            survey.postponed += 1
+        elif target is not None:
             survey.plan(entry, swapped(entry.replicas, source.broker_id, target.broker_id), reason)
         return target is not None
 
@@ -120,18 +141,15 @@ class BalancePlanner:
 
     def _spread_racks(self) -> Steps[None]:
         survey = self._survey
-        if len({load.rack for load in survey.loads.values()}) < 2:
-            return
         better: dict[tuple[int, ...], tuple[Load, list[Load]] | None] = {}
-        for entries in in_steps(survey.entries):
+        for entry in survey.entries(survey.census.short_of_racks):
+            if not survey.has_room:
+                return
+            if entry.replicas not in better:
+                better[entry.replicas] = self._better_racks(entry.replicas)
+            if (found := better[entry.replicas]) is not None:
+                self._copy(entry, *found, MoveReason.RACKS)
             yield
-            for entry in entries:
-                if entry.replicas not in better:
-                    better[entry.replicas] = self._better_racks(entry.replicas)
-                    yield
-                if (found := better[entry.replicas]) is not None and survey.has_room:
-                    self._copy(entry, *found, MoveReason.RACKS)
-                    yield
 
     def _better_racks(self, replicas: tuple[int, ...]) -> tuple[Load, list[Load]] | None:
         """A replica in the partition's fullest rack, and the brokers in racks with at least two fewer."""
@@ -141,7 +159,8 @@ class BalancePlanner:
             loads, key=lambda load: (survey.in_rack(load, replicas), survey.weight(load)), default=None
         )
         most = 0 if source is None else survey.in_rack(source, replicas)
-        targets = [load for load in survey.targets if survey.in_rack(load, replicas) <= most - 2]
+        racks: list[str | None] = [load.rack for load in loads if load.rack is not None]
+        targets = [load for load in survey.targets if racks.count(load.rack) <= most - 2]
         return (source, targets) if source is not None and targets else None
 
     def _relieve_disks(self) -> Steps[None]:
@@ -150,8 +169,8 @@ class BalancePlanner:
             if not _is_crowded(source):
                 continue
             can_move = False
-            largest = sorted(source.held, key=lambda entry: -entry.size)[:MAX_CANDIDATES]
-            for entry in () if self._all_are_tight else largest:
+            held = [] if self._all_are_tight else (yield from survey.held_by(source.broker_id))
+            for entry in nlargest(MAX_CANDIDATES, held, key=attrgetter("size")):
                 if entry.size and _is_crowded(source) and survey.has_room:
                     can_move |= self._copy(entry, source, survey.targets, MoveReason.DISK)
                     yield
@@ -172,7 +191,16 @@ class BalancePlanner:
             return survey.unit + entry.size
 
         return self._even_out(
-            _Measure(survey.weight, weight, _holds, may_move, swapped, MoveReason.BALANCE, survey.unit)
+            _Measure(
+                survey.weight,
+                weight,
+                _holds,
+                self._offered_replicas,
+                may_move,
+                swapped,
+                MoveReason.BALANCE,
+                survey.unit,
+            )
         )
 
     def _even_leaders(self) -> Steps[None]:
@@ -185,42 +213,75 @@ class BalancePlanner:
 
         if self._view.config.leader_balance_interval is not None:
             measure = _Measure(
-                lambda load: load.led, lambda _: 1, _leads, may_move, _led_by, MoveReason.LEADERS
+                lambda load: load.led,
+                lambda _: 1,
+                _leads,
+                self._offered_leaderships,
+                may_move,
+                _led_by,
+                MoveReason.LEADERS,
             )
             yield from self._even_out(measure)
 
     def _even_out(self, measure: _Measure) -> Steps[None]:
         """Move from heavy to light brokers, first only from above the mean to below the mean."""
-        survey, amount = self._survey, measure.of_broker
-        mean = sum(map(amount, self._members)) / max(1, len(self._members))
+        survey = self._survey
+        mean = sum(map(measure.of_broker, self._members)) / max(1, len(self._members))
         for crosses_mean in (True, False):
-            for source in sorted(self._members, key=amount, reverse=True):
-                for target in sorted(survey.targets, key=amount):
-                    if (
-                        not survey.has_room
-                        or amount(source) - amount(target) <= measure.least + TOLERANCE * mean
-                    ):
-                        break
-                    if crosses_mean == measure.lies_between(mean, source, target):
-                        yield from self._hand_over(measure, source, target, mean)
-                yield
-            if survey.moves:
-                return
+            planned = -1
+            while planned < len(survey.moves):
+                planned = len(survey.moves)
+                yield from self._ask_each_source(measure, mean, crosses_mean=crosses_mean)
+            if survey.moves and any(map(survey.is_busy, survey.targets)):
+                return  # the next wave may fill that broker further
 
-    def _offered(self, measure: _Measure, source: Load, target: Load) -> Steps[list[Entry]]:
-        """The partitions that `source` could give to any broker in the rack of `target`.
+    def _ask_each_source(self, measure: _Measure, mean: float, *, crosses_mean: bool) -> Steps[None]:
+        """A source that is at the mean already gives one partition to a target, so that all give alike."""
+        survey, amount = self._survey, measure.of_broker
+        targets = sorted(survey.targets, key=amount)
+        for source in sorted(self._members, key=amount, reverse=True):
+            planned = len(survey.moves)
+            for target in targets:
+                if not survey.has_room or amount(source) - amount(target) <= measure.least + TOLERANCE * mean:
+                    break
+                if not survey.is_busy(target) and crosses_mean == measure.lies_between(mean, source, target):
+                    yield from self._hand_over(measure, source, target, mean)
+            if len(survey.moves) > planned:
+                targets = sorted(survey.targets, key=amount)
+            yield
 
-        With racks of different sizes, most pairs of brokers are uneven for good, and are soon dismissed here.
+    def _offered_replicas(self, source: Load, target: Load) -> Steps[Sequence[Entry]]:
+        """The partitions that `source` could give to any broker in the rack of `target`."""
+        key = source.broker_id, target.rack
+        if key not in self._offers and not self._is_bound_to_rack(source, target):
+            held = yield from self._survey.held_by(source.broker_id)
+            self._offers[key] = yield from _select(held, lambda each: self._keeps_racks(each, source, target))
+        return self._offers.get(key, ())
+
+    def _is_bound_to_rack(self, source: Load, target: Load) -> bool:
+        """Whether each partition of `source` has a replica in the target's rack, and no other in its own.
+
+        With racks of different sizes, most pairs of brokers are so, and stay uneven for good.
         """
-        copies = measure.reason is MoveReason.BALANCE
-        key = measure.reason, source.broker_id, target.rack if copies else None
+        if source.rack is None or target.rack is None or source.rack == target.rack:
+            return False
+        partners, broker_id = self._survey.census.partners, source.broker_id
+        return (
+            partners[broker_id, target.rack] == source.before.replicas
+            and not partners[broker_id, source.rack]
+        )
 
-        def is_offered(entry: Entry) -> bool:
-            return measure.held(entry, source) and (not copies or self._keeps_racks(entry, source, target))
-
-        if key not in self._offers:
-            self._offers[key] = yield from _select(source.held, is_offered)
-        return self._offers[key]
+    def _offered_leaderships(self, source: Load, target: Load) -> Steps[Sequence[Entry]]:
+        """The partitions that prefer `source` as their leader, and have a replica on `target`."""
+        if source.broker_id not in self._led:
+            led = self._led[source.broker_id] = defaultdict(list)
+            held = yield from self._survey.held_by(source.broker_id)
+            for entries in in_steps(held):
+                for entry in entries:
+                    for follower in entry.replicas[1:] if _leads(entry, source) else ():
+                        led[follower].append(entry)
+                yield
+        return self._led[source.broker_id].get(target.broker_id, ())
 
     def _hand_over(self, measure: _Measure, source: Load, target: Load, mean: float) -> Steps[None]:
         """Move partitions of one broker to another, until one of the two reaches the mean."""
@@ -232,31 +293,32 @@ class BalancePlanner:
         def is_allowed(entry: Entry) -> bool:
             return pays(entry) and measure.may_move(entry, source, target)
 
-        candidates = yield from _select((yield from self._offered(measure, source, target)), is_allowed)
-        if not candidates:
+        pair = measure.reason, source.broker_id, target.broker_id
+        if pair not in self._candidates:
+            found = yield from _sample((yield from measure.offered(source, target)), is_allowed)
+            self._candidates[pair] = [(self._kind(entry), entry) for entry in found]
+        if not (candidates := self._candidates[pair]):
             return
-        stride = ceil(len(candidates) / MAX_CANDIDATES)
-        candidates = candidates[::stride]
         given, taken = (yield from self._kinds(measure, source)), (yield from self._kinds(measure, target))
-        kinds = [(self._kind(entry), entry) for entry in candidates]
 
         def need(candidate: tuple[_Kind, Entry]) -> tuple[float, bool, int]:
             """First the kind that is spread worst, then a follower, whose move disturbs no client."""
             kind, entry = candidate
-            surplus = (given[kind] - taken[kind] - 1) / (given[kind] + taken[kind])
+            surplus = (given[kind] - taken[kind] - 1) / max(1, given[kind] + taken[kind])
             return surplus, entry.image.leader != source.broker_id, -entry.size
 
-        while kinds and survey.has_room and not survey.is_busy(target):
-            kind, entry = max(kinds, key=need)
-            kinds = [each for each in kinds if each[1] is not entry]
+        while candidates and survey.has_room and not survey.is_busy(target):
+            needs = list(map(need, candidates))
+            kind, entry = candidates.pop(needs.index(max(needs)))
             if is_allowed(entry):
                 replicas = measure.moved(entry.replicas, source.broker_id, target.broker_id)
                 survey.plan(entry, replicas, measure.reason)
                 given[kind] -= 1
                 taken[kind] += 1
                 if not measure.lies_between(mean, source, target):
-                    return
+                    break
             yield
+        yield
 
     def _kind(self, entry: Entry) -> _Kind:
         """A new broker gets its share of each kind. Topics with few partitions count as one topic."""
@@ -264,11 +326,14 @@ class BalancePlanner:
         return entry.topic.name if is_large else "", (entry.size // SMALLEST_WEIGHT).bit_length()
 
     def _kinds(self, measure: _Measure, load: Load) -> Steps[Counter[_Kind]]:
-        counts = Counter[_Kind]()
-        for entries in in_steps([*load.held, *load.gained]):
-            counts.update(self._kind(each) for each in entries if measure.held(each, load))
-            yield
-        return counts
+        """A broker's partitions by kind. The caller keeps the counts true as it plans moves."""
+        key = measure.reason, load.broker_id
+        if key not in self._kind_counts:
+            counts = self._kind_counts[key] = Counter()
+            for entries in in_steps((yield from self._survey.held_by(load.broker_id))):
+                counts.update([self._kind(each) for each in entries if measure.held(each, load)])
+                yield
+        return self._kind_counts[key]
 
 
 def _select(entries: Sequence[Entry], test: Callable[[Entry], bool]) -> Steps[list[Entry]]:
@@ -276,6 +341,17 @@ def _select(entries: Sequence[Entry], test: Callable[[Entry], bool]) -> Steps[li
     for some in in_steps(entries):
         selected += filter(test, some)
         yield
+    return selected
+
+
+def _sample(entries: Sequence[Entry], test: Callable[[Entry], bool]) -> Steps[list[Entry]]:
+    """Enough entries for a wave that pass the test, from all parts of the list."""
+    stride = ceil(len(entries) / MAX_CANDIDATES)
+    selected: list[Entry] = []
+    for first in range(stride):
+        selected += yield from _select(entries[first::stride], test)
+        if len(selected) >= MAX_COPIES:
+            break
     return selected
 
 

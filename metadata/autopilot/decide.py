@@ -10,23 +10,29 @@ With the autopilot off, the plan serves only drains.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from kafkawire.steps import Steps
 from metadata.autopilot.balance import BalancePlanner
+from metadata.autopilot.census import Census
 from metadata.autopilot.obstacles import Obstacle
 from metadata.autopilot.repairs import find_grown, plan_repairs, withdrawals
 from metadata.autopilot.situation import Situation
+from metadata.autopilot.standstill import Standstill
 from metadata.autopilot.survey import ReplicaCounts
 from metadata.autopilot.votes import VoteChange, next_vote_change
-from metadata.controller.commands.autopilot_commands import Move, Withdrawal
+from metadata.controller.commands.autopilot_commands import Move, Steer, Withdrawal
 from metadata.image import TopicImage
 from metadata.machines import machines_of
 
 MANY: Final = 3
 """Nodes are down in numbers if they are at least two, and at least one in MANY."""
+MOVES_PER_COMMAND: Final = 25
+"""The controller decides a command in one step."""
 
 
 class Plan(msgspec.Struct, frozen=True):
@@ -45,27 +51,55 @@ class Plan(msgspec.Struct, frozen=True):
     def acts(self) -> bool:
         return bool(self.moves or self.withdrawals or self.grown or self.vote)
 
+    def commands(self, rate: int) -> Iterator[Steer]:
+        """The commands that carry out the plan. Even an empty plan has one, which tidies up."""
+        grown = tuple(each.topic_id for each in self.grown)
+        for first in range(0, max(1, len(self.moves), len(self.withdrawals)), MOVES_PER_COMMAND):
+            part = slice(first, first + MOVES_PER_COMMAND)
+            yield Steer(rate, self.moves[part], self.withdrawals[part], () if first else grown)
 
-def decide(situation: Situation) -> Steps[tuple[Plan, ReplicaCounts]]:
-    """Decide in short steps. The survey has the brokers' loads after the plan."""
-    survey = ReplicaCounts(situation)
+
+def decide(
+    situation: Situation, census: Census | None = None, standstill: Standstill | None = None
+) -> Steps[tuple[Plan, ReplicaCounts]]:
+    """Decide in short steps. The survey has the brokers' loads after the plan.
+
+    The `census` and the `standstill` of earlier decisions spare this decision their work.
+    """
+    census, standstill = census or Census(), standstill or Standstill()
+    yield from census.update(situation.view.image, situation.sizes)
+    survey = ReplicaCounts(situation, census)
+    yield
     yield from survey.take()
     if outage := _outage(survey):
         return Plan(outage=outage), survey
     if situation.settings.is_paused:
         return Plan(), survey
+    yield
+    if standstill.lasts(survey):
+        plan = Plan(obstacles=standstill.obstacles)
+    else:
+        plan = yield from _plan_replicas(survey)
+        if not plan.acts:
+            standstill.note(survey)
+    vote = next_vote_change(situation)
+    if isinstance(vote, Obstacle):
+        return replace(plan, obstacles=(*plan.obstacles, vote)), survey
+    return replace(plan, vote=vote), survey
+
+
+def _plan_replicas(survey: ReplicaCounts) -> Steps[Plan]:
+    situation = survey.situation
     withdrawn = tuple(withdrawals(survey))
+    yield
     is_waiting = yield from plan_repairs(survey)
-    grown: list[TopicImage] = []
+    grown: tuple[TopicImage, ...] = ()
     if situation.settings.is_enabled:
-        yield from find_grown(survey, grown)
+        grown = find_grown(survey)
         is_busy = is_waiting or survey.moves or withdrawn or (survey.running and not situation.looks_ahead)
         if not is_busy and not unsettled_brokers(survey):
             yield from BalancePlanner(survey).plan()
-    vote = next_vote_change(situation)
-    obstacles = (*survey.obstacles.values(), *([vote] if isinstance(vote, Obstacle) else []))
-    change = vote if isinstance(vote, VoteChange) else None
-    return Plan(tuple(survey.moves), withdrawn, tuple(grown), change, obstacles), survey
+    return Plan(tuple(survey.moves), withdrawn, grown, obstacles=tuple(survey.obstacles.values()))
 
 
 def unsettled_brokers(survey: ReplicaCounts) -> list[int]:
@@ -78,7 +112,7 @@ def unsettled_brokers(survey: ReplicaCounts) -> list[int]:
         if broker_id not in ready
         and broker_id not in situation.standing.lost
         and image.autopilot.drain_of(broker_id) is None
-        and (load.held or image.is_active(broker_id))
+        and (load.before.replicas or image.is_active(broker_id))
     ]
 
 
@@ -92,7 +126,7 @@ def _outage(survey: ReplicaCounts) -> tuple[int, ...]:
     brokers = {
         each: image.is_active(each)
         for each, load in survey.loads.items()
-        if image.is_active(each) or any(entry.was_in_sync(each) for entry in load.held)
+        if image.is_active(each) or load.before.copies
     }
     voters = {each.node_id: each.is_alive for each in (roster.voters if roster else ())}
     nodes = {each: brokers.get(each, True) and voters.get(each, True) for each in brokers | voters}

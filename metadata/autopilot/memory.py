@@ -7,7 +7,7 @@ controller is active, because no broker can return then.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Iterable, Mapping
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -57,8 +57,9 @@ class AutopilotMemory:
         self._stopped_at: float | None = None
         self._outage_ended = -inf
         self._has_outage = False
-        self._leaving: dict[ReplicaKey, tuple[int, float]] = {}
-        """Replicas that move away, with their size and the time when they were last seen."""
+        self._left = deque[tuple[float, int, int]]()
+        """The time, the broker and the size of each replica that has lately left, the oldest first."""
+        self._freeing = Counter[int]()
         self._backlog: tuple[float, Mapping[ReplicaKey, int]] = (-inf, {})
 
     def note_leadership(self, now: float, *, has_leader: bool, is_active: bool) -> None:
@@ -153,11 +154,10 @@ class AutopilotMemory:
 
     def freeing(self, now: float) -> Mapping[int, int]:
         """See `Situation.freeing`."""
-        self._leaving = {key: each for key, each in self._leaving.items() if now - each[1] < DELETION_TIME}
-        freed = Counter[int]()
-        for (_, _, broker_id), (size, _) in self._leaving.items():
-            freed[broker_id] += size
-        return freed
+        while self._left and now - self._left[0][0] >= DELETION_TIME:
+            _, broker_id, size = self._left.popleft()
+            self._freeing[broker_id] -= size
+        return +self._freeing
 
     def note_survey(self, survey: ReplicaCounts, now: float, *, has_outage: bool) -> None:
         """Note the state that a decision has found."""
@@ -177,7 +177,8 @@ class AutopilotMemory:
     def note_ended(self, move: Move, now: float) -> None:
         """Note a move that has reached its target."""
         for broker_id in set(move.before).difference(move.target) if move.size else ():
-            self._leaving[move.topic_id, move.partition, broker_id] = move.size, now
+            self._left.append((now, broker_id, move.size))
+            self._freeing[broker_id] += move.size
 
     def _note_progress(self, survey: ReplicaCounts, now: float) -> None:
         missing = {

@@ -6,13 +6,16 @@ So the repairs end. The partitions with the fewest in-sync replicas go first.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from itertools import chain, islice
 from typing import Final
 
 from kafkawire.steps import Steps
+from metadata.autopilot.census import PARTITIONS_PER_STEP
 from metadata.autopilot.obstacles import ObstacleKind
-from metadata.autopilot.settings import GROWN_REPLICAS, grows, is_grown, wanted_factor
-from metadata.autopilot.survey import PARTITIONS_PER_STEP, Entry, Load, ReplicaCounts, in_steps, swapped
+from metadata.autopilot.settings import GROWN_REPLICAS, grows, wanted_factor
+from metadata.autopilot.survey import Entry, Load, ReplicaCounts, swapped
 from metadata.controller.commands.autopilot_commands import Withdrawal
 from metadata.controller.partitions.replica_moves import assignment_of
 from metadata.image import TopicImage
@@ -27,7 +30,6 @@ NEGLIGIBLE: Final = 0.01
 """A replica below this share of the free space goes to brimful disks too."""
 MAX_GROWN_TOPICS: Final = 100
 """Topics whose `min.insync.replicas` one decision raises."""
-_REPAIRS_PER_STEP: Final = 20
 
 
 def withdrawals(survey: ReplicaCounts) -> Iterator[Withdrawal]:
@@ -67,27 +69,32 @@ def _is_lost(survey: ReplicaCounts, entry: Entry, broker_id: int) -> bool:
 
 def plan_repairs(survey: ReplicaCounts) -> Steps[bool]:
     """Plan as many repairs as may run. Returns whether a repair only waits for its turn."""
-    situation = survey.situation
-    staying = survey.loads.keys() - situation.standing.lost - situation.standing.lost_directories
-    staying -= {each.broker_id for each in survey.image.autopilot.drains}
-    is_enabled = situation.settings.is_enabled
-    needy: list[Entry] = []
-    for entries in in_steps(survey.entries):
-        needy += [
-            each
-            for each in entries
-            if not staying.issuperset(each.replicas) or (is_enabled and each.has_to_grow)
-        ]
-        yield
-    needy.sort(key=lambda entry: len(entry.image.isr))
     repairs = _Repairs(survey)
-    for number, entry in enumerate(needy):
+    for entry in (yield from _needy(survey)):
         if not survey.has_room:
             return True
         repairs.plan(entry)
-        if number % _REPAIRS_PER_STEP == 0:
+        yield
+    return repairs.is_waiting or survey.postponed > 0
+
+
+def _needy(survey: ReplicaCounts) -> Steps[Iterable[Entry]]:
+    """The partitions on brokers that may be leaving, and those that have to grow; small ISRs first."""
+    census, standing = survey.census, survey.situation.standing
+    leaving = {each.broker_id for each in survey.image.autopilot.drains}
+    found: list[Iterable[Entry]] = []
+    if survey.situation.settings.is_enabled:
+        leaving |= standing.lost | (census.totals.keys() - survey.loads.keys())
+        leaving.update(each for each in standing.lost_directories if census.totals[each].offline)
+        found.append(survey.entries(census.short_of_replicas))
+    for broker_id in sorted(leaving):
+        found.append((yield from survey.held_by(broker_id)))
+    by_isr_size = defaultdict[int, dict[int, Entry]](dict)
+    for done, entry in enumerate(chain.from_iterable(found), 1):
+        by_isr_size[len(entry.image.isr)][id(entry)] = entry
+        if done % PARTITIONS_PER_STEP == 0:
             yield
-    return repairs.is_waiting
+    return chain.from_iterable(by_isr_size[size].values() for size in sorted(by_isr_size))
 
 
 class _Repairs:
@@ -96,6 +103,7 @@ class _Repairs:
         self._most_replicas: dict[str, int] = {}
         has_processes = survey.machines < len(survey.loads)
         self._too_few = ObstacleKind.TOO_FEW_MACHINES if has_processes else ObstacleKind.TOO_FEW_BROKERS
+        self._racks = {load.rack for load in survey.targets}
         self.is_waiting = False
 
     def plan(self, entry: Entry) -> None:
@@ -121,6 +129,8 @@ class _Repairs:
             self.is_waiting = True
         elif self._would_weaken_others(entry):
             survey.hinder(ObstacleKind.MIN_ISR, leaving, entry)
+        elif survey.has_busy_leader(entry):
+            self.is_waiting = True
         elif leaving >= 0:
             self._replace(entry, leaving, reason)
         else:
@@ -164,7 +174,7 @@ class _Repairs:
         if target is None:
             self._survey.hinder(ObstacleKind.NO_TARGET, leaving, entry)
         elif self._survey.is_busy(target):
-            self.is_waiting = True
+            self._survey.postponed += 1
         else:
             self._survey.plan(entry, swapped(entry.replicas, leaving, target.broker_id), reason)
 
@@ -176,10 +186,13 @@ class _Repairs:
                 self._lacks_machines(entry)
                 return
             if self._survey.is_busy(target):
-                self.is_waiting = True
+                self._survey.postponed += 1
                 return
             replicas += (target.broker_id,)
-        self._survey.plan(entry, replicas, MoveReason.GROW)
+        added = replicas[len(entry.replicas) :]
+        if self._survey.loads[entry.image.leader].sending // len(added) % 2:
+            added = added[::-1]  # the first follower takes over from a failed leader, so they take turns
+        self._survey.plan(entry, (*entry.replicas, *added), MoveReason.GROW)
 
     def _lacks_machines(self, entry: Entry) -> None:
         is_usual = _next_factor(entry) == GROWN_REPLICAS
@@ -188,16 +201,18 @@ class _Repairs:
     def _best(self, entry: Entry, staying: tuple[int, ...]) -> Load | None:
         """The broker for a new replica: by the emptiest rack, then space to spare, then the least load."""
         survey, taken = self._survey, {*staying, *entry.image.replicas}
-        apart = (load for load in survey.targets if not survey.shares_machine(load, staying))
-        return min(
-            (load for load in apart if load.broker_id not in taken and _has_space(load, entry.size)),
-            key=lambda load: (
-                survey.in_rack(load, staying),
-                load.used_share(entry.size) > CROWDED,
-                survey.weight(load),
-            ),
-            default=None,
-        )
+        used: list[str | None] = [load.rack for load in survey.loads_of(staying) if load.rack is not None]
+        best, least = None, (len(used) + 1, True)
+        least_possible = min(map(used.count, self._racks), default=0), False
+        for load in survey.lightest_first(survey.targets):
+            cost = used.count(load.rack), load.used_share(entry.size) > CROWDED
+            if cost >= least or load.broker_id in taken:
+                continue
+            if _has_space(load, entry.size) and not survey.shares_machine(load, staying):
+                best, least = load, cost
+                if least == least_possible:
+                    break
+        return best
 
 
 def _next_factor(entry: Entry) -> int:
@@ -209,18 +224,8 @@ def _has_space(load: Load, size: int) -> bool:
     return load.fits(size) and (load.used_share(size) <= BRIMFUL or size < NEGLIGIBLE * load.free)
 
 
-def find_grown(survey: ReplicaCounts, found: list[TopicImage]) -> Steps[None]:
-    """Collect the topics that have three replicas in sync for the first time."""
+def find_grown(survey: ReplicaCounts) -> tuple[TopicImage, ...]:
+    """The topics that have three replicas in sync for the first time."""
     lowered = {each.topic_id for each in survey.image.autopilot.lowered}
-    seen = 0
-    for topic in survey.image.topics:
-        seen += 1
-        if topic.origin is not TopicOrigin.GROWN and topic.topic_id not in lowered and grows(topic):
-            seen += len(topic.partitions) // 10
-            if is_grown(topic):
-                found.append(topic)
-        if len(found) == MAX_GROWN_TOPICS:
-            return
-        if seen >= PARTITIONS_PER_STEP:
-            seen = 0
-            yield
+    topics = map(survey.image.topics.by_name.__getitem__, survey.census.grown)
+    return tuple(islice((each for each in topics if each.topic_id not in lowered), MAX_GROWN_TOPICS))

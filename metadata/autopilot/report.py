@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
@@ -17,10 +16,11 @@ from kafkawire.private.autopilot import (
     PilotedNodeState,
 )
 from kafkawire.steps import Steps
+from metadata.autopilot.census import Census, Totals
 from metadata.autopilot.decide import Plan, decide, unsettled_brokers
 from metadata.autopilot.settings import is_true
 from metadata.autopilot.situation import Situation
-from metadata.autopilot.survey import Entry, Load, ReplicaCounts, in_steps
+from metadata.autopilot.survey import Entry, Load, ReplicaCounts
 from metadata.configs.autopilot_keys import ENABLE
 from metadata.controller.commands.autopilot_commands import Move
 from metadata.controller.partitions.replica_moves import assignment_of
@@ -62,13 +62,24 @@ def some_of(names: Sequence[object]) -> str:
 
 
 def describe(
-    situation: Situation, down_for: Mapping[int, float], controller_id: int, silent_for: Mapping[int, float]
+    situation: Situation,
+    down_for: Mapping[int, float],
+    controller_id: int,
+    silent_for: Mapping[int, float],
+    census: Census | None = None,
 ) -> Steps[AutopilotStatus]:
     """Decide as if nothing had to be waited for, and describe the result.
 
     `down_for` has the seconds of brokers, and `silent_for` those of controllers.
     """
-    plan, survey = yield from decide(_without_waits(situation))
+    plan, survey = yield from decide(_without_waits(situation), census)
+    running, planned = [], []
+    for entry in survey.running:
+        running.append(_shown(running_move(survey, entry), situation, survey, entry))
+        yield
+    for move in plan.moves:
+        planned.append(_shown(move, situation, survey, None))
+        yield
     nodes = yield from _nodes(situation, survey)
     waits = (
         tuple(_waits(situation, survey, down_for, silent_for))
@@ -83,8 +94,8 @@ def describe(
         is_paused=situation.settings.is_paused,
         bytes_per_second=survey.image.autopilot.rate or situation.settings.rate,
         nodes=nodes,
-        running=tuple(_shown(running_move(survey, each), situation, survey, each) for each in survey.running),
-        planned=tuple(_shown(each, situation, survey, None) for each in plan.moves),
+        running=tuple(running),
+        planned=tuple(planned),
         steps=tuple(_steps(plan)),
         waits=waits,
         obstacles=tuple(
@@ -154,7 +165,7 @@ def _waits(
         has_failed = (
             survey.image.brokers[broker_id].offline_log_dirs and broker_id not in standing.lost_directories
         )
-        if has_failed and any(broker_id in each.image.offline for each in load.held):
+        if has_failed and load.before.offline:
             yield (
                 f"Broker {broker_id} has a failed log directory. "
                 f"Its replicas there are replaced {_duration(replace_after)} after the failure."
@@ -203,22 +214,16 @@ def _shown(move: Move, situation: Situation, survey: ReplicaCounts, entry: Entry
 
 def _nodes(situation: Situation, survey: ReplicaCounts) -> Steps[tuple[PilotedNode, ...]]:
     """The nodes as they are now. The survey's own counts are those after the plan."""
-    held, led, size = Counter[int](), Counter[int](), Counter[int]()
-    for entries in in_steps(survey.entries):
-        for entry in entries:
-            led[entry.image.leader] += 1
-            for broker_id in entry.image.replicas:
-                held[broker_id] += 1
-                size[broker_id] += survey.size_on(broker_id, entry)
-        yield
     image, roster = survey.image, situation.roster
     voters = {each.node_id: each for each in (roster.voters if roster else ())}
     learners = {each.node_id: each for each in (roster.learners if roster else ())}
     nodes = []
-    for node_id in sorted({*image.brokers, *held, *voters, *learners}):
+    totals = survey.census.totals
+    for node_id in sorted({*image.brokers, *filter(image.topics.has, totals), *voters, *learners}):
+        load = image.topics.load_of(node_id)
         broker, controller = image.brokers.get(node_id), voters.get(node_id) or learners.get(node_id)
         is_up = broker.active if broker else controller is not None and controller.is_alive
-        state = _state(situation, node_id, is_up=is_up, has_duties=held[node_id] > 0 or node_id in voters)
+        state = _state(situation, node_id, is_up=is_up, has_duties=load.replicas > 0 or node_id in voters)
         disks = Load(broker, situation.disks.get(node_id, ())) if broker else None
         used = round(disks.used_share(), 3) if disks and disks.capacity else None
         nodes.append(
@@ -227,13 +232,14 @@ def _nodes(situation: Situation, survey: ReplicaCounts) -> Steps[tuple[PilotedNo
                 state,
                 "voter" if node_id in voters else "learner" if node_id in learners else "none",
                 broker.rack if broker else None,
-                held[node_id],
-                led[node_id],
-                size[node_id],
+                load.replicas,
+                load.leaders,
+                totals.get(node_id, Totals()).stored_bytes,
                 used,
-                is_size_known=node_id in situation.sizes or not held[node_id],
+                is_size_known=node_id in situation.sizes or not load.replicas,
             )
         )
+        yield
     return tuple(nodes)
 
 

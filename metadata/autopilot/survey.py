@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from kafkawire.steps import Steps
+from metadata.autopilot.census import PARTITIONS_PER_STEP, Census, PartitionKey, Totals
 from metadata.autopilot.obstacles import Obstacle, ObstacleKind
 from metadata.autopilot.settings import wanted_factor
 from metadata.autopilot.situation import Situation
@@ -18,12 +19,17 @@ from metadata.image import BrokerImage, PartitionImage, TopicImage
 from metadata.machines import count_machines
 from metadata.new_replicas import takes_new_replicas
 from metadata.records import MoveReason
+from metadata.topic_index import Trait
 
-PARTITIONS_PER_STEP: Final = 200
-MAX_MOVES: Final = 50
-"""Repairs that copy at one time, and the moves in a wave of balancing. Repairs do not wait for a wave."""
+MAX_COPIES: Final = 200
+"""Replicas that a broker gets at one time, and that a leader sends for repairs.
+
+Repairs do not wait for a wave of balancing.
+"""
 MAX_RUNNING: Final = 1000
-"""Moves that may be open, with those that wait for a dead broker."""
+"""Moves that may be open, with those that wait for a dead broker. One record lists them all."""
+MAX_POSTPONED: Final = 200
+"""A decision ends when so many moves have found their target busy."""
 WAVE_SECONDS: Final = 60
 """A broker gets no further replica while it has this many seconds of copying before it."""
 SMALLEST_WEIGHT: Final = 16 * 1024 * 1024
@@ -49,11 +55,6 @@ class Entry(msgspec.Struct, gc=False):
         """Whether a user has chosen the replicas."""
         return self.number in self.topic.placed
 
-    def was_in_sync(self, broker_id: int) -> bool:
-        """Whether the broker's replica is in sync, or ever was."""
-        image = self.image
-        return broker_id in image.isr or any(each.broker_id == broker_id for each in image.former_isr)
-
     @property
     def has_to_grow(self) -> bool:
         return len(self.replicas) < wanted_factor(self.topic) and not self.is_placed
@@ -62,18 +63,20 @@ class Entry(msgspec.Struct, gc=False):
 class Load:
     """A registered broker. `free` leaves out the reserve, and the bytes that moves will bring."""
 
-    def __init__(self, broker: BrokerImage, disks: Sequence[DiskUse]) -> None:
+    def __init__(self, broker: BrokerImage, disks: Sequence[DiskUse], before: Totals | None = None) -> None:
         self.broker_id = broker.broker_id
         self.rack = broker.rack
         self.machine = broker.machine
-        self.held: list[Entry] = []
+        self.before = before or Totals()
         """The partitions before this decision."""
-        self.gained: list[Entry] = []
-        """The partitions that this decision adds."""
-        self.count = 0
-        self.bytes = 0
-        self.led = 0
+        self.count = self.before.replicas
+        self.bytes = self.before.bytes
+        self.led = self.before.preferred
         self.incoming = 0
+        self.receiving = 0
+        """The replicas that the broker is copying, with the planned replicas."""
+        self.sending = 0
+        """The replicas that are copied from the broker as their leader."""
         self.leaving = 0
         """Bytes that will be free when the moves have ended and their files are deleted."""
         known = [each for each in disks if each.total_bytes > 0]
@@ -94,13 +97,16 @@ class Load:
 
 
 class ReplicaCounts:
-    """Counts the cluster in `take`, and then keeps the counts true while moves are planned."""
+    """Starts from a current census and `take`, and then keeps the counts true while moves are planned."""
 
-    def __init__(self, situation: Situation) -> None:
+    def __init__(self, situation: Situation, census: Census) -> None:
         self.situation = situation
+        self.census = census
         self.image = image = situation.view.image
         self.loads = {
-            broker_id: Load(image.brokers[broker_id], situation.disks.get(broker_id, ()))
+            broker_id: Load(
+                image.brokers[broker_id], situation.disks.get(broker_id, ()), census.totals.get(broker_id)
+            )
             for broker_id in sorted(image.brokers)
         }
         self.targets = [
@@ -112,56 +118,77 @@ class ReplicaCounts:
         ]
         """The brokers that may get replicas and leaderships."""
         self.machines = count_machines(image.brokers.values())
-        self.entries: list[Entry] = []
         self.own_moves = {(each.topic_id, each.partition): each.reason for each in image.autopilot.moves}
         self.running: list[Entry] = []
         """The partitions that the autopilot is moving."""
         self.moves: list[Move] = []
         self.obstacles: dict[tuple[ObstacleKind, int], Obstacle] = {}
-        self.unit = SMALLEST_WEIGHT
+        self.unit = max(SMALLEST_WEIGHT, census.bytes // max(1, image.topics.partition_count))
         """The weight of an empty replica: the mean size, so that count and bytes matter equally."""
-        self._copying = 0
+        self.postponed = 0
+        """The moves that wait for a busy target."""
+        self._entries: dict[PartitionKey, Entry] = {}
+        self._held: dict[int, list[Entry]] = {}
         for broker_id, size in situation.freeing.items():
             if broker_id in self.loads:
                 self.loads[broker_id].leaving = size
 
     def take(self) -> Steps[None]:
-        """Count all partitions."""
-        sizes, total = self.situation.sizes, 0
-        for topic in self.image.topics:
-            for number, partition in enumerate(topic.partitions):
-                known = sizes.get(partition.leader, {}).get(topic.name)
-                entry = Entry(
-                    topic, number, partition, partition.replicas, known.get(number, 0) if known else 0
-                )
-                if topic.restored is not None:  # a log that is being built has no size yet, and must stay
-                    entry.is_planned = topic.awaits_log(number)
-                if partition.adding or partition.removing:
-                    self._count_running(entry)
-                self._count(entry, 1)
-                for broker_id in entry.replicas:
-                    if broker_id in self.loads:
-                        self.loads[broker_id].held.append(entry)
-                self.entries.append(entry)
-                total += entry.size
-                if len(self.entries) % PARTITIONS_PER_STEP == 0:
+        """Count the running moves."""
+        for topic, number, _ in self.image.topics.partitions_of(Trait.REASSIGNING):
+            self._count_running(self.entry(topic, number))
+            yield
+
+    def entry(self, topic: TopicImage, number: int) -> Entry:
+        """The one entry of a partition in this decision."""
+        entry = self._entries.get((topic.name, number))
+        if entry is None:
+            partition = topic.partitions[number]
+            size = self.census.size_on(partition.leader, topic.name, number)
+            entry = self._entries[topic.name, number] = Entry(
+                topic, number, partition, partition.replicas, size
+            )
+            if topic.restored is not None:  # a log that is being built has no size yet, and must stay
+                entry.is_planned = topic.awaits_log(number)
+        return entry
+
+    def entries(self, keys: Iterable[PartitionKey]) -> Iterable[Entry]:
+        """The entries of some partitions of the census."""
+        return (self.entry(self.image.topics.by_name[name], number) for name, number in keys)
+
+    def held_by(self, broker_id: int) -> Steps[list[Entry]]:
+        """A broker's partitions before this decision, without those that running moves take away."""
+        if broker_id not in self._held:
+            held = self._held[broker_id] = []
+            for done, (topic, number, partition) in enumerate(self.image.topics.partitions_of(broker_id), 1):
+                if broker_id not in partition.removing:
+                    held.append(self.entry(topic, number))
+                if done % PARTITIONS_PER_STEP == 0:
                     yield
-        self.unit = max(SMALLEST_WEIGHT, total // max(1, len(self.entries)))
+        return self._held[broker_id]
 
     def _count_running(self, entry: Entry) -> None:
         partition = entry.image
         entry.replicas = assignment_of(partition).target
         waiting = [each for each in partition.adding if each not in partition.isr]
         can_copy = partition.has_leader and any(map(self.image.is_active, waiting))
+        is_copying = can_copy and not self.situation.looks_ahead
+        reason = self.own_moves.get((entry.topic.topic_id, entry.number))
         for load in self.loads_of(waiting):
             missing = max(0, entry.size - self.size_on(load.broker_id, entry))
             load.free -= missing
-            load.incoming += missing if can_copy and not self.situation.looks_ahead else 0
+            load.incoming += missing if is_copying else 0
+            if is_copying and reason in _REPAIRS:
+                self._count_copy(entry, load)
         for load in self.loads_of(partition.removing):
             load.leaving += entry.size
-        if (reason := self.own_moves.get((entry.topic.topic_id, entry.number))) is not None:
+        if reason is not None:
             self.running.append(entry)
-            self._copying += can_copy and reason in _REPAIRS and not self.situation.looks_ahead
+
+    def _count_copy(self, entry: Entry, target: Load) -> None:
+        target.receiving += 1
+        for leader in self.loads_of((entry.image.leader,)):
+            leader.sending += 1
 
     def _count(self, entry: Entry, sign: int) -> None:
         for position, broker_id in enumerate(entry.replicas):
@@ -177,11 +204,15 @@ class ReplicaCounts:
 
     def size_on(self, broker_id: int, entry: Entry) -> int:
         """The reported bytes of one replica."""
-        return self.situation.sizes.get(broker_id, {}).get(entry.topic.name, {}).get(entry.number, 0)
+        return self.census.size_on(broker_id, entry.topic.name, entry.number)
 
     def weight(self, load: Load) -> int:
         """The measure that balancing evens out."""
         return load.count * self.unit + load.bytes
+
+    def lightest_first(self, loads: Iterable[Load]) -> list[Load]:
+        """The brokers by their weight."""
+        return sorted(loads, key=self.weight)
 
     def in_rack(self, load: Load, replicas: Iterable[int]) -> int:
         """The number of `replicas` in the broker's rack. A broker without a rack has a rack of its own."""
@@ -194,20 +225,24 @@ class ReplicaCounts:
     @property
     def has_room(self) -> bool:
         """Whether another move may be planned."""
-        planned = len(self.moves)
-        return planned + self._copying < MAX_MOVES and planned + len(self.running) < MAX_RUNNING
+        return len(self.moves) + len(self.running) < MAX_RUNNING and self.postponed < MAX_POSTPONED
 
     def is_busy(self, load: Load) -> bool:
         """Whether the broker has enough to copy for now."""
-        return load.incoming >= WAVE_SECONDS * self.situation.settings.rate
+        return load.receiving >= MAX_COPIES or load.incoming >= WAVE_SECONDS * self.situation.settings.rate
+
+    def has_busy_leader(self, entry: Entry) -> bool:
+        """Whether the partition's leader has enough to send for now."""
+        leader = self.loads.get(entry.image.leader)
+        return leader is not None and leader.sending >= MAX_COPIES
 
     def plan(self, entry: Entry, target: tuple[int, ...], reason: MoveReason) -> None:
         """Add a move, and count its result."""
         before, topic = entry.replicas, entry.topic
         for load in self.loads_of(each for each in target if each not in before):
-            load.gained.append(entry)
             load.free -= entry.size
             load.incoming += entry.size
+            self._count_copy(entry, load)
         for load in self.loads_of(each for each in before if each not in target):
             load.leaving += entry.size
         self._count(entry, -1)

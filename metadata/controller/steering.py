@@ -10,6 +10,7 @@ lowered to the value in effect. It rises as new replicas catch up, and is restor
 
 from __future__ import annotations
 
+from collections import defaultdict
 from typing import assert_never
 from uuid import UUID
 
@@ -188,7 +189,7 @@ class _Steering:
     def _forget_ended_moves(self) -> None:
         for key in list(self._moves):
             entry = self._find(*key)
-            if entry is None or not assignment_of(entry.partition).in_progress:
+            if entry is None or not (entry.partition.adding or entry.partition.removing):
                 del self._moves[key]
 
     def _state(self, rate: int) -> AutopilotRecord:
@@ -228,10 +229,13 @@ class _Steering:
 
     def _restore_min_isr(self) -> None:
         records: list[ConfigRecord] = []
+        moving = defaultdict[UUID, list[int]](list)
+        for topic_id, number in self._moves if self._lowered else ():
+            moving[topic_id].append(number)
         for lowered in list(self._lowered.values()):
             topic = self._view.image.topics.by_id.get(lowered.topic_id)
             if topic is not None and self._override(topic.name) == str(lowered.value):
-                limit = self._limit_of_moves(topic, lowered.override)
+                limit = self._limit_of_moves(topic, moving[topic.topic_id], lowered.override)
                 if limit is not None:
                     if limit > lowered.value:
                         self._lowered[topic.topic_id] = LoweredMinIsr(topic.topic_id, limit, lowered.override)
@@ -241,10 +245,10 @@ class _Steering:
             del self._lowered[lowered.topic_id]
         self._add(with_cleared_elrs(self._view, records))
 
-    def _limit_of_moves(self, topic: TopicImage, override: str | None) -> int | None:
+    def _limit_of_moves(self, topic: TopicImage, numbers: list[int], override: str | None) -> int | None:
         """The highest value at which no move stops writes; None if the topic's own value stops none."""
         wanted = self._view.rules_with({} if override is None else {MIN_ISR: override}).min_isr
-        moving = (topic.partitions[number] for topic_id, number in self._moves if topic_id == topic.topic_id)
+        moving = (topic.partitions[number] for number in numbers)
         limit = min(
             (max(len(assignment_of(each).original), len(each.isr)) for each in moving), default=wanted
         )

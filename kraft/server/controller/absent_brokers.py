@@ -32,17 +32,17 @@ class AbsentBrokers:
         self._since = {
             each: self._since.get(each, now)
             for each, load in survey.loads.items()
-            if brokers[each].fenced and load.held
+            if brokers[each].fenced and load.before.replicas
         }
         overdue = {each for each, since in self._since.items() if now - since >= REPORT_AFTER}
         for broker_id in sorted(overdue - self._reported):
-            held = survey.loads[broker_id].held
+            held = survey.loads[broker_id].before
             self._events.warning(
                 "broker.absent",
                 broker=broker_id,
                 host=brokers[broker_id].node_endpoint.host,
-                replicas=len(held),
-                without_leader=sum(not each.image.has_leader for each in held),
+                replicas=held.replicas,
+                without_leader=held.leaderless,
                 advice=_ADVICE,
             )
         self._reported = overdue

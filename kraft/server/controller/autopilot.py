@@ -126,7 +126,7 @@ class Autopilot:
         return CallResult(None)
 
     async def describe(self, _: Nothing) -> AutopilotStatus:
-        """The status. Callers take turns, since each status is a decision over all partitions."""
+        """The status. Callers take turns, since each status is a decision."""
         async with self._describing:
             status = await (self.rounds or self._new_rounds(self._memory or self._new_memory())).describe()
         if not self._service.active:

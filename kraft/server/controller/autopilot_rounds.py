@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from collections.abc import Iterator
 from math import inf
@@ -20,19 +21,24 @@ from kraft.server.controller.service import ControllerService
 from kraft.server.controller.voter_manager import VoterManager
 from kraft.server.stepping.spread import spread
 from kraft.server.transport.bug_log import BugLog
+from metadata.autopilot.census import Census
 from metadata.autopilot.decide import Plan, decide
 from metadata.autopilot.memory import AutopilotMemory
 from metadata.autopilot.report import describe
 from metadata.autopilot.settings import AutopilotSettings
 from metadata.autopilot.situation import ReplicaSizes, Situation
+from metadata.autopilot.standstill import Standstill
 from metadata.autopilot.votes import VoteChange, next_vote_change
-from metadata.controller.commands.autopilot_commands import Steer, SteerReply
+from metadata.controller.commands.autopilot_commands import SteerReply
 from metadata.controller.decision import ControllerConfig, View
 
 T = TypeVar("T")
 
 INTERVAL: Final = 0.5
 """Seconds between two looks. A look costs as much as the nodes are many, and most lead to no decision."""
+BUSY_INTERVAL: Final = 0.1
+"""Seconds between two looks for BUSY_TIME after moves have begun. Small replicas are copied that fast."""
+BUSY_TIME: Final = 2.0
 REST_FACTOR: Final = 3
 """After a decision, the autopilot rests so many times as long as the decision took."""
 RECHECK: Final = 30.0
@@ -66,6 +72,11 @@ class Rounds:
         self._bug_log = BugLog(Events("autopilot"))
         self._decided_on: object = None
         self._decided_at = -inf
+        self._moved_at = -inf
+        self._census = Census()
+        self._standstill = Standstill()
+        self._deciding = asyncio.Lock()
+        """Rounds and descriptions share the census, so they take turns."""
 
     def observe(self) -> None:
         """Note a change of the brokers."""
@@ -86,21 +97,23 @@ class Rounds:
 
     async def describe(self) -> AutopilotStatus:
         """The status for operators."""
-        now, service = self._clock.monotonic(), self._service
-        down = {each: self._memory.down_for(each, now) or 0.0 for each in service.image.brokers}
-        situation = self._situation(now)
-        voters = situation.roster.voters if situation.roster else ()
-        silent = {each.node_id: self._memory.silent_for(each.node_id, now) for each in voters}
-        status = await self._finish(describe(situation, down, service.node_id, silent))
+        async with self._deciding:
+            now, service = self._clock.monotonic(), self._service
+            down = {each: self._memory.down_for(each, now) or 0.0 for each in service.image.brokers}
+            situation = self._situation(now)
+            voters = situation.roster.voters if situation.roster else ()
+            silent = {each.node_id: self._memory.silent_for(each.node_id, now) for each in voters}
+            status = await self._finish(describe(situation, down, service.node_id, silent, self._census))
         return replace(status, history=tuple(reversed(self._journal.history)))
 
     async def _round(self) -> float:
-        began = self._clock.monotonic()
-        situation = self._situation(began)
-        essence = _essence(situation)
-        if essence == self._decided_on and not self.plan.acts and began - self._decided_at < RECHECK:
-            return INTERVAL
-        plan, survey = await self._finish(decide(situation))
+        async with self._deciding:
+            began = self._clock.monotonic()
+            situation = self._situation(began)
+            essence = _essence(situation)
+            if essence == self._decided_on and not self.plan.acts and began - self._decided_at < RECHECK:
+                return self._interval(began)
+            plan, survey = await self._finish(decide(situation, self._census, self._standstill))
         now = self._clock.monotonic()
         if not self._service.active or self._service.leadership.term != self._term:
             return INTERVAL
@@ -109,15 +122,31 @@ class Rounds:
         self._absent.note(survey, now)
         for move in self._journal.note_decision(plan, survey):
             self._memory.note_ended(move, now)
-        grown = tuple(each.topic_id for each in plan.grown)
-        rate = situation.settings.rate * self._memory.haste
-        done = await self._service.execute(Steer(rate, plan.moves, plan.withdrawals, grown))
-        assert isinstance(done, SteerReply)
-        self._memory.note_begun(done.moves, now)
-        self._journal.note_steering(done)
+        await self._steer(plan, situation.settings.rate * self._memory.haste)
         if plan.vote is not None and plan.vote == _vote_due(self._situation(self._clock.monotonic())):
             await self._change_vote(plan.vote)
-        return max(INTERVAL, REST_FACTOR * (now - began))
+        return max(self._interval(now), REST_FACTOR * (now - began))
+
+    def _interval(self, now: float) -> float:
+        return BUSY_INTERVAL if now - self._moved_at < BUSY_TIME else INTERVAL
+
+    async def _steer(self, plan: Plan, rate: int) -> None:
+        """Carry out a plan. The journal gets the accepted parts as one action, even if a later part fails."""
+        done = SteerReply()
+        try:
+            for command in plan.commands(rate):
+                reply = await self._service.execute(command)
+                assert isinstance(reply, SteerReply)
+                done = SteerReply(
+                    done.moves + reply.moves,
+                    done.withdrawals + reply.withdrawals,
+                    done.secured + reply.secured,
+                )
+        finally:
+            now = self._clock.monotonic()
+            self._moved_at = now if done.moves else self._moved_at
+            self._memory.note_begun(done.moves, now)
+            self._journal.note_steering(done)
 
     async def _change_vote(self, change: VoteChange) -> None:
         try:

@@ -8,10 +8,12 @@ from uuid import UUID
 from kafkawire.errors import ErrorCode
 from kafkawire.private.autopilot import AutopilotStatus
 from kafkawire.steps import run_to_end
+from metadata.autopilot.census import Census
 from metadata.autopilot.decide import Plan, decide
 from metadata.autopilot.report import describe
 from metadata.autopilot.settings import AutopilotSettings
 from metadata.autopilot.situation import NodeStates, Situation
+from metadata.autopilot.standstill import Standstill
 from metadata.controller.commands.all_commands import (
     AlterPartition,
     AlterPartitionItem,
@@ -21,7 +23,7 @@ from metadata.controller.commands.all_commands import (
     IsrMember,
     NewTopic,
 )
-from metadata.controller.commands.autopilot_commands import Move, Steer, SteerReply
+from metadata.controller.commands.autopilot_commands import Move, SteerReply
 from metadata.controller.decision import ControllerConfig, View
 from metadata.disk_use import DiskUse
 from metadata.image import MetadataImage, PartitionEntry
@@ -46,6 +48,7 @@ class AutopilotCluster(Cluster):
         self.directories = 1
         self.lost: set[int] = set()
         self.roster: Roster | None = None
+        self.census, self.standstill = Census(), Standstill()
         self.start(*brokers, racks=racks)
 
     def topic(self, name: str, partitions: int, replicas: int = -1, size: int = 0, **configs: str) -> None:
@@ -91,6 +94,7 @@ class AutopilotCluster(Cluster):
         active = frozenset(each.broker_id for each in image.active_brokers())
         learners = frozenset(each.node_id for each in (self.roster.learners if self.roster else ()))
         lost = frozenset(self.lost)
+        report = {name: dict(sizes) for name, sizes in self.sizes.items()}
         disks = {
             each: self._disks(each, total // self.directories, used[each] // self.directories)
             for each, total in self.capacities.items()
@@ -99,26 +103,27 @@ class AutopilotCluster(Cluster):
             View(self.config, image),
             AutopilotSettings.of(image, self.config.static),
             NodeStates(active, lost - active, frozenset(), lost, learners, is_calm=True),
-            dict.fromkeys(active, self.sizes),
+            dict.fromkeys(active, report),
             disks,
             self.roster,
         )
 
     def plan(self) -> Plan:
-        return run_to_end(decide(self.situation()))[0]
+        return run_to_end(decide(self.situation(), self.census, self.standstill))[0]
 
     def status(self) -> AutopilotStatus:
-        return run_to_end(describe(self.situation(), {}, 1, {}))
+        return run_to_end(describe(self.situation(), {}, 1, {}, self.census))
 
     def steer(self, plan: Plan | None = None) -> SteerReply:
         """Take one round, and check that it has harmed no partition."""
         plan, before = plan or self.plan(), self.image
-        reply = self.ask(
-            Steer(1024, plan.moves, plan.withdrawals, tuple(each.topic_id for each in plan.grown))
-        )
-        assert isinstance(reply, SteerReply)
+        replies = [each for each in map(self.ask, plan.commands(1024)) if isinstance(each, SteerReply)]
         self._check_no_harm(before)
-        return reply
+        return SteerReply(
+            tuple(move for each in replies for move in each.moves),
+            tuple(withdrawal for each in replies for withdrawal in each.withdrawals),
+            tuple(name for each in replies for name in each.secured),
+        )
 
     def copy(self, *only: int) -> None:
         """Let all replicas on active brokers catch up, or those on the brokers `only`."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from metadata.autopilot.obstacles import ObstacleKind
-from metadata.autopilot.survey import MAX_MOVES
+from metadata.autopilot.survey import MAX_COPIES
 from metadata.controller.commands.autopilot_commands import SetDrain
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
 from metadata.records import ConfigRecord, ConfigResourceType, MoveReason
@@ -92,8 +92,8 @@ def test_a_small_replica_still_goes_to_a_disk_that_is_nearly_full() -> None:
 
 def test_a_replacement_does_not_wait_for_a_wave_of_balancing() -> None:
     cluster = AutopilotCluster(1, 2, 3, 4)
-    cluster.topic("t", 120)
+    cluster.topic("t", 400)
     cluster.start(5)
-    assert len(cluster.steer().moves) == MAX_MOVES
+    assert len(cluster.steer().moves) == MAX_COPIES
     cluster.lose(1)
     assert {each.reason for each in cluster.steer().moves} == {MoveReason.REPLACE}

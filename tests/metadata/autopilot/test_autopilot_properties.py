@@ -9,7 +9,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kafkawire.errors import KafkaError
-from metadata.controller.commands.autopilot_commands import SetDrain
+from kafkawire.steps import run_to_end
+from metadata.autopilot.census import Census, Totals
+from metadata.controller.commands.all_commands import CreatePartitions, DeleteTopics, NewPartitions
+from metadata.controller.commands.autopilot_commands import ReleaseTopic, SetDrain
+from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
 from metadata.image import IDLE_AUTOPILOT
 from metadata.records import MoveReason
 from tests.example_counts import scaled
@@ -85,6 +89,54 @@ def test_any_history_comes_to_rest_and_harms_no_partition(cluster: AutopilotClus
     cluster.rest()
     state = cluster.image.autopilot
     assert (state.moves, state.lowered, state.rate) == ((), (), 0)
+
+
+def change_topic(cluster: AutopilotCluster, kind: str, number: int) -> None:
+    name = f"t{number % 4}"
+    match kind:
+        case "delete":
+            cluster.ask(DeleteTopics((name,)))
+        case "recreate" if cluster.image.active_brokers():
+            cluster.ask(DeleteTopics((name,)))
+            with contextlib.suppress(AssertionError):  # all brokers may be drained
+                cluster.topic(name, 1 + number, size=number)
+        case "add partitions":
+            cluster.ask(CreatePartitions((NewPartitions(name, 7),)))
+        case "place" if name in cluster.image.topics:
+            replicas = cluster.partition(name).replicas[::-1]
+            cluster.ask(AlterPartitionReassignments((Reassignment(name, 0, replicas),)))
+        case "release" if name in cluster.image.topics:
+            cluster.ask(ReleaseTopic(name))
+        case "write":
+            cluster.sizes[name] = {number: number * GIB}
+
+
+topic_events = st.tuples(
+    st.sampled_from(["delete", "recreate", "add partitions", "place", "release", "write"]), st.integers(0, 7)
+)
+
+
+@settings(max_examples=scaled(60))
+@given(clusters(), st.lists(events | topic_events, max_size=12))
+def test_a_census_that_follows_the_changes_equals_a_new_census(
+    cluster: AutopilotCluster, history: list
+) -> None:
+    def counted(census: Census) -> object:
+        situation = cluster.situation()
+        run_to_end(census.update(situation.view.image, situation.sizes))
+        totals = {each: totals for each, totals in census.totals.items() if totals != Totals()}
+        return (
+            totals,
+            +census.partners,
+            census.bytes,
+            census.short_of_replicas,
+            census.short_of_racks,
+            census.grown,
+        )
+
+    for event in history:
+        (happen if len(event) == 3 else change_topic)(cluster, *event)
+        assert counted(cluster.census) == counted(Census())
 
 
 @settings(max_examples=scaled(50))

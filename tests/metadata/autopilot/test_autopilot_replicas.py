@@ -13,7 +13,7 @@ from kafkawire.steps import run_to_end
 from kraft.server.broker.configuration import BrokerConfiguration
 from metadata.autopilot.decide import decide
 from metadata.autopilot.obstacles import ObstacleKind
-from metadata.autopilot.survey import MAX_MOVES, Load
+from metadata.autopilot.survey import MAX_COPIES, Load
 from metadata.controller.commands.all_commands import CreatePartitions, NewPartitions
 from metadata.controller.commands.autopilot_commands import ReleaseTopic, SetDrain, SetPaused
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
@@ -321,7 +321,7 @@ def test_a_decision_over_ten_thousand_partitions_goes_in_steps_and_plans_one_wav
     cluster.topic("t", 10_000)
     cluster.start(4)
     assert sum(1 for _ in decide(cluster.situation())) > 200
-    assert len(cluster.plan().moves) == MAX_MOVES
+    assert len(cluster.plan().moves) == MAX_COPIES
 
 
 def test_a_replica_must_fit_into_one_directory() -> None:
