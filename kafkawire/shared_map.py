@@ -93,6 +93,12 @@ class SharedMap(Mapping[K, V]):
     def __iter__(self) -> Iterator[K]:
         return chain.from_iterable(self._pages.values())
 
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Mapping) and len(other) == self._size and not changed_keys(self, other)
+
+    def __hash__(self) -> int:
+        return self._size
+
     def __repr__(self) -> str:
         return repr(dict(self.items()))
 
@@ -151,6 +157,13 @@ class MapWriter(Generic[K, V]):
             self.result._size += 1
         pages.set(number, key, value)
         return number
+
+    def set_unless_empty(self, key: K, value: V) -> None:
+        """Like `set`, but an empty collection or a zero removes the entry."""
+        if value:
+            self.set(key, value)
+        else:
+            self.remove(key)
 
     def remove(self, key: K) -> None:
         """Remove an entry, if it is there."""

@@ -324,10 +324,7 @@ class TopicsImage:
             index.change(by_name.result.page_number(name), name, topic, None)
             by_name.remove(name)
             names.remove(topic.topic_id.int)
-            if others := tuple(each for each in folded.result[key] if each != name):
-                folded.set(key, others)
-            else:
-                folded.remove(key)
+            folded.set_unless_empty(key, tuple(each for each in folded.result[key] if each != name))
         for topic in stored:
             name, old = topic.name, by_name.get(topic.name)
             index.change(by_name.set(name, topic), name, old, topic)

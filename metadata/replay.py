@@ -558,10 +558,7 @@ class _Draft:
             values.pop(record.key, None)
         else:
             values[record.key] = record.value
-        if values:
-            self._quotas.set(record.entity, values)
-        else:
-            self._quotas.remove(record.entity)
+        self._quotas.set_unless_empty(record.entity, values)
 
     def _set_feature(self, record: FeatureLevelRecord) -> None:
         if record.feature_level == 0 and record.name not in DEFAULT_LEVELS:

@@ -4,26 +4,24 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias
 
 from kafkawire.access.acls import ANY, MATCH, WILDCARD, Acl, AclFilter, PatternType, ResourceType
+from kafkawire.shared_map import EMPTY_MAP, MapWriter, SharedMap
 
-K = TypeVar("K")
 Pattern: TypeAlias = tuple[int, str, int]
 """Resource type, name and pattern type: the first three fields of an ACL."""
-_Groups: TypeAlias = dict[K, dict[Acl, None]]
-"""ACLs by some of their fields. A dict keeps the order of creation, which a set would not."""
 
 
 class AclIndex:
-    """The ACLs of a cluster. `changed` returns a new index, which shares the unchanged groups."""
+    """The ACLs of a cluster. `changed` returns an index that shares the rest."""
 
     __slots__ = ("_by_principal", "_by_subject", "_count", "_patterns", "_prefix_lengths")
 
     def __init__(self) -> None:
-        self._by_principal: _Groups[str] = {}
-        self._by_subject: _Groups[tuple[Pattern, str]] = {}
-        self._patterns: Counter[Pattern] = Counter()
+        self._by_principal: SharedMap[str, SharedMap[Acl, None]] = EMPTY_MAP
+        self._by_subject: SharedMap[tuple[Pattern, str], tuple[Acl, ...]] = EMPTY_MAP
+        self._patterns: SharedMap[Pattern, int] = EMPTY_MAP
         self._prefix_lengths: Counter[int] = Counter()
         self._count = 0
 
@@ -83,40 +81,31 @@ class AclIndex:
         changes = {acl: added for acl, added in changes.items() if added != (acl in self)}
         if not changes:
             return self
+        by_principal, by_subject = MapWriter(self._by_principal), MapWriter(self._by_subject)
+        patterns, lengths = MapWriter(self._patterns), self._prefix_lengths.copy()
+        groups: dict[str, MapWriter[Acl, None]] = {}
         index = AclIndex()
-        index._by_principal = _regrouped(self._by_principal, changes, [acl.principal for acl in changes])
-        subjects: list[tuple[Pattern, str]] = [(acl[:3], acl.principal) for acl in changes]
-        index._by_subject = _regrouped(self._by_subject, changes, subjects)
-        index._patterns, index._prefix_lengths = self._patterns.copy(), self._prefix_lengths.copy()
         index._count = self._count
         for acl, added in changes.items():
-            step = 1 if added else -1
-            index._count += step
-            _count(index._patterns, acl[:3], step)
+            pattern, principal, step = acl[:3], acl.principal, 1 if added else -1
+            if principal not in groups:
+                groups[principal] = MapWriter(self._by_principal.get(principal, EMPTY_MAP))
+            alike = by_subject.get((pattern, principal)) or ()
+            if added:
+                groups[principal].set(acl, None)
+                by_subject.set((pattern, principal), (*alike, acl))
+            else:
+                groups[principal].remove(acl)
+                by_subject.set_unless_empty((pattern, principal), tuple(filter(acl.__ne__, alike)))
+            patterns.set_unless_empty(pattern, (patterns.get(pattern) or 0) + step)
             if acl.pattern_type is PatternType.PREFIXED:
-                _count(index._prefix_lengths, len(acl.resource_name), step)
+                lengths[len(acl.resource_name)] += step
+            index._count += step
+        for principal, group in groups.items():
+            by_principal.set_unless_empty(principal, group.result)
+        index._by_principal, index._by_subject = by_principal.result, by_subject.result
+        index._patterns, index._prefix_lengths = patterns.result, +lengths
         return index
-
-
-def _regrouped(groups: _Groups[K], changes: Mapping[Acl, bool], keys: list[K]) -> _Groups[K]:
-    """A copy of `groups` with the changes. `keys` has the group of each change."""
-    touched = {key: dict(groups.get(key, {})) for key in dict.fromkeys(keys)}
-    for key, (acl, added) in zip(keys, changes.items(), strict=True):
-        if added:
-            touched[key][acl] = None
-        else:
-            del touched[key][acl]
-    result = groups | touched
-    for key, group in touched.items():
-        if not group:
-            del result[key]
-    return result
-
-
-def _count(counter: Counter[K], key: K, step: int) -> None:
-    counter[key] += step
-    if not counter[key]:
-        del counter[key]
 
 
 NO_ACLS: Final = AclIndex()

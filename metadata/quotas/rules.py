@@ -8,6 +8,7 @@ from hashlib import blake2b
 from ipaddress import IPv6Address, ip_address
 from typing import Final, NamedTuple
 
+from kafkawire.shared_map import changed_keys
 from metadata.image import QuotaEntity
 from metadata.records import QuotaEntityPart
 
@@ -57,20 +58,36 @@ class AddressLimits:
     """The quotas of addresses, however an address was spelled."""
 
     def __init__(self, stored: StoredQuotas) -> None:
-        key = QuotaKind.CONNECTION.value
-        self._rates = {
-            _canonical(entity[0].entity_name): (values[key], entity)
-            for entity, values in stored.items()
-            if key in values
-        }
+        self._stored: StoredQuotas = {}
+        self._entities: dict[str | None, dict[QuotaEntity, float]] = {}
+        """The rates of each address, by its spellings. The latest counts."""
+        self.follow(stored)
+
+    def follow(self, stored: StoredQuotas) -> None:
+        """Take the changes of the stored quotas."""
+        for entity in changed_keys(self._stored, stored):
+            if entity[0].entity_type != IP:
+                continue
+            address = _canonical(entity[0].entity_name)
+            rates = self._entities.setdefault(address, {})
+            if (rate := stored.get(entity, {}).get(QuotaKind.CONNECTION.value)) is not None:
+                rates[entity] = rate
+            else:
+                rates.pop(entity, None)
+            if not rates:
+                del self._entities[address]
+        self._stored = stored
 
     def of(self, address: str) -> Limit | None:
         """The address's own quota, else the default. Each address has its own bucket."""
-        if not self._rates:
+        if not self._entities:
             return None
         name = _canonical(address)
-        found = self._rates.get(name) or self._rates.get(None)
-        return found and Limit(*found, (IP, str(name)))
+        rates = self._entities.get(name) or self._entities.get(None)
+        if rates is None:
+            return None
+        entity = next(reversed(rates))
+        return Limit(rates[entity], entity, (IP, str(name)))
 
 
 def entity_text(entity: QuotaEntity) -> str:

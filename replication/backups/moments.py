@@ -73,7 +73,7 @@ class Moment:
     def notes(self) -> Steps[Notes]:
         """The notes of that instant, in steps."""
         notes = Notes()
-        for topic, index, partition in self.image.topics.partitions():
+        for topic, index, partition in self.image.topics.partitions_of(self._local_id):
             yield
             if partition.leader != self._local_id:
                 continue

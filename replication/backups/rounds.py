@@ -12,6 +12,7 @@ from kafkawire.aliases import TopicIdPartition
 from kafkawire.steps import Steps
 from logstore.remote.remote_log import RemoteLog
 from metadata.controller.settings.tiering import is_left_out
+from metadata.delta import MetadataDelta
 from metadata.image import EMPTY_IMAGE, MetadataImage, TopicImage
 from metadata.records import RemoveIcebergTableRecord, RemoveTopicRecord
 from metadata.replay import replay
@@ -65,19 +66,25 @@ def is_coordinator(image: MetadataImage, broker_id: int) -> bool:
     return bool(image.bucket.url) and coordinator_of(image) == broker_id
 
 
-def restorable(image: MetadataImage) -> object:
-    """The share of the metadata whose change needs a new restore point, for comparisons."""
-    topics = {
-        topic.name: (
+def restore_alike(old: MetadataImage, new: MetadataImage) -> bool:
+    """Whether two images differ in nothing that needs a new restore point."""
+
+    def saved(topic: TopicImage | None) -> object:
+        return topic and (
             topic.topic_id,
             len(topic.partitions),
             topic.replication_factor,
             topic.mirrored,
             topic.restored,
         )
-        for topic in image.topics
-    }
-    return topics, replace(image, **{name: getattr(EMPTY_IMAGE, name) for name in _TRANSIENT_FIELDS})
+
+    changed = MetadataDelta(old, new).changed_topics
+    if len(old.topics) != len(new.topics) or any(
+        saved(each) != saved(old.topics.get(each.name)) for each in changed
+    ):
+        return False
+    transient = {name: getattr(EMPTY_IMAGE, name) for name in _TRANSIENT_FIELDS}
+    return replace(old, **transient) == replace(new, **transient)
 
 
 def clock_error_ms(leads_ms: Sequence[int]) -> int:
@@ -172,13 +179,13 @@ def has_progress(before: Catalog | None, topics: Mapping[bytes, CatalogTopic]) -
 
 def origins(image: MetadataImage) -> tuple[str, ...]:
     """The other backups from which restored topics still read."""
-    urls = (url for topic in image.topics if topic.restored for url in topic.restored.urls)
+    urls = (url for _, restored in image.topics.restored() for url in restored.urls)
     return tuple(url for url in dict.fromkeys(urls) if url != image.bucket.url)
 
 
 def adds_restored_log(image: MetadataImage, before: Catalog | None, catalog: Catalog) -> bool:
     """Whether the catalog is the first with a remote log of a restored topic, and so a revival."""
-    for topic_id in (topic.topic_id.bytes for topic in image.topics if topic.restored):
+    for topic_id in (topic.topic_id.bytes for topic, _ in image.topics.restored()):
         for index, log in enumerate(catalog.topics[topic_id].partitions):
             earlier = before.remote_log((topic_id, index)) if before else None
             if log.end_offset and not (earlier and earlier.end_offset):

@@ -36,6 +36,7 @@ from metadata.invariants import image_violations, transition_violations
 from metadata.levels import BROKER_FEATURES
 from metadata.log_ends import LogEnd
 from metadata.records import Endpoint, LeaderRecoveryState, MetadataRecord, PeerEndpoint
+from tests.metadata.index_oracle import check_index
 
 
 class Cluster:
@@ -54,6 +55,7 @@ class Cluster:
     def _check(old: MetadataImage, new: MetadataImage) -> None:
         assert transition_violations(old, new) == []
         assert image_violations(new) == []
+        check_index(new.topics)
 
     @property
     def image(self) -> MetadataImage:

@@ -27,8 +27,8 @@ def test_unopened_partitions_are_hidden_and_published_partitions_stay() -> None:
     )
     shown = without_unopened(newer, ["grows", "again", "new"], whole, whole)
     assert [(each.name, len(each.partitions), each.partitions[0].leader) for each in shown.topics] == [
-        ("moves", 1, 2),
         ("grows", 2, 2),
+        ("moves", 1, 2),
     ]
     assert {each.topic_id for each in shown.topics} == shown.topics.by_id.keys()
 

@@ -126,7 +126,7 @@ class ClientQuotas:
         if stored is self._stored or not (stored or self._stored):
             return
         self._stored = stored
-        self.connection_rates.limits = AddressLimits(stored)
+        self.connection_rates.limits.follow(stored)
         self.report.forget_removed(stored)
         if not self._has_wrapped:
             self._has_wrapped = True

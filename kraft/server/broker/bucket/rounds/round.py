@@ -92,7 +92,7 @@ class RoundRunner:
         self._guard = guard
         self._room = CatalogRoom(access)
         self._snapshots = SnapshotTaker(access, calls)
-        self._saved: tuple[CatalogName, str | None, object] | None = None
+        self._saved: tuple[CatalogName, str | None, MetadataImage | None] | None = None
         """A catalog, with the secrets key and the restorable metadata that it is known to match.
 
         A lost catalog has None for both. Nothing matches that, so the next round writes a new catalog.
@@ -236,11 +236,15 @@ class RoundRunner:
         if catalog.authority != await authority_to_save(self._access, catalog):
             return False
         key = self._access.secrets_key
-        wanted = catalog.name, key, rounds.restorable(image)
-        is_unknown = self._saved is None or self._saved[0] != catalog.name
-        if is_unknown and await asyncio.to_thread(restores_alike, catalog, image, key):
-            self._saved = wanted
-        return self._saved == wanted
+        saved = self._saved
+        if saved is None or saved[0] != catalog.name:
+            is_alike = await asyncio.to_thread(restores_alike, catalog, image, key)
+        else:
+            _, saved_key, known = saved
+            is_alike = known is not None and saved_key == key and rounds.restore_alike(known, image)
+        if is_alike:  # the next comparison covers only the changes since
+            self._saved = catalog.name, key, image
+        return is_alike
 
     async def _save(self, before: Catalog | None, number: int, snapshot: SnapshotPoint, time_ms: int) -> bool:
         """Upload up to the snapshot point, and write the catalog `number` unless it would repeat `before`.
@@ -355,7 +359,7 @@ class RoundRunner:
         _check_left_out(access.image, topics)
         self._room.stored(name)
         access.offer(catalog)
-        self._saved = name, key, rounds.restorable(image)
+        self._saved = name, key, image
         await self._calls.command(commit)
         self._has_left_clone = self._guard.sees_clone
 
@@ -388,4 +392,4 @@ def restores_alike(catalog: Catalog, image: MetadataImage, key: str | None) -> b
     except BucketError:  # the key has changed
         return False
     fresh = metadata_of(replace(catalog, metadata=metadata, secrets=secrets), key)
-    return rounds.restorable(saved) == rounds.restorable(fresh)
+    return rounds.restore_alike(saved, fresh)

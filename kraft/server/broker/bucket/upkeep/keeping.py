@@ -292,8 +292,8 @@ class Keeping(Part):
 
     async def _release(self, store: ObjectStore, points: Sequence[CatalogName]) -> None:
         catalogs = [str(point) for point in points]
-        for topic in self._access.image.topics:
-            if topic.restored and topic.restored.catalog in catalogs:
+        for topic, restored in self._access.image.topics.restored():
+            if restored.catalog in catalogs:
                 raise BucketError(f"the topic {topic.name} is being restored from that point")
         if points:
             may_delete = await self._guard.may_delete()

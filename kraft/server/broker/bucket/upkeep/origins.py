@@ -31,8 +31,8 @@ class OriginCopies:
         taken_over = access.catalog.topics if access.catalog is not None else {}
         due = [
             (restored, entry)
-            for topic in access.image.topics
-            if (restored := topic.restored) is not None and restored.needs_objects and not restored.needs_logs
+            for topic, restored in access.image.topics.restored()
+            if restored.needs_objects and not restored.needs_logs
             if (entry := taken_over.get(topic.topic_id.bytes)) is not None and not entry.behind
         ]
         if not due:

@@ -1,0 +1,25 @@
+"""A cluster of fifty brokers keeps every invariant while brokers and controllers fail."""
+
+import pytest
+
+from chaos.cluster.scenarios import small_cluster
+from chaos.cluster.simulation import run_history
+
+pytestmark = [pytest.mark.cluster]
+
+FAULTS = {"kill": 2.0, "leave": 5.0, "pause": 6.0, "cut-peers": 8.0, "kill-controller": 12.0}
+FIFTY_BROKERS = small_cluster(FAULTS, brokers=50, controllers=3, partitions=40, producers=2, readers=1)
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(0, marks=pytest.mark.simulation),
+        *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 5)),
+    ],
+)
+def test_fifty_brokers_lose_nothing(seed):
+    result = run_history(seed, FIFTY_BROKERS)
+    assert result.problem is None
+    assert "kill" in result.kinds
+    assert result.operations > 100
