@@ -41,6 +41,7 @@ MEASURED = (
     "autopilot",
     "test_kit",
     "large_restarts",
+    "large_metadata",
     "metadata_commit",
     "transactions",
     "queues",

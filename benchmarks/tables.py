@@ -17,6 +17,7 @@ SUBJECTS = {
     "bulk_writer": "Beside a bulk producer",
     "light_tailing": "Tailing readers on a quiet node",
     "large_restarts": "Restarts with many partitions",
+    "large_metadata": "Metadata of a million partitions",
     "backups": "The cost of the backup",
     "tiered_reads": "Reads of tiered topics",
     "mirrors": "A mirror beside MirrorMaker 2",

@@ -19,9 +19,9 @@ V = TypeVar("V")
 D = TypeVar("D")
 Label = TypeVar("Label")
 
-PAGE_SIZE: Final = 128
+PAGE_SIZE: Final = 256
 """The most entries in a page of values."""
-_DIRECTORY_PAGES: Final = 512
+_DIRECTORY_PAGES: Final = 256
 
 Pages: TypeAlias = dict[int, dict[K, V]]
 """Pages by number, none of them empty. Only a `PageWriter` changes them, before they are published."""

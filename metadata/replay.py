@@ -109,20 +109,21 @@ def changed_partition(
     leader, leader_epoch = partition.leader, partition.leader_epoch
     if change.leader is not None:
         leader, leader_epoch = change.leader, max(leader_epoch + 1, epoch_floor)
-    return PartitionImage(
-        replicas=_or(change.replicas, partition.replicas),
-        isr=_or(change.isr, partition.isr),
+    elr, recovery = change.eligible_leader_replicas, change.leader_recovery_state
+    return PartitionImage(  # without calls of `_or`, since a broker's death changes thousands of partitions
+        replicas=partition.replicas if change.replicas is None else change.replicas,
+        isr=partition.isr if change.isr is None else change.isr,
         leader=leader,
         leader_epoch=leader_epoch,
         partition_epoch=partition.partition_epoch + 1,
-        elr=_or(change.eligible_leader_replicas, partition.elr),
-        last_known_elr=_or(change.last_known_elr, partition.last_known_elr),
-        leader_recovery_state=_or(change.leader_recovery_state, partition.leader_recovery_state),
-        adding=_or(change.adding_replicas, partition.adding),
-        removing=_or(change.removing_replicas, partition.removing),
-        former_isr=_or(change.former_isr, partition.former_isr),
-        unclean_elr=_or(change.unclean_elr, partition.unclean_elr),
-        offline=_or(change.offline_replicas, partition.offline),
+        elr=partition.elr if elr is None else elr,
+        last_known_elr=partition.last_known_elr if change.last_known_elr is None else change.last_known_elr,
+        leader_recovery_state=partition.leader_recovery_state if recovery is None else recovery,
+        adding=partition.adding if change.adding_replicas is None else change.adding_replicas,
+        removing=partition.removing if change.removing_replicas is None else change.removing_replicas,
+        former_isr=partition.former_isr if change.former_isr is None else change.former_isr,
+        unclean_elr=partition.unclean_elr if change.unclean_elr is None else change.unclean_elr,
+        offline=partition.offline if change.offline_replicas is None else change.offline_replicas,
     )
 
 

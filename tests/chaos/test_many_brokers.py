@@ -3,9 +3,9 @@
 import pytest
 
 from chaos.cluster.scenarios import small_cluster
-from chaos.cluster.simulation import run_history
+from chaos.simulation.layers import run_seeds
 
-pytestmark = [pytest.mark.cluster]
+pytestmark = pytest.mark.cluster
 
 FAULTS = {"kill": 2.0, "leave": 5.0, "pause": 6.0, "cut-peers": 8.0, "kill-controller": 12.0}
 FIFTY_BROKERS = small_cluster(FAULTS, brokers=50, controllers=3, partitions=40, producers=2, readers=1)
@@ -19,7 +19,7 @@ FIFTY_BROKERS = small_cluster(FAULTS, brokers=50, controllers=3, partitions=40, 
     ],
 )
 def test_fifty_brokers_lose_nothing(seed):
-    result = run_history(seed, FIFTY_BROKERS)
+    (result,) = run_seeds("cluster", seed, 1, jobs=1, scenario=FIFTY_BROKERS)
     assert result.problem is None
     assert "kill" in result.kinds
     assert result.operations > 100
