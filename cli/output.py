@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import sys
 
@@ -24,5 +23,23 @@ def announce(line: str) -> None:
 
 def remark(line: str) -> None:
     """Like `announce`, on stderr."""
-    with contextlib.suppress(OSError):
+    try:
         print(printable(line, keep="\n"), file=sys.stderr, flush=True)
+    except OSError:
+        _drop_unwritten_remarks()
+
+
+def _drop_unwritten_remarks() -> None:
+    """Empty the buffer of stderr, or Python would fail to flush it at exit, and exit with 120.
+
+    The descriptor stays as it is, because a user's command may inherit it.
+    """
+    descriptor = sys.stderr.fileno()
+    original = os.dup(descriptor)
+    try:
+        with open(os.devnull, "wb") as nowhere:
+            os.dup2(nowhere.fileno(), descriptor)
+        sys.stderr.flush()
+    finally:
+        os.dup2(original, descriptor)
+        os.close(original)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 from typing import Final
 
 from cli.dev.report import warn
 from kraft.process.complaints import complain
+from kraft.system.foreground import find_program
 
 CANNOT_RUN, NOT_FOUND = 126, 127
 """The exit statuses that a shell gives for a command that has not started."""
@@ -19,7 +19,7 @@ _CONVERT: Final = "Convert its line ends to LF, for example with dos2unix."
 
 def refuse_program(program: str) -> int | None:
     """Report a program that cannot start, and return the exit status. None if the program may start."""
-    path, failure = shutil.which(program), f"cannot run {program}"
+    path, failure = find_program(program), f"cannot run {program}"
     if path is None:
         if os.path.dirname(program) and os.path.exists(program):
             return complain(f"{failure}: not executable", CANNOT_RUN, advice="Check its permissions.")

@@ -7,6 +7,7 @@ and Ctrl-Z reach it directly. A signal that was sent to this process alone is pa
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import shutil
 import signal
@@ -14,15 +15,20 @@ import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 
-from kraft.system import children
+from kraft.system import batch_files, children
 from kraft.system.child_exit import watch_exit
-from kraft.system.signals import stop_signals
+from kraft.system.signals import stop_signals, unless_ignored
 
 if sys.platform == "win32":
 
+    def find_program(name: str) -> str | None:
+        """The file that a shell would run. Windows itself would not find `npm.cmd`."""
+        extensions = [each for each in os.environ.get("PATHEXT", ".COM;.EXE;.BAT;.CMD").split(";") if each]
+        return batch_files.with_extension(shutil.which(name) or name, extensions)
+
     def passed_signals() -> list[signal.Signals]:
         """The signals that belong to the command while it runs."""
-        return stop_signals()
+        return unless_ignored(stop_signals())
 
     def shell_status(status: int) -> int:
         """The exit status that stands for a command's status, or for the negative number of a signal."""
@@ -35,8 +41,8 @@ if sys.platform == "win32":
 
         def __init__(self, words: Sequence[str], environment: Mapping[str, str]) -> None:
             children.lead_group()
-            program = shutil.which(words[0]) or words[0]  # Windows itself would not find `npm.cmd`
-            self._process = subprocess.Popen([program, *words[1:]], env=environment, close_fds=False)
+            line = batch_files.command_line(find_program(words[0]) or words[0], words[1:])
+            self._process = subprocess.Popen(line, env=environment, close_fds=False)
             self._ended = watch_exit(self._process)
 
         def pass_on(self, number: signal.Signals) -> None:
@@ -50,10 +56,13 @@ if sys.platform == "win32":
 
 else:
 
+    def find_program(name: str) -> str | None:
+        """The file that a shell would run."""
+        return shutil.which(name)
+
     def passed_signals() -> list[signal.Signals]:
         """The signals that belong to the command while it runs. The command inherits an ignored signal."""
-        others = (signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
-        return [*stop_signals(), *(each for each in others if signal.getsignal(each) is not signal.SIG_IGN)]
+        return unless_ignored([*stop_signals(), signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2])
 
     def shell_status(status: int) -> int:
         """The exit status that stands for a command's status, or for the negative number of a signal.
@@ -95,7 +104,13 @@ else:
         """A running command. Raises OSError."""
 
         def __init__(self, words: Sequence[str], environment: Mapping[str, str]) -> None:
-            self._process = subprocess.Popen(words, env=environment, close_fds=False)
+            try:
+                self._process = subprocess.Popen(words, env=environment, close_fds=False)
+            except OSError as error:
+                if error.errno != errno.ENOEXEC:
+                    raise
+                as_script = ["/bin/sh", find_program(words[0]) or words[0], *words[1:]]  # it has no `#!`
+                self._process = subprocess.Popen(as_script, env=environment, close_fds=False)
             self._witness = _GroupWitness()
             self._witnessed: set[int | None] = set()
             """The group's signals that `pass_on` has yet to get. Handlers may run in any order."""

@@ -15,13 +15,19 @@ def stop_signals() -> list[signal.Signals]:
     return [signal.SIGTERM, signal.SIGINT, *([] if under_nohup else [signal.SIGHUP])]
 
 
+def unless_ignored(numbers: list[signal.Signals]) -> list[signal.Signals]:
+    """The signals that this process does not ignore. A script's `&` starts a job with SIGINT ignored."""
+    return [number for number in numbers if signal.getsignal(number) is not signal.SIG_IGN]
+
+
 def exit_on_stop_signals(*, is_failure: bool = False) -> None:
     """Exit at once with status 0, until the event loop installs the handlers for a controlled shutdown.
 
     The kernel drops signals for which PID 1 has no handler, so a starting container would miss its SIGTERM.
-    With `is_failure`, the status is the one that a shell gives a process which the signal has ended.
+    With `is_failure`, the status is the one that a shell gives a process which the signal has ended. That
+    is for a process that will run a user's command, so an ignored signal stays ignored for that command.
     """
-    for number in stop_signals():
+    for number in unless_ignored(stop_signals()) if is_failure else stop_signals():
         # Python would swallow a SystemExit that interrupts a finalizer, and imports run many finalizers.
         signal.signal(number, lambda received, _: os._exit(128 + received if is_failure else 0))
 

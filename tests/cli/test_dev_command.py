@@ -17,6 +17,7 @@ from cli.dev.environment import command_environment
 from cli.embedded import run
 from cli.terminal.streams import Terminal
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
+from kraft.system.batch_files import command_line, with_extension
 from tests.cli.dev_process import KRAFT, pids_in
 from tests.waiting import PATIENCE, eventually
 
@@ -80,6 +81,7 @@ def start_dev(folder: Path, *words: str) -> subprocess.Popen[str]:
         cwd=folder,
         env={**os.environ, "TMPDIR": str(folder), "PASSWORD_SHOP": "s3cret"},
         start_new_session=True,
+        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),  # the tests may run as a job
     )
 
 
@@ -224,6 +226,45 @@ def test_an_interpreter_with_options_may_accept_crlf(tmp_path: Path) -> None:
         _, report = dev.communicate(timeout=PATIENCE)
     assert dev.returncode == 7, report
     assert report.startswith("warning: ./script: its first line ends with CRLF")
+
+
+@pytest.mark.cluster
+def test_the_command_runs_as_under_env(tmp_path: Path) -> None:
+    """A script without `#!` inherits ignored signals, and a stderr whose reader has gone."""
+    script = tmp_path / "script"
+    script.write_text('kill -INT $$; kill -QUIT $$; echo "$1"; (echo lost >&2); echo $?; exit 3\n')
+    script.chmod(0o755)
+    reader, writer = os.pipe()
+    os.close(reader)
+
+    def outcome(*wrapper: str) -> tuple[int, str]:
+        words = ["sh", "-c", 'trap "" INT QUIT; unset PYTHONUNBUFFERED; exec "$@"', "-", *wrapper]
+        done = subprocess.run(
+            [*words, script, "a b"], stdout=subprocess.PIPE, stderr=writer, text=True, timeout=PATIENCE
+        )
+        return done.returncode, done.stdout
+
+    try:
+        assert outcome(*KRAFT, "dev", "--port", "0", "--") == outcome("env") == (3, "a b\n141\n")
+    finally:
+        os.close(writer)
+
+
+def test_windows_runs_the_batch_file_beside_a_shell_script(tmp_path: Path) -> None:
+    for name in ("gradlew", "gradlew.bat"):
+        (tmp_path / name).touch()
+    for name in ("./gradlew", "gradlew.bat"):
+        assert with_extension(f"{tmp_path}/{name}", [".exe", ".bat"]) == str(tmp_path / "gradlew.bat")
+    assert with_extension(f"{tmp_path}/npm", [".exe", ".bat"]) is None
+
+
+def test_the_arguments_of_a_batch_file_are_no_syntax_for_cmd() -> None:
+    words = ["test", "a&b|c", '"&', "%PATH%", "a b\\", ""]
+    expected = r'''npm.CMD test "a&b|c" """&" "%%cd:~,%PATH%%cd:~,%" "a b\\" ""'''
+    assert command_line("npm.CMD", words) == expected
+    assert command_line("go.exe", words) == subprocess.list2cmdline(["go.exe", *words])
+    with pytest.raises(OSError, match="line break"):
+        command_line("npm.cmd", ["a\nb"])
 
 
 def test_no_inherited_variable_leads_to_another_cluster(tmp_path: Path) -> None:
