@@ -21,12 +21,15 @@ from kraft.admin.operations.cluster.overview import (
     NodeOverview,
     describe_cluster,
     node_state_text,
+    worst_first,
 )
 from kraft.admin.operations.cluster.quorum import QuorumOverview
 from kraft.admin.operations.safe_text import counted
 
 STATUSES: Final = {Health.HEALTHY: 0, Health.DEGRADED: DEGRADED, Health.UNAVAILABLE: UNAVAILABLE}
 HEALTH_COLOURS: Final = {Health.HEALTHY: "green", Health.DEGRADED: "yellow", Health.UNAVAILABLE: "red"}
+_MAX_ROWS: Final = 30
+"""Of more lagging partitions, only the worst get rows. The brokers would scroll out of sight."""
 _MAX_INTERNAL_ROWS: Final = 3
 """An internal topic with more lagging partitions gets one line instead of rows."""
 
@@ -65,7 +68,7 @@ def cluster_view(overview: ClusterOverview) -> Iterator[Block]:
         yield ""
     if overview.topics is not None and overview.partitions is not None:
         counts = f"{counted(overview.topics, 'topic')}, {counted(overview.partitions, 'partition')}"
-        short = f"{overview.under_replicated} under-replicated"
+        short = f"{overview.under_replicated:,} under-replicated"
         internal = f" (with {counted(overview.internal_topics, 'internal topic')})"
         replication = "replication unknown without a quorum" if overview.outdated else short
         yield f"{counts}, {replication}{internal if overview.internal_topics else ''}"
@@ -104,8 +107,13 @@ def node_state_cell(node: NodeOverview, usual: str = "") -> Styled:
 def _lagging_view(lagging: Sequence[LaggingPartition]) -> Iterator[Block]:
     internal = Counter(each.topic for each in lagging if each.internal)
     folded = {topic: count for topic, count in internal.items() if count > _MAX_INTERNAL_ROWS}
-    if rows := [_partition_row(each) for each in lagging if each.topic not in folded]:
-        yield Table(("topic", "partition", "leader", "epoch", "replicas", "in sync"), rows)
+    listed = [each for each in lagging if each.topic not in folded]
+    shown = listed if len(listed) <= _MAX_ROWS else worst_first(listed)[:_MAX_ROWS]
+    if shown:
+        header = ("topic", "partition", "leader", "epoch", "replicas", "in sync")
+        yield Table(header, [_partition_row(each) for each in shown])
+    if rest := len(listed) - len(shown):
+        yield f"and {rest:,} more: see `kraft topics list --under-replicated`, or add `--output json`"
     for topic, count in folded.items():
         offline = sum(each.topic == topic and each.state == "offline" for each in lagging)
         yield f"{topic}: {count:,} partitions affected, {offline:,} of them offline"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from heapq import nlargest
 from typing import Final
@@ -18,10 +19,12 @@ from cli.top.views.base import Navigator, TextView, facts
 from cli.top.views.groups import lag_columns
 from cli.top.views.nodes import EVENT_COLUMNS, node_columns, quorum_facts
 from cli.top.views.topics import current_rate, rate_columns
-from kraft.admin.operations.cluster.overview import LaggingPartition
+from kraft.admin.operations.cluster.overview import LaggingPartition, NodeOverview, node_state_text
 from kraft.admin.operations.watching.watcher import ClusterView
 
 _GUTTER: Final = 3
+_ALWAYS_LISTED: Final = 8
+"""Brokers that are listed even if the other sections then need scrolling."""
 _LAGGING: Final[Sequence[Column[LaggingPartition]]] = (
     Column("PARTITION", lambda each: f"{each.topic}-{each.partition}"),
     Column("STATE", lambda each: Styled(each.state, "red" if each.state == "offline" else "yellow")),
@@ -53,15 +56,29 @@ class DashboardView(TextView):
                 for part in paragraph(each.text, width, HEALTH_COLOURS[each.health])
             ],
             _traffic(cluster, width, rows),
-            table_lines(node_columns(self.navigator), overview.brokers, width)
-            + quorum_facts(cluster, width)
-            + _backup(cluster, width),
+            self._brokers(cluster, width, rows) + quorum_facts(cluster, width) + _backup(cluster, width),
             self._rankings(width, rows),
             table_lines(EVENT_COLUMNS, cluster.events[::-1][: 2 * rows], width),
             table_lines(_LAGGING, overview.lagging[: 4 * rows], width),
         )
         self.pane.content = [each for section in sections if section for each in (BLANK, *section)][1:]
         return super().draw(width, height)
+
+    def _brokers(self, cluster: ClusterView, width: int, rows: int) -> list[Strip]:
+        """All brokers, or of many brokers the ailing and the busiest ones."""
+        brokers, columns = cluster.overview.brokers, node_columns(self.navigator)
+        if len(brokers) <= max(_ALWAYS_LISTED, 2 * rows):
+            return table_lines(columns, brokers, width)
+
+        def urgency(node: NodeOverview) -> tuple[bool, float, int]:
+            point = cluster.broker_rates.get(node.node_id)
+            return node_state_text(node) != "up", point.records_per_second if point else 0, node.leaders
+
+        ranked = sorted(brokers, key=urgency, reverse=True)
+        states = Counter(map(node_state_text, ranked[rows:]))
+        rest = ", ".join(f"{number} {state}" for state, number in states.items())
+        more = paragraph(f"and {len(ranked) - rows} more brokers under nodes: {rest}", width, "dim")
+        return table_lines(columns, ranked[:rows], width) + more
 
     def _rankings(self, width: int, rows: int) -> list[Strip]:
         watcher, half = self.navigator.watcher, (width - _GUTTER) // 2

@@ -5,7 +5,10 @@ from __future__ import annotations
 import pytest
 
 from cli.frame.options import assignments
+from kafkawire.messages import MAX_REQUEST_ITEMS
 from kraft.admin.operations.configs.changes import DESCRIBED_WHILE_SET
+from kraft.admin.operations.configs.reading import topic_values
+from kraft.admin.operations.topics.changes import create_topic
 from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, TOPIC_KEYS
 
 
@@ -121,3 +124,11 @@ def test_all_mistakes_in_a_topics_configs_are_named_at_once(cli, name, command, 
     for expected in ("'retention.ms'?", "'segment.bytes'?", "minutes or months", "cleanup.policy"):
         assert expected in line
     assert cli.json("topics describe", name)["configs"] == {}
+
+
+async def test_more_topics_are_described_than_one_request_may_name(target, name):
+    await create_topic(target, name, partitions=1, configs={"retention.ms": "1234567"})
+    keys = ["retention.ms"] * 99
+    missing = [f"{name}-{number}" for number in range(MAX_REQUEST_ITEMS // len(keys))]
+    (described,) = (await topic_values(target, [*missing, name], keys)).resources
+    assert described.values() == {"retention.ms": "1234567"}

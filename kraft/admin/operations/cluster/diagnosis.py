@@ -20,6 +20,9 @@ Shortage = Literal["offline", "under-min-isr", "under-replicated"]
 SILENT_MS: Final = 1000
 """A controller counts as down after this silence. Raft's heartbeats are at most 75 ms apart."""
 
+MAX_NAMED_APART: Final = 3
+"""More brokers in one state share one symptom or finding, as when a rack fails."""
+
 CONSEQUENCES: Final[dict[Shortage, str]] = {
     "offline": "without a reachable leader: reads and writes fail",
     "under-min-isr": "short of in-sync replicas: writes with acks=all fail",
@@ -77,10 +80,13 @@ def lagging_replicas(survey: Survey, partition: Partition) -> tuple[int, ...]:
 
 def ailing(survey: Survey) -> list[tuple[str, Partition]]:
     """Partitions that lack a reachable leader, or have a lagging replica."""
+    silent = survey.unreachable
     return [
         (topic, each)
         for topic, each in survey.partitions()
-        if each.leader < 0 or each.leader in survey.unreachable or lagging_replicas(survey, each)
+        if each.leader < 0
+        or each.leader in silent
+        or ((silent or each.isr != each.replicas) and lagging_replicas(survey, each))
     ]
 
 
@@ -120,6 +126,12 @@ def named_brokers(node_ids: Iterable[int]) -> str:
     """`broker 1`, `brokers 1, 2 and 3`."""
     *first, last = sorted(set(node_ids))
     return f"brokers {', '.join(map(str, first))} and {last}" if first else f"broker {last}"
+
+
+def shared_rack(racks: Iterable[str | None]) -> str:
+    """` in rack a` if all brokers are in that rack, else nothing."""
+    first, *others = set(racks)
+    return f" in rack {first}" if first and not others else ""
 
 
 def shortage(survey: Survey, topic: str, partition: Partition) -> Shortage:
@@ -168,17 +180,27 @@ def _of_controllers(survey: Survey) -> Iterator[Symptom]:
 
 
 def _of_brokers(survey: Survey) -> Iterator[Symptom]:
+    by_state: dict[NodeState, list[RegisteredBroker]] = {}
+    for broker in survey.brokers:
+        by_state.setdefault(broker_state(survey, broker), []).append(broker)
     for broker in survey.brokers:
         state = broker_state(survey, broker)
-        if state != "up":
-            runs = (
-                "is disconnected from the other nodes"
-                if broker.node_id in survey.disconnected
-                else "may not lead partitions"
-            )
-            reason = survey.unreachable.get(broker.node_id, f"it runs, but {runs}")
-            # A reason that is a whole sentence has its own remedy.
-            text = reason if reason.endswith(".") else f"{reason}. {_REMEDIES[state]}"
+        alike = by_state[state]
+        if state == "up" or (len(alike) > MAX_NAMED_APART and broker is not alike[0]):
+            continue
+        runs = (
+            "is disconnected from the other nodes"
+            if broker.node_id in survey.disconnected
+            else "may not lead partitions"
+        )
+        reason = survey.unreachable.get(broker.node_id, f"it runs, but {runs}")
+        # A reason that is a whole sentence has its own remedy.
+        text = reason if reason.endswith(".") else f"{reason}. {_REMEDIES[state]}"
+        if len(alike) > MAX_NAMED_APART:
+            named = named_brokers(each.node_id for each in alike)
+            where = shared_rack(each.rack for each in alike)
+            yield Symptom(Health.DEGRADED, f"{named}{where} are {state}. Broker {broker.node_id}: {text}")
+        else:
             yield Symptom(Health.DEGRADED, f"broker {broker.node_id} is {state}: {text}")
 
 

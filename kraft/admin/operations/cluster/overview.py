@@ -158,6 +158,11 @@ def _with_symptoms(overview: ClusterOverview, symptoms: Sequence[Symptom]) -> Cl
     return replace(overview, health=health, symptoms=tuple(symptoms), health_text=text)
 
 
+def worst_first(lagging: Iterable[LaggingPartition]) -> list[LaggingPartition]:
+    """Offline partitions, then the users' partitions with the fewest in-sync replicas."""
+    return sorted(lagging, key=lambda each: (each.state != "offline", each.internal, len(each.isr)))
+
+
 def node_state_text(node: NodeOverview) -> str:
     """A node's state with its marks, such as `up, drained, disk full`."""
     full = "disk full" if node.full_disks == 1 else f"{node.full_disks} disks full"

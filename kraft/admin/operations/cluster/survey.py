@@ -35,6 +35,8 @@ from kraft.client.errors import SecurityError
 T = TypeVar("T")
 _FAILURES = (KafkaError, *CONNECTION_FAILURES, ValueError)
 """ValueError stands for a malformed advertised address."""
+LISTING_TIMEOUT = 10.0
+"""The least seconds for the list of all topics. Its size says nothing about the health of its broker."""
 
 
 class Unknown(msgspec.Struct, frozen=True):
@@ -117,8 +119,8 @@ async def take_survey(target: Target, timeout: float | None = None) -> Survey:
 class Surveyor:
     """Takes one survey after another, and keeps its connections between them.
 
-    Each request waits up to `timeout` seconds, by default `target.broker_timeout`.
-    The target need not be open.
+    Each request waits up to `timeout` seconds, by default `target.broker_timeout`. A broker that has just
+    responded gets at least LISTING_TIMEOUT for the topics. The target need not be open.
     """
 
     def __init__(self, target: Target, timeout: float | None = None) -> None:
@@ -220,7 +222,8 @@ class Surveyor:
                 if address != source
             }
             reused = topics_of and (topics_of.topics, topics_of.min_isr, topics_of.hides_topics)
-            found = reused or await self._try(source, _topics)
+            patience = 0.0 if registry.is_disconnected else LISTING_TIMEOUT
+            found = reused or await self._try(source, _topics, patience)
         unreachable, disconnected, versions = {}, set(), dict(registry.versions)
         for node_id in addresses:
             each = probes[node_id].result() if node_id in probes else registry
@@ -305,18 +308,25 @@ class Surveyor:
         unanswered.__cause__ = max(causes, key=lambda each: isinstance(each, TimeoutError))
         return await explain_unreachable(self._bootstrap, self._options, unanswered)
 
-    async def _try(self, address: str, request: Callable[[Admin], Awaitable[T]]) -> T | Unknown:
+    async def _try(
+        self, address: str, request: Callable[[Admin], Awaitable[T]], patience: float = 0.0
+    ) -> T | Unknown:
         try:
-            return await self._ask(address, request)
+            return await self._ask(address, request, patience)
         except _FAILURES as error:
             return _unknown(error)
 
-    async def _ask(self, address: str, request: Callable[[Admin], Awaitable[T]]) -> T:
-        """Send a request to one broker, on the connection for that kind of request."""
+    async def _ask(self, address: str, request: Callable[[Admin], Awaitable[T]], patience: float = 0.0) -> T:
+        """Send a request to one broker, on the connection for that kind of request.
+
+        `patience` extends the wait for the response, but not the wait for the connection.
+        """
+        timeout = max(self._timeout, patience)
         client = self._clients.pop((address, request), None) or ClusterClient(address, self._options)
+        client.options = replace(client.options, metadata_timeout=timeout)
         try:
-            async with asyncio.timeout(self._timeout):
-                result = await request(Admin(client, max(0.0, self._timeout - ANSWER_GRACE)))
+            async with asyncio.timeout(timeout):
+                result = await request(Admin(client, max(0.0, timeout - ANSWER_GRACE)))
         except BaseException:
             await client.close()
             raise

@@ -65,6 +65,7 @@ _SOURCES: Final = {
     7: "client-metrics",
     8: "group",
 }
+RESOURCES_PER_REQUEST: Final = 500
 _MILLISECONDS: Final = {"hours": 3_600_000, "minutes": 60_000}
 
 
@@ -124,8 +125,7 @@ async def describe_configs(
         results += (each for response in asked.responses.values() for each in response.results)
         failures += asked.failures.values()
     elif chosen:
-        request = describe_request(scope, chosen, keys, documented)
-        results += (await ask_any(target, ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse)).results
+        results += await _ask_in_parts(target, describe_request(scope, chosen, keys, documented))
     failures += (_failure(scope, each) for each in results if each.error_code)
     resources = tuple(resource_configs(each) for each in results if not each.error_code)
     if failures and (names or not resources):
@@ -138,15 +138,15 @@ async def topic_values(target: Target, names: Sequence[str], keys: Sequence[str]
     """Describe `keys` of listed topics, without defaults. A failed topic is a gap."""
     request = describe_request(ConfigScope.TOPIC, names, keys)
     request.include_synonyms, denied = False, ErrorCode.TOPIC_AUTHORIZATION_FAILED
-    response = await ask_any(target, ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse)
+    results = await _ask_in_parts(target, request)
     failures = (
         denial(denied, "DESCRIBE_CONFIGS", "the configs of some topics are unknown")
         if each.error_code == denied
         else _failure(ConfigScope.TOPIC, each)
-        for each in response.results
+        for each in results
         if each.error_code
     )
-    resources = tuple(resource_configs(each) for each in response.results if not each.error_code)
+    resources = tuple(resource_configs(each) for each in results if not each.error_code)
     return ConfigList(ConfigScope.TOPIC, resources, _gaps(failures))
 
 
@@ -158,11 +158,22 @@ async def resource_values(
         return {}, {}
     request = describe_request(scope, names, keys)
     request.include_synonyms = False
-    results = (await ask_any(target, ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse)).results
+    results = await _ask_in_parts(target, request)
     return (
         {each.resource_name: resource_configs(each).values() for each in results if not each.error_code},
         {each.resource_name: _failure(scope, each) for each in results if each.error_code},
     )
+
+
+async def _ask_in_parts(target: Target, request: DescribeConfigsRequest) -> list[_Result]:
+    """Send a request in parts. A broker limits a request's items, and answers a connection in order."""
+    results: list[_Result] = []
+    for first in range(0, len(request.resources), RESOURCES_PER_REQUEST):
+        part = msgspec.structs.replace(
+            request, resources=request.resources[first : first + RESOURCES_PER_REQUEST]
+        )
+        results += (await ask_any(target, ApiKey.DESCRIBE_CONFIGS, part, DescribeConfigsResponse)).results
+    return results
 
 
 def _gaps(failures: Iterable[OperationError]) -> tuple[str, ...]:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import UTC
 from typing import Final
 
 from msgspec.structs import replace
 
-from kraft.admin.operations.cluster.overview import count_machines
+from kraft.admin.operations.cluster.diagnosis import MAX_NAMED_APART, named_brokers, shared_rack
+from kraft.admin.operations.cluster.overview import NodeOverview, count_machines
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, partly_covered
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_duration, format_size, format_time
@@ -56,30 +57,43 @@ def quorum(evidence: Evidence) -> Iterator[Finding]:
 
 
 def brokers(evidence: Evidence) -> Iterator[Finding]:
-    """Finds brokers that the controllers have fenced."""
-    for each in evidence.overview.brokers:
-        subjects = (f"broker {each.node_id}",)
-        if each.state == "fenced":
-            summary, advice = (
-                "A broker is running, but is not allowed to lead partitions.",
-                "Check its log and its network to the controllers.",
-            )
-            yield Finding(
-                "broker-fenced",
-                "warning",
-                summary,
-                subjects,
-                advice,
-                f"kraft brokers describe {each.node_id}",
-            )
-        elif each.state == "down":
-            summary = f"A broker with {counted(each.replicas, 'replica')} is down."
-            advice = (
-                "Start the broker, or check its network. "
-                "If it is permanently lost, empty it with `kraft brokers drain`, and unregister it."
-            )
-            command = f"kraft brokers {'describe' if each.replicas else 'unregister'} {each.node_id}"
-            yield Finding("broker-down", "warning", summary, subjects, advice, command)
+    """Finds brokers that the controllers have fenced. Many brokers in one state share a finding."""
+    for state, describe in (("fenced", _fenced), ("down", _down)):
+        alike = [each for each in evidence.overview.brokers if each.state == state]
+        for group in [alike] if len(alike) > MAX_NAMED_APART else ([each] for each in alike):
+            summary, advice, command = describe(group)
+            subjects = tuple(f"broker {each.node_id}" for each in group)
+            yield Finding(f"broker-{state}", "warning", summary, subjects, advice, command)
+
+
+def _fenced(group: Sequence[NodeOverview]) -> tuple[str, str, str]:
+    """The summary, the advice and the command."""
+    if len(group) == 1:
+        summary = "A broker is running, but is not allowed to lead partitions."
+        advice = "Check its log and its network to the controllers."
+        return summary, advice, f"kraft brokers describe {group[0].node_id}"
+    where = shared_rack(each.rack for each in group)
+    summary = f"{len(group)} brokers{where} are running, but are not allowed to lead partitions."
+    return summary, "Check their logs and their network to the controllers.", "kraft brokers list"
+
+
+def _down(group: Sequence[NodeOverview]) -> tuple[str, str, str]:
+    """The summary, the advice and the command."""
+    replicas = sum(each.replicas for each in group)
+    if len(group) == 1:
+        summary = f"A broker with {counted(replicas, 'replica')} is down."
+        advice = (
+            "Start the broker, or check its network. "
+            "If it is permanently lost, empty it with `kraft brokers drain`, and unregister it."
+        )
+        return summary, advice, f"kraft brokers {'describe' if replicas else 'unregister'} {group[0].node_id}"
+    where = shared_rack(each.rack for each in group)
+    summary = f"{len(group)} brokers{where} with {counted(replicas, 'replica')} are down."
+    advice = (
+        "Start the brokers, or check their network. "
+        "If one is permanently lost, empty it with `kraft brokers drain`, and unregister it."
+    )
+    return summary, advice, "kraft brokers list"
 
 
 def addresses(evidence: Evidence) -> Iterator[Finding]:
@@ -118,7 +132,7 @@ def versions(evidence: Evidence) -> Iterator[Finding]:
     """Finds an upgrade that is half done."""
     releases = evidence.features.releases
     if len(releases) > 1:
-        subjects = tuple(f"broker {' and '.join(map(str, each))}" for each in releases)
+        subjects = tuple(map(named_brokers, releases))
         summary = f"The brokers run {len(releases)} different versions."
         yield Finding(
             "mixed-versions",

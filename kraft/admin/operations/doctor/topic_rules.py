@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from statistics import fmean
 from typing import Final
 
 from kraft.admin.operations.cluster.diagnosis import (
@@ -14,7 +15,7 @@ from kraft.admin.operations.cluster.diagnosis import (
     unfollowed_leaders,
 )
 from kraft.admin.operations.cluster.elections import restart_empty_advice
-from kraft.admin.operations.cluster.overview import LaggingPartition, count_machines
+from kraft.admin.operations.cluster.overview import LaggingPartition, NodeOverview, count_machines
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, topic_flags, topics_advice
 from kraft.admin.operations.reassignment.throttling import LIST_KEYS
 from kraft.admin.operations.safe_text import counted
@@ -28,6 +29,8 @@ _UNFENCED: Final = frozenset({"up", "unreachable"})
 """The states of brokers that the cluster counts as alive, whether or not this machine reaches them."""
 MAX_DISPLACED: Final = 0.1
 """The share of a broker's preferred partitions that others may lead; Kafka's former default."""
+_ALWAYS_SHOWN: Final = 4
+"""The subjects of a finding that every screen has room for."""
 MAX_SPREAD: Final = 0.5
 MIN_SPREAD: Final = 10
 """Brokers are uneven if they differ by MAX_SPREAD of the mean, and by this many partitions."""
@@ -205,6 +208,7 @@ def leaders(evidence: Evidence) -> Iterator[Finding]:
     )
     if idle := [each for each in live if displaced[each.node_id] > MAX_DISPLACED * each.preferred]:
         summary = f"{counted(displaced.total(), 'partition')} not led by the preferred replica."
+        idle.sort(key=lambda each: -displaced[each.node_id])
         subjects = tuple(
             f"broker {each.node_id} lacks {displaced[each.node_id]} of {each.preferred}" for each in idle
         )
@@ -221,12 +225,21 @@ def leaders(evidence: Evidence) -> Iterator[Finding]:
     if is_uneven and evidence.knows_moves and not evidence.moves:
         subjects = tuple(
             f"broker {each.node_id} has {each.replicas} and is the preferred leader of {each.preferred}"
-            for each in live
+            for each in _outliers_first(live)
         )
         summary = "Replicas or preferred leaders are spread unevenly."
         yield Finding(
             "uneven-replicas", "note", summary, subjects, *_spread(evidence, "Even out the brokers.", "count")
         )
+
+
+def _outliers_first(brokers: Sequence[NodeOverview]) -> Sequence[NodeOverview]:
+    """Order many brokers by their distance from the mean, since a screen shows only the first subjects."""
+    if len(brokers) <= _ALWAYS_SHOWN:
+        return brokers
+    replicas = fmean(each.replicas for each in brokers)
+    preferred = fmean(each.preferred for each in brokers)
+    return sorted(brokers, key=lambda each: -abs(each.replicas - replicas) - abs(each.preferred - preferred))
 
 
 def racks(evidence: Evidence) -> Iterator[Finding]:

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final, TypeVar, cast
 
 import msgspec
 
@@ -237,21 +236,23 @@ def _summary(
             return len(move.before)
         return len(partition.replicas)
 
-    storage = measures.storage.get(topic.name, TopicStorage())
-    records = _total(each.records for each in partitions)
+    storage = measures.storage.get(topic.name) or TopicStorage()
+    leaders = [each.leader for each in partitions if each.leader is not None]
+    factors = [factor(each) if measures.moves else len(each.replicas) for each in partitions]
+    records = _total([each.records for each in partitions])
     return TopicSummary(
         topic.name,
         is_internal(topic),
         len(partitions),
-        replication_factor=min(map(factor, partitions), default=0),
-        under_replicated=sum(len(each.isr) < factor(each) for each in partitions),
-        offline=sum(each.leader is None for each in partitions),
-        leaders=dict(Counter(sorted(each.leader for each in partitions if each.leader is not None))),
+        replication_factor=min(factors, default=0),
+        under_replicated=sum(len(each.isr) < it for each, it in zip(partitions, factors, strict=True)),
+        offline=len(partitions) - len(leaders),
+        leaders={broker: leaders.count(broker) for broker in sorted(set(leaders))},
         records=records,
-        written=_total(each.end_offset for each in partitions),
-        size=_total(each.size for each in partitions),
-        disk_size=_total(each.disk_size for each in partitions),
-        rate=_total(each.rate for each in partitions),
+        written=_total([each.end_offset for each in partitions]),
+        size=_total([each.size for each in partitions]),
+        disk_size=_total([each.disk_size for each in partitions]),
+        rate=_total([each.rate for each in partitions]),
         cleanup_policy=storage.cleanup_policy,
         records_at_most=is_upper_bound(records),
         size_is_local=storage.is_tiered,
@@ -259,6 +260,5 @@ def _summary(
     )
 
 
-def _total(numbers: Iterable[N | None]) -> N | None:
-    parts = list(numbers)
-    return None if None in parts else sum(each for each in parts if each is not None)
+def _total(parts: list[N | None]) -> N | None:
+    return None if None in parts else sum(cast("list[N]", parts))

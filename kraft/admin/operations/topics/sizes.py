@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -11,15 +11,16 @@ import msgspec
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.topics.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
 from kraft.admin.operations.backups.status import visible_status
-from kraft.admin.operations.configs.reading import topic_values
+from kraft.admin.operations.configs.reading import RESOURCES_PER_REQUEST, topic_values
 from kraft.admin.operations.errors import OperationError, refusal
-from kraft.admin.operations.requests import BrokerResponses, ask_all
+from kraft.admin.operations.requests import BrokerResponses, ask_brokers
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import PartitionKey
 from kraft.client.cluster import CachedTopic
 
 _POLICY: Final = "cleanup.policy"
 _TIERED: Final = "remote.storage.enable"
+_NamedTopic = DescribeLogDirsRequest.DescribableLogDirTopic
 
 
 class TopicStorage(msgspec.Struct, frozen=True):
@@ -41,12 +42,12 @@ async def ask_log_dirs(
     target: Target, topics: Iterable[CachedTopic] | None = None
 ) -> BrokerResponses[DescribeLogDirsResponse]:
     """Each broker's directories, with the replicas of `topics` or of all topics. A refusal is a failure."""
-    topic_class = DescribeLogDirsRequest.DescribableLogDirTopic
-    named = [
-        topic_class(topic=each.name, partitions=list(range(len(each.partitions)))) for each in topics or ()
-    ]
-    request = DescribeLogDirsRequest(topics=None if topics is None else named)
-    asked = await ask_all(target, ApiKey.DESCRIBE_LOG_DIRS, request, DescribeLogDirsResponse)
+    named = None if topics is None else _by_broker(topics, target.cluster.brokers)
+    requests = {
+        broker: DescribeLogDirsRequest(topics=None if named is None else named[broker])
+        for broker in target.cluster.brokers
+    }
+    asked = await ask_brokers(target, ApiKey.DESCRIBE_LOG_DIRS, requests, DescribeLogDirsResponse)
     for broker_id, response in list(asked.responses.items()):
         if response.error_code:
             del asked.responses[broker_id]
@@ -54,6 +55,19 @@ async def ask_log_dirs(
                 response.error_code, "the sizes of logs are not available", needs="DESCRIBE"
             )
     return asked
+
+
+def _by_broker(topics: Iterable[CachedTopic], brokers: Collection[int]) -> dict[int, list[_NamedTopic]]:
+    """The partitions that each broker holds. Any broker may hold a partition whose replicas are hidden."""
+    named: dict[int, list[_NamedTopic]] = {broker: [] for broker in brokers}
+    for topic in topics:
+        held: dict[int, list[int]] = {}
+        for partition in topic.partitions:
+            for broker in partition.replicas or brokers:
+                held.setdefault(broker, []).append(partition.index)
+        for broker in held.keys() & named.keys():
+            named[broker].append(_NamedTopic(topic=topic.name, partitions=held[broker]))
+    return named
 
 
 async def replica_sizes(target: Target, topics: Iterable[CachedTopic] | None = None) -> ReplicaSizes:
@@ -88,15 +102,18 @@ async def topic_storage(
         for each in topics
         if each.name in known and known[each.name].topic_id == each.topic_id
     }
-    if not (missing := {each.name: each.topic_id for each in topics if each.name not in kept}):
-        return kept
-    try:
-        async with asyncio.timeout(target.broker_timeout):
-            described = await topic_values(target, list(missing), (_POLICY, _TIERED))
-    except (OperationError, TimeoutError):
-        return kept
-    configs = {each.name: each.values() for each in described.resources}
-    for name, topic_id in missing.items():
-        values = configs.get(name, {})
-        kept[name] = TopicStorage(topic_id, values.get(_POLICY), values.get(_TIERED) == "true")
+    missing = [each for each in topics if each.name not in kept]
+    for first in range(0, len(missing), RESOURCES_PER_REQUEST):
+        part = missing[first : first + RESOURCES_PER_REQUEST]
+        try:
+            async with asyncio.timeout(target.broker_timeout):
+                described = await topic_values(target, [each.name for each in part], (_POLICY, _TIERED))
+        except (OperationError, TimeoutError):
+            break
+        configs = {each.name: each.values() for each in described.resources}
+        for topic in part:
+            values = configs.get(topic.name, {})
+            kept[topic.name] = TopicStorage(
+                topic.topic_id, values.get(_POLICY), values.get(_TIERED) == "true"
+            )
     return kept

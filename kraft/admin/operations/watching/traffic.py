@@ -98,6 +98,7 @@ class TrafficSeries:
     ) -> None:
         known, self.topic_rates = self.topic_rates, {}
         of_cluster, of_brokers = _Growth(), defaultdict[int, _Growth](_Growth)
+        shared: dict[RatePoint, RatePoint] = {}  # of thousands of topics, most have the same point
         for topic in topics:
             of_topic, counts_for_cluster = _Growth(), not is_internal(topic)
             for partition in topic.partitions:
@@ -107,7 +108,7 @@ class TrafficSeries:
                     of_cluster.add(records, size)
                     of_brokers[partition.leader].add(records, size)
             points = self.topic_rates[topic.name] = known.get(topic.name) or deque(maxlen=MAX_TOPIC_POINTS)
-            points += of_topic.points(seconds, now_ms)
+            points += [shared.setdefault(each, each) for each in of_topic.points(seconds, now_ms)]
         self.broker_rates = {
             broker: point
             for broker in sorted(of_brokers)

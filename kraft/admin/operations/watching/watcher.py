@@ -18,7 +18,13 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from kraft.admin.operations.cluster.overview import ClusterOverview, overview_of, quorum_of, with_marks
+from kraft.admin.operations.cluster.overview import (
+    ClusterOverview,
+    overview_of,
+    quorum_of,
+    with_marks,
+    worst_first,
+)
 from kraft.admin.operations.cluster.survey import NodeMarks, Survey, Surveyor, Unknown
 from kraft.admin.operations.errors import FAILURES, OperationError, explain_failure
 from kraft.admin.operations.groups.ages import RecordAges
@@ -215,9 +221,7 @@ class ClusterWatcher:
             self._unsettled_until = self._clock.monotonic() + _UNSETTLED
         overview = with_marks(overview_of(survey), self._marks)
         self._timeline.take(survey, overview, self._clock.wall_ms())
-        worst = sorted(
-            overview.lagging, key=lambda each: (each.state != "offline", each.internal, len(each.isr))
-        )
+        worst = worst_first(overview.lagging)
         self._survey, self._overview = survey, replace(overview, lagging=tuple(worst[:MAX_LAGGING]))
         if not isinstance(survey.topics, Unknown) and survey.topics != self._listed:
             self._list(survey.topics)

@@ -6,21 +6,24 @@ import re
 from contextlib import AsyncExitStack
 from pathlib import Path
 
+import msgspec
 import pytest
 from axe_playwright_python.async_playwright import Axe
 from playwright.async_api import Page, Route, expect
 
 from kraft.admin.console.state import ConsoleOptions
+from kraft.admin.operations.cluster.overview import overview_of
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
 from kraft.launch.local_cluster import HOST, plan_cluster
-from tests.admin.console.browser.chromium import console_page, visit
+from tests.admin.console.browser.chromium import DESKTOP, console_page, visit
 from tests.admin.console.browser.gestures import (
     button,
     figure,
     link,
     rows,
 )
+from tests.admin.many_brokers import RACK_B, survey_of
 from tests.admin.support import only_kraft
 from tests.own_nodes import OwnNodes
 from tests.sdk.servers.apache_cluster import STEADY_SETTINGS
@@ -66,6 +69,23 @@ async def test_marked_nodes_internal_topics_and_partial_lags(page: Page, billing
     await expect(figure(page, "Topics")).to_have_text("3 + 2 internal")
     await visit(page, f"#/groups?group={billing}")
     await expect(figure(page, "Lag")).to_have_text("≥ 40")
+    await page.unroute_all(behavior="ignoreErrors")
+
+
+async def test_fifty_brokers_get_a_tile_each_in_their_racks(page: Page) -> None:
+    async def with_many_brokers(route: Route) -> None:
+        view = await (await route.fetch()).json()
+        overview = msgspec.json.encode(overview_of(survey_of(100, down=[4])))
+        await route.fulfill(json=view | {"overview": msgspec.json.decode(overview)})
+
+    await page.route("**/api/cluster", with_many_brokers)
+    await page.goto("#/cluster")
+    tiles = page.get_by_role("list", name="Brokers in rack b").get_by_role("listitem")
+    await expect(tiles).to_have_count(len(RACK_B))
+    await expect(tiles.nth(1)).to_have_text("Broker 46 downdown")
+    nodes = await page.locator(".picture").bounding_box()
+    assert nodes is not None
+    assert nodes["height"] < DESKTOP["height"]
     await page.unroute_all(behavior="ignoreErrors")
 
 

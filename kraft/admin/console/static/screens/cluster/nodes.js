@@ -4,23 +4,31 @@
 import { h } from "../../core/dom.js";
 import { count, plural } from "../../core/format.js";
 import { brokerLink, nodeBadges, rateTexts } from "../../parts/kafka.js";
-import { panel } from "../../parts/page.js";
+import { panel, spoken } from "../../parts/page.js";
 
 const MAX_SQUARES = 100;
 const SQUARES_IN_A_ROW = 20;
 /** Above this number, brokers are drawn in several rows, without links. */
 const MAX_LINKED_BROKERS = 4;
+/** Above this number, a broker gets a tile instead of a card, so that all brokers fit on a screen. */
+const MAX_CARDS = 12;
 const REPLICA_KINDS = /** @type {const} */ (["leading", "following", "lagging", "down"]);
 
 /** @param {Api.ClusterPage} view */
 export function nodesPanel({ overview: { nodes, quorum }, broker_rates }) {
   const controllers = nodes.filter((node) => node.roles.includes("controller"));
   const brokers = nodes.filter((node) => node.roles.includes("broker"));
-  const scale = Math.ceil(Math.max(...brokers.map((node) => node.replicas), 1) / MAX_SQUARES);
+  const most = Math.max(...brokers.map((node) => node.replicas), 1);
+  const scale = Math.ceil(most / MAX_SQUARES);
+  const tiled = brokers.length > MAX_CARDS;
   const linked = brokers.length <= MAX_LINKED_BROKERS;
   return panel(
     "Nodes",
-    h("small", {}, `One square is ${plural(scale, "replica")}`),
+    h(
+      "small",
+      {},
+      tiled ? `A full bar is ${plural(most, "replica")}` : `One square is ${plural(scale, "replica")}`,
+    ),
     h(
       "div.picture",
       { class: linked && "linked" },
@@ -30,11 +38,13 @@ export function nodesPanel({ overview: { nodes, quorum }, broker_rates }) {
         controllers.map((node) => controllerCard(node, quorum)),
       ),
       linked && links(controllers, brokers),
-      h(
-        "ul.brokers",
-        { "aria-label": "Brokers" },
-        brokers.map((node) => brokerCard(node, broker_rates[node.node_id], scale)),
-      ),
+      tiled
+        ? tiles(brokers, broker_rates, most)
+        : h(
+            "ul.brokers",
+            { "aria-label": "Brokers" },
+            brokers.map((node) => brokerCard(node, broker_rates[node.node_id], scale)),
+          ),
     ),
   );
 }
@@ -72,16 +82,65 @@ function links(controllers, brokers) {
   );
 }
 
+/**
+ * A broker's replicas, in the order of REPLICA_KINDS.
+ * @param {Api.NodeOverview} node
+ */
+function replicaCounts({ state, leaders, in_sync, replicas }) {
+  return state === "up"
+    ? [leaders, Math.max(in_sync - leaders, 0), replicas - in_sync, 0]
+    : [0, 0, 0, replicas];
+}
+
+/**
+ * The tiles of many brokers, by rack.
+ * @type {(brokers: Api.NodeOverview[], rates: Api.ClusterPage["broker_rates"], most: number) => View}
+ */
+function tiles(brokers, rates, most) {
+  const racks = [...new Set(brokers.map((node) => node.rack ?? ""))].sort();
+  const lists = racks.map((rack) => {
+    const title = rack ? `Brokers in rack ${rack}` : racks.length > 1 ? "Brokers without a rack" : "Brokers";
+    const members = brokers.filter((node) => (node.rack ?? "") === rack);
+    return [
+      h("h3.rack", {}, title),
+      h(
+        "ul.tiles",
+        { "aria-label": title },
+        members.map((node) => brokerTile(node, rates[node.node_id], most)),
+      ),
+    ];
+  });
+  const legend = REPLICA_KINDS.map((kind) => h("span", { class: kind }, kind));
+  return h("div", {}, lists, h("p.legend", {}, legend));
+}
+
+/** @type {(node: Api.NodeOverview, written: Api.RatePoint | undefined, most: number) => View} */
+function brokerTile(node, written, most) {
+  const counts = replicaCounts(node);
+  const words = REPLICA_KINDS.flatMap((kind, index) =>
+    counts[index] ? `${count(counts[index])} ${kind}` : [],
+  );
+  let end = 0;
+  const parts = counts.map((amount, index) => {
+    const x = end;
+    end += (100 * amount) / most;
+    return amount > 0 && h("rect", { class: REPLICA_KINDS[index], x, width: end - x, height: 1 });
+  });
+  const isPlain = node.state === "up" && !node.drain && !node.full_disks;
+  return h(
+    "li.node",
+    { key: node.node_id, class: node.state !== "up" && "bad", title: [node.address, ...words].join(" · ") },
+    brokerLink(node.node_id),
+    h("svg.share", { viewBox: "0 0 100 1", preserveAspectRatio: "none", "aria-hidden": "true" }, parts),
+    spoken(words.join(", ")),
+    isPlain ? written && h("small", {}, rateTexts(written)[0]) : h("span.inline", {}, nodeBadges(node)),
+  );
+}
+
 /** @type {(node: Api.NodeOverview, written: Api.RatePoint | undefined, scale: number) => View} */
 function brokerCard(node, written, scale) {
   const up = node.state === "up";
-  const [leading, inSync] = up ? [node.leaders, node.in_sync] : [0, 0];
-  const counts = [
-    leading,
-    Math.max(inSync - leading, 0),
-    up ? node.replicas - inSync : 0,
-    up ? 0 : node.replicas,
-  ];
+  const counts = replicaCounts(node);
   const machine = typeof node.machine === "number" && ` · machine ${node.machine}`;
   return h(
     "li.node",

@@ -116,7 +116,7 @@ function totals({ nodes, topics, internal_topics, partitions, under_replicated, 
 }
 
 /** @param {Api.ClusterOverview} overview */
-function laggingPanel({ lagging }) {
+function laggingPanel({ lagging, under_replicated }) {
   if (!lagging.length) return null;
   const label = "Replicas out of sync";
   const rows = table(lagging, {
@@ -126,7 +126,7 @@ function laggingPanel({ lagging }) {
     pageSize: 10,
   });
   return panel(
-    label,
+    under_replicated > lagging.length ? `${label}: the worst ${count(lagging.length)}` : label,
     h("a", { href: link("topics", { unhealthy: true, internal: true }) }, "By topic"),
     rows,
   );
