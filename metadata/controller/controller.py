@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
 from contextlib import contextmanager
-from math import inf
 from typing import Final, assert_never
 from uuid import UUID
 
@@ -74,6 +73,7 @@ from metadata.controller.decision import (
 )
 from metadata.controller.joining import JoinCommand, decide_joining
 from metadata.controller.mirrors.mirrors import decide_mirrors
+from metadata.controller.partitions.balance_timer import BalanceTimer
 from metadata.controller.partitions.best_copy import BestCopies
 from metadata.controller.partitions.broken_links import LinkReports, route_around
 from metadata.controller.partitions.isr import alter_partition
@@ -106,15 +106,7 @@ from metadata.disk_use import DiskUse
 from metadata.first_ids import next_producer_id
 from metadata.image import BrokerImage, MetadataImage
 from metadata.records import MetadataIdRecord, MetadataRecord, ProducerIdsRecord
-
-BALANCE_DELAY = 30.0
-"""Seconds from an ISR change, or the election of a controller, until preferred leaders are elected."""
-RECOVERY_TIME: Final = 120.0
-"""Seconds after an outage in which a preferred leader is elected as soon as it is in sync.
-
-After a restart of the whole cluster, only the brokers that stopped last have all records, and must lead at
-first. They have just started too, so nothing is gained by leaving them all the load for BALANCE_DELAY.
-"""
+from metadata.topic_index import Trait
 
 BLOCK_LENGTH: Final = 1000
 """Ids in a block (Kafka's `ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`)."""
@@ -183,9 +175,7 @@ class Controller:
         self._topics = Topics(random, config.quota_windows)
         self._tokens = DelegationTokens(config, image, now)
         self._random = random
-        self._next_balance = self._after_balance(now)
-        self._recovers_until = -inf
-        self._balance_soon(now)
+        self._balance = BalanceTimer(config.leader_balance_interval, now)
         self._leaving: set[int] = set()
         """Brokers that stay active while they are being removed from their partitions."""
         self._links = LinkReports(image)
@@ -234,7 +224,7 @@ class Controller:
             case AlterPartition():
                 brokers.check_epoch(view, command.broker_id, command.broker_epoch)
                 decision = yield from alter_partition(view, command)
-                self._balance_soon(now)
+                self._balance.note_isr_change(now)
                 return decision
             case RegisterBroker():
                 return (yield from self._register(view, command, now, now_ms))
@@ -343,7 +333,7 @@ class Controller:
         self._copies.note(command)
         is_unfenced = broker.fenced and bool(decision.records)
         if is_unfenced and ends_outage(view, broker.broker_id):
-            self._recovers_until = now + RECOVERY_TIME
+            self._balance.note_end_of_outage(now)
         has_many = is_unfenced and has_many_leaderless(view, broker.broker_id)
         if decision.records and (has_many or command.log_ends):
             view = yield decision.records
@@ -351,6 +341,7 @@ class Controller:
         if has_many:
             view = yield from elect_for_leaderless(view, broker.broker_id)
         if elected := self._copies.elect(view, command, lambda each: self._sessions.occupied(each, now)):
+            self._balance.note_end_of_outage(now)  # the brokers may have returned under another controller
             view = yield elected
         if not self._links.confirmed:
             return decision
@@ -416,9 +407,7 @@ class Controller:
 
     def _tick(self, view: View, now: float, now_ms: int) -> DecisionSteps[EmptyReply]:
         """Handle expired deadlines."""
-        balances = now >= self._next_balance
-        if balances:
-            self._next_balance = self._after_balance(now)
+        balances = self._balance.begin_round(now)
         expired = frozenset(self._sessions.expired(now))
         for broker_id in expired:
             self._sessions.end(broker_id)
@@ -431,8 +420,8 @@ class Controller:
         if not balances:
             return Decision((), EmptyReply())
         elections, more = balance_leaders(view)
-        if more:
-            self._next_balance = now
+        had_candidates = view.image.topics.has(Trait.PREFERRED_FOLLOWS)
+        self._balance.end_round(now, is_cut_short=more, had_candidates=had_candidates)
         return Decision(elections, EmptyReply())
 
     def was_paused(self, now: float, paused: float) -> None:
@@ -449,17 +438,7 @@ class Controller:
 
     def next_deadline(self, now: float) -> float:
         """The time of the next `tick`: `now` if overdue, infinity if nothing is scheduled."""
-        return max(now, min(self._sessions.next_deadline(), self._next_balance, self._tokens.next_sweep))
-
-    def _balance_soon(self, now: float) -> None:
-        """Balance leaders earlier: a preferred leader may have rejoined an ISR."""
-        if self.config.leader_balance_interval is not None:
-            delay = 0.0 if now < self._recovers_until else BALANCE_DELAY
-            self._next_balance = min(self._next_balance, now + delay)
-
-    def _after_balance(self, now: float) -> float:
-        interval = self.config.leader_balance_interval
-        return inf if interval is None else now + interval
+        return max(now, min(self._sessions.next_deadline(), self._balance.due, self._tokens.next_sweep))
 
 
 def _unfenced(view: View, broker_ids: frozenset[int]) -> frozenset[int]:

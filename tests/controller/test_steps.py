@@ -51,6 +51,7 @@ async def test_a_heartbeat_does_not_wait_for_a_large_command() -> None:
     quorum, node = await with_broker()
     topics = tuple(NewTopic(f"topic-{number}", 1, 1) for number in range(4 * ITEMS_PER_STEP))
     created = node.service.execute(CreateTopics(topics))
+    await quorum.until(lambda: len(node.service.image.topics) > 0)  # the first steps only place
     await beat(quorum, node, 1)
     assert not created.done()
     assert 0 < len(node.service.image.topics) < len(topics)

@@ -132,3 +132,16 @@ def test_a_report_about_an_earlier_process_does_not_count(make_cluster: Make) ->
     report(cluster, 3)
     cluster.restart(1, clean=True)
     assert report(cluster, 1).unreachable_from == ()
+
+
+def test_after_an_outage_the_preferred_leader_returns_soon_after_it_is_reached(make_cluster: Make) -> None:
+    cluster = started(make_cluster, (1, 2), min_isr=1)
+    cluster.fence(1, 2)
+    report_all(cluster, {2: (1,)})
+    cluster.alter_isr(cluster.proposal((2, 1)))
+    report_all(cluster, {2: (1,)})
+    cluster.pass_time(0.0)
+    assert state(cluster) == (2, {1, 2})
+    report(cluster, 2)
+    cluster.pass_time(1.0)
+    assert state(cluster) == (1, {1, 2})

@@ -21,7 +21,7 @@ from metadata.controller.commands.all_commands import (
     IsrMember,
     RequestedPartition,
 )
-from metadata.controller.controller import RECOVERY_TIME
+from metadata.controller.partitions.balance_timer import RECOVERY_TIME
 from metadata.records import NO_LEADER, ConfigResourceType, LeaderRecoveryState
 
 
@@ -404,10 +404,28 @@ def test_after_a_restart_of_all_brokers_preferred_leaders_lead_as_soon_as_they_a
     cluster.heartbeat(2)
     cluster.heartbeat(3)
     cluster.fence(1)
+    cluster.pass_time(0.0)
     cluster.heartbeat(1)
     cluster.alter_isr(cluster.proposal((2, 3, 1)))
     cluster.pass_time(0.0)
     assert cluster.partition().leader == 2, "a broker that returns alone waits for the next balancing"
+
+
+def test_an_outage_ends_alike_if_the_controller_changes_before_the_logs_are_compared(make_cluster):
+    cluster = make_cluster()
+    cluster.start(1, 2)
+    cluster.create("t", (1, 2))
+    cluster.fence(1, 2)
+    cluster.has_equal_logs = False
+    for broker_id in (1, 2):
+        cluster.restart(broker_id, clean=False)
+        cluster.heartbeat(broker_id)
+    cluster.take_over()
+    cluster.report_equal_logs()
+    assert cluster.partition().leader == 2
+    cluster.alter_isr(cluster.proposal((2, 1)))
+    cluster.pass_time(0.0)
+    assert cluster.partition().leader == 1
 
 
 def test_without_balancing_the_leaders_stay_after_a_restart_of_all_brokers(make_cluster):
