@@ -101,6 +101,8 @@ class ReplicaSession:
         self.epoch = 0
         self.wake: Callable[[], None] | None = None
         """Set while the follower waits for a reply. Makes the shell try `collect` again."""
+        self.is_resting = False
+        """Whether the fetch waits so long that even a new high watermark must `wake`. Set by the stream."""
         self.is_closed = False
         self._fetching: dict[TopicIdPartition, _Fetching] = {}
         self._changed: dict[TopicIdPartition, None] = {}
@@ -131,6 +133,11 @@ class ReplicaSession:
         """Whether `collect` may have a reason to reply before the fetch's wait is over."""
         return bool(self._changed or self._refusals or (self._backlog and not self._is_backlog_paused()))
 
+    @property
+    def is_settled(self) -> bool:
+        """Whether the follower has everything, so that only a `notify` can bring a reason to reply."""
+        return not (self._quiet or self._changed or self._backlog or self._loading or self._paused)
+
     def _is_backlog_paused(self) -> bool:
         is_disk_busy = len(self._loading) >= MAX_LOADING
         would_delay_producers = self.is_link_full and self._received_at < self._backlog_yields_until
@@ -144,6 +151,8 @@ class ReplicaSession:
             is_all_sent = known.offset >= partition.log.end_offset
             if is_all_sent and not known.progress.has_consumers:
                 self._quiet[key] = None
+                if self.is_resting and self.wake is not None:
+                    self.wake()
                 return
         if key not in self._backlog:
             self._changed[key] = None
@@ -333,7 +342,8 @@ class ReplicaSession:
         if not has_reason_to_reply:
             for fetching, _ in read:
                 self._dequeue(fetching.key)
-                self._quiet[fetching.key] = None
+                if may_wait or fetching.is_withheld:
+                    self._quiet[fetching.key] = None
             return None
         entries = [*self._refusals.values()]  # the reply begins with them
         self._refusals.clear()

@@ -8,6 +8,10 @@ where its last reply ended, within a window that the follower's fetches state:
 3. Each fetch gets some reply within its wait. The follower answers each reply with a fetch.
 
 A stream has one session, and ends with that session. Fetches and replies arrive in order, or the stream ends.
+
+After an empty reply, a follower on a resting link asks for `RESTING_WAIT`. Records are sent at once as ever.
+So that offsets and throttled records are not late either, the long wait holds only while the session is
+settled. Otherwise the leader replies within its own `replica.fetch.wait.max.ms`.
 """
 
 from __future__ import annotations
@@ -24,6 +28,8 @@ from replication.fetches.sessions import Lookup, ReplicaSession, ReplicaSessions
 
 REPLY_BYTES = 1 << 20  # not Final: a simulation lowers it, also in the compiled build
 """Bytes of records in one reply. Larger replies cost more CPU for each byte, and block the event loop."""
+RESTING_WAIT: Final = 20.0
+"""Seconds between the fetches of an idle follower in a large cluster."""
 SPACING: Final = 0.005
 """Seconds for which new records wait for the fetch that answers the last reply.
 
@@ -44,7 +50,7 @@ class ReplyStream:
     The shell calls `next_reply` after `receive`, when the session wakes it, and at `wake_at`.
     """
 
-    def __init__(self, sessions: ReplicaSessions, lookup: Lookup) -> None:
+    def __init__(self, sessions: ReplicaSessions, lookup: Lookup, usual_wait: float = inf) -> None:
         self.session: ReplicaSession | None = None
         self.wake_at = inf
         """The time for the next call of `next_reply`, in monotonic seconds."""
@@ -54,6 +60,9 @@ class ReplyStream:
         """The limits of the latest fetch. The fetch itself is not kept, since it may list all partitions."""
         self._reply_by = inf
         """The end of the wait of the fetches since the last reply."""
+        self._usual_wait = usual_wait
+        self._usual_reply_by = inf
+        """The same for a wait of `usual_wait` seconds."""
         self._in_flight: deque[int] = deque()
         """Bytes of records in each reply in flight, oldest first."""
         self._bytes_in_flight = 0
@@ -76,6 +85,8 @@ class ReplyStream:
         self._partition_bytes = request.partition_bytes
         reply_by = now + request.wait_ms / 1000
         self._reply_by = min(self._reply_by, reply_by)
+        if self._usual_reply_by == inf:
+            self._usual_reply_by = now + self._usual_wait
         session = self.session = self._sessions.receive(request, self._lookup, now)
         if self._backlog.in_flight:
             self._backlog.note_applied(self._replies - len(in_flight), now)
@@ -91,6 +102,10 @@ class ReplyStream:
             return None
         if session.is_closed:
             raise KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
+        if self._usual_reply_by < self._reply_by:
+            session.is_resting = session.is_settled
+            if not session.is_resting:
+                self._reply_by = self._usual_reply_by
         self.wake_at = self._reply_by
         may_wait = now < self._reply_by
         if may_wait and not session.has_news:
@@ -121,7 +136,8 @@ class ReplyStream:
         if is_mostly_backlog:
             self._backlog.note_sent(self._replies, now)
             session.is_link_full = self._backlog.is_full
-        self._reply_by = inf
+        self._reply_by = self._usual_reply_by = inf
+        session.is_resting = False
         if session.has_news:  # the reply was full
             self._drained_at, self.wake_at = -inf, now
         else:

@@ -22,7 +22,8 @@ from replication.fetches.fetch_messages import (
     encode_reply,
 )
 from replication.fetches.fetcher import FIRST_RETRY_AFTER
-from replication.fetches.streams import CONGESTED_SPACING, REPLY_BYTES, SPACING, ReplyStream
+from replication.fetches.streams import CONGESTED_SPACING, REPLY_BYTES, RESTING_WAIT, SPACING, ReplyStream
+from replication.log_starts import delete_records
 from tests.replication.conftest import LAG, Bench
 from tests.replication.test_damaged_replicas import rot
 
@@ -41,7 +42,8 @@ class Line:
         self.limits = (window, partition_bytes)
         self.fetcher = bench.brokers[FOLLOWER].replicas.fetchers[LEADER]
         leader = bench.brokers[LEADER]
-        self.stream = ReplyStream(leader.sessions, leader.replicas.up_to_date)
+        self.stream = ReplyStream(leader.sessions, leader.replicas.up_to_date, WAIT)
+        self.wait = WAIT
         self.fetches: deque[bytes] = deque()
         self.replies: deque[bytes] = deque()
         self.fetch()
@@ -50,7 +52,7 @@ class Line:
 
     def next_fetch(self) -> StreamFetch:
         epoch = self.bench.brokers[FOLLOWER].epoch
-        return self.fetcher.next_on_stream(epoch, self.bench.now, round(WAIT * 1000), *self.limits)
+        return self.fetcher.next_on_stream(epoch, self.bench.now, round(self.wait * 1000), *self.limits)
 
     def fetch(self) -> None:
         self.fetches.append(encode_fetch(self.next_fetch()))
@@ -368,3 +370,43 @@ def test_the_window_of_a_backlog_fits_its_line(delay: float, transfer: float, mo
         now = arrivals.popleft()
         window.note_applied(number, now)
     assert now < 1.25 * 200 * transfer + 5 * delay
+
+
+def resting_line() -> tuple[Line, list[str]]:
+    """A line with one record whose follower asks for the long wait, and the wake-ups of its session."""
+    line, wakes = Line(), []
+    line.wait = RESTING_WAIT
+    line.produce()
+    for _ in range(3):
+        line.round_trip()
+        line.serve()
+        line.bench.now += WAIT
+        line.reply()
+    assert line.stream.session is not None
+    line.stream.session.wake = lambda: wakes.append("woken")
+    return line, wakes
+
+
+def test_a_resting_follower_has_the_high_watermark_and_gets_no_reply_until_its_wait_ends() -> None:
+    line, _ = resting_line()
+    assert line.bench.partition(FOLLOWER).high_watermark == line.committed == 1
+    line.bench.now += RESTING_WAIT / 2
+    assert not line.replies
+    assert not line.reply()
+    line.bench.now += RESTING_WAIT / 2
+    assert [reply.partitions for reply in line.reply()] == [()]
+
+
+def test_a_resting_follower_gets_records_at_once() -> None:
+    line, wakes = resting_line()
+    line.produce()
+    assert wakes
+    line.apply()
+    assert line.copied == [0, 1]
+
+
+def test_a_resting_follower_gets_a_new_log_start_at_once() -> None:
+    line, wakes = resting_line()
+    delete_records(line.bench.partition(LEADER), 1)
+    assert wakes
+    assert [each.log_start for reply in line.reply() for each in reply.partitions] == [1]

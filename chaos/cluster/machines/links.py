@@ -126,6 +126,7 @@ class SimulatedPeer(Peer):
         connection = SimulatedConnection(end, url, Identity(self._peer_id, "simulated"))
         pair = f"{self._introduction.incarnation} {self._peer_id}"  # the incarnation was drawn from the seed
         connection.has_channels = zlib.crc32(pair.encode()) % OLD_LINK_EVERY != 0
+        connection.may_rest = connection.has_channels
         return connection
 
 

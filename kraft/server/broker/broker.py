@@ -153,6 +153,7 @@ def _replication(
             base.on_failure,
             base.broker_links.check_registered,
             replicas.note_presence,
+            settings.wait,
         ),
         copy_server=CopyServer(replicas, base.on_failure),
         changes=ReplicaChanges(replicas, clock, publish, on_roles_changed),
@@ -700,7 +701,7 @@ class BrokerServer:
 
     def _is_linked_to(self, broker_id: int) -> bool:
         peer = self._base.broker_links.peer(broker_id)
-        return peer is not None and peer.connected
+        return peer is not None and not peer.is_down
 
     async def close(self) -> None:
         """Stop serving and close every log cleanly. Call it after `run` has been cancelled."""

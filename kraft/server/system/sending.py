@@ -1,4 +1,4 @@
-"""The socket calls that send records, and that tell when a connection has last sent or received."""
+"""The socket calls that send records, and that watch an idle connection."""
 
 from __future__ import annotations
 
@@ -24,6 +24,22 @@ def _cannot_send_file(target: int, source: int, position: int, count: int) -> in
 send_file: Final[Callable[[int, int, int, int], int]] = getattr(os, "sendfile", _cannot_send_file)
 """(socket, file, position, count) -> bytes sent. On macOS the position is mandatory, and a count of 0 means
 the rest of the file. On Windows a node's files offer no descriptor for this call."""
+
+
+CAN_PROBE: Final = sys.platform == "linux" and hasattr(socket, "TCP_USER_TIMEOUT")
+"""Whether the kernel supports `probe_when_idle`."""
+
+
+def probe_when_idle(set_option: Callable[[int, int, int], object], after: int, patience: int) -> None:
+    """Have the kernel probe a TCP connection that was silent for `after` seconds, without waking a process.
+
+    The connection fails if probes or data stay unacknowledged until `after` + `patience` seconds.
+    """
+    if sys.platform == "linux" and CAN_PROBE:
+        set_option(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, after)
+        set_option(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
+        set_option(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, (after + patience) * 1000)
+        set_option(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
 
 
 def idle_seconds(get_option: Callable[[int, int, int], bytes]) -> tuple[float, float] | None:

@@ -83,6 +83,10 @@ class WebSocketConnection(PeerConnection):
 
     has_channels = False
 
+    @property
+    def has_ended(self) -> bool:
+        return self.lost.done()
+
     def _open_outbox(self) -> tuple[Outbox, ControlFrames]:
         return SendQueue(self._socket.send_bytes, self.limits.outgoing_bytes, self._overflowed), self._socket
 

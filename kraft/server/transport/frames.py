@@ -75,6 +75,11 @@ class FramedSocket(asyncio.BufferedProtocol):
         if self._failure is not None:
             raise self._failure
 
+    @property
+    def has_ended(self) -> bool:
+        """Whether the connection is lost. `ended` returns only in a later pass of the event loop."""
+        return self._ended.is_set()
+
     def _end(self, failure: Exception | None) -> None:
         if not self._ended.is_set():
             self._failure = failure

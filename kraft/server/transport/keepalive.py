@@ -6,6 +6,10 @@ instead, since nodes of the first release send nothing by themselves while they 
 
 The kernel tracks the last send and receive times (TCP_INFO), so there is no cost per message. Checks fall on
 multiples of their interval, so all links of a node share one wake-up.
+
+A *resting* link leaves the watch to the kernel, whose probes find a broken network and a dead machine at no
+cost to either process. Its own signs of life become rare. They remain for a peer that is paused, or behind a
+proxy that answers the probes. The client asks for the rest with `REST`, if the server has offered it.
 """
 
 from __future__ import annotations
@@ -18,10 +22,18 @@ from typing import Final, NamedTuple, Protocol
 
 import aiohttp
 
-from kraft.server.system.sending import idle_seconds
+from kraft.server.system.sending import idle_seconds, probe_when_idle
 
 CHECKS: Final = 4
 """Checks of a link per `dead_after` period."""
+
+REST: Final = "link.rest"
+"""The notification by which a client lets its link rest from now on."""
+RESTING_DEAD_AFTER: Final = 180.0
+CLIENT_PROBES_AFTER: Final = 2
+SERVER_PROBES_AFTER: Final = 6
+"""Seconds of silence on a resting link before the kernel's first probe. Only clients report broken links."""
+_PROBE_PATIENCE: Final = 2
 
 
 class Silence(NamedTuple):
@@ -35,6 +47,7 @@ class Socket(Protocol):
     """The required part of a transport's socket."""
 
     def getsockopt(self, level: int, option: int, size: int, /) -> bytes: ...
+    def setsockopt(self, level: int, option: int, value: int, /) -> None: ...
 
 
 class ControlFrames(Protocol):
@@ -77,6 +90,14 @@ class Keepalive:
         self._timer.cancel()
         if self._sending is not None:
             self._sending.cancel()
+
+    def rest(self, probe_after: int) -> None:
+        """Let the link rest. The kernel probes it after `probe_after` seconds of silence."""
+        self._dead_after = RESTING_DEAD_AFTER
+        self._interval = RESTING_DEAD_AFTER / CHECKS
+        if (found := self._find()) is not None:
+            with contextlib.suppress(OSError):  # the link just closed
+                probe_when_idle(found.setsockopt, probe_after, _PROBE_PATIENCE)
 
     def _check_within(self, seconds: float) -> None:
         now = self._loop.time()

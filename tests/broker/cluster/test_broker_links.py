@@ -1,4 +1,4 @@
-"""A broker keeps links to exactly the registered brokers."""
+"""A broker of a small cluster keeps links to exactly the registered brokers."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ from uuid import UUID
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.broker.cluster.broker_links import PING, BrokerLinks
-from kraft.server.transport import NodeServer
+from kraft.server.broker.cluster.broker_links import BrokerLinks
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.handshake import Identity, PeerSession
 from kraft.server.transport.messages import CallResult
@@ -86,25 +85,3 @@ def test_only_the_registered_process_of_a_broker_is_answered() -> None:
     with pytest.raises(KafkaError) as refused:
         ask(2, "copy")
     assert refused.value.code is ErrorCode.STALE_BROKER_EPOCH
-
-
-async def test_a_broker_that_refuses_a_ping_is_alive() -> None:
-    """The broker has not seen our registration yet. That must not fail a client's Metadata request."""
-
-    def refuse(_link: Link, _value: object) -> CallResult:
-        raise KafkaError(ErrorCode.STALE_BROKER_EPOCH)
-
-    server = NodeServer(2, "cluster", b"secret")
-    server.handlers.handle(PING, refuse)
-    port = await server.start("127.0.0.1", 0)
-    up = asyncio.Event()
-    peer = Peer(1, "cluster", b"secret", 2, ("127.0.0.1", port), on_up=up.set)
-    broker_links = BrokerLinks(1, lambda *_: peer, 0.5, lambda: 0.0)
-    broker_links.metadata_received(registered(EMPTY_IMAGE, 2, port))
-    try:
-        await asyncio.wait_for(up.wait(), 60)
-        await broker_links.ping([2])
-        assert broker_links.lost_at(2) is None
-    finally:
-        await broker_links.close()
-        await server.close()

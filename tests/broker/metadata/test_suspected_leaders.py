@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
+from typing import Any
 from uuid import UUID
 
 import pytest
 
-from kraft.server.broker.cluster.broker_links import PING, BrokerLinks
+from kraft.server.broker.cluster.broker_links import BrokerLinks
+from kraft.server.broker.cluster.isolation import PING
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.metadata.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.network.session import ClientSession
@@ -39,6 +41,11 @@ class Cluster:
         self._leader = 2
         self._server: NodeServer | None = None
         self._port = 0
+        self.pings = 0
+
+    def _pinged(self, *_: object) -> CallResult:
+        self.pings += 1
+        return CallResult(None)
 
     def _make_peer(
         self, broker_id: int, address: tuple[str, int], up: Callable[[], None], down: Callable[[], None]
@@ -60,7 +67,7 @@ class Cluster:
 
     async def start(self) -> None:
         self._server = NodeServer(2, CLUSTER, SECRET, on_bug=pytest.fail)
-        self._server.handlers.handle(PING, lambda _link, _value: CallResult(None))
+        self._server.handlers.handle(PING, self._pinged)
         self._port = await self._server.start("127.0.0.1", self._port)
         node = PeerEndpoint("127.0.0.1", self._port)
         endpoints = (Endpoint("PLAINTEXT", "127.0.0.1", 9092),)
@@ -114,6 +121,20 @@ async def test_a_response_waits_for_the_successor(cluster: Cluster, client: tupl
     await in_time(cluster.asks(connection))
     await cluster.kill()
     asked = cluster.asks(connection)
+    assert await undecided(asked)
+    cluster.elect(3)
+    await in_time(asked)
+
+
+async def test_a_request_calls_no_other_broker(cluster: Cluster) -> None:
+    await in_time(cluster.asks(None))
+    assert cluster.pings == 0
+
+
+async def test_a_link_that_has_just_ended_counts_before_it_is_cleaned_up(cluster: Cluster) -> None:
+    peer: Any = cluster.broker_links.peer(2)
+    peer._state.connection._frames.eof_received()
+    asked = cluster.asks(None)
     assert await undecided(asked)
     cluster.elect(3)
     await in_time(asked)

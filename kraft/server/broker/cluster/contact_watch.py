@@ -41,12 +41,12 @@ class ContactWatch(Part):
         self._lifecycle = lifecycle
         self._replicas = base.replicas
         self._metadata = base.metadata
-        self._peer_of = base.broker_links.peer
+        self._unreachable = base.broker_links.unreachable
         session_timeout = base.configuration.seconds("broker.session.timeout.ms")
         # A paused broker loses its links after `dead_after`, and still has the rest of its session.
         self._report_after = max(REDIAL, session_timeout - DEFAULT_LIMITS.dead_after)
         self._down_for: dict[int, float] = {}
-        """Running time without a link, by the other broker's epoch."""
+        """Running time without a link, by the epoch of the other, unfenced broker."""
         self._ticked_at = -inf
         self.is_aside = False
         self._events = Events("broker")
@@ -76,8 +76,8 @@ class ContactWatch(Part):
     def _report_links(self, image: MetadataImage, ran: float) -> None:
         self._down_for = {
             broker.epoch: self._down_for.get(broker.epoch, 0.0) + ran
-            for broker_id, broker in image.brokers.items()
-            if (peer := self._peer_of(broker_id)) is not None and not peer.connected
+            for broker in map(image.brokers.get, self._unreachable())
+            if broker is not None and not broker.fenced
         }
         unreachable = tuple(epoch for epoch, down in self._down_for.items() if down >= self._report_after)
         if unreachable != self._lifecycle.unreachable:

@@ -17,7 +17,7 @@ from math import inf
 from typing import Any, Final
 
 from kafkawire.errors import KafkaError
-from kraft.server.broker.cluster.broker_links import PING
+from kraft.server.broker.cluster.broker_links import is_large
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.metadata.cache import MetadataCache
@@ -30,11 +30,14 @@ from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from metadata.machines import machine_of
 
+PING: Final = "broker.ping"
+
 # Shares of the timeout. Heartbeats are at most half a timeout apart.
 _ASK_AFTER: Final = 1 / 2
 _BELIEVE_FENCED_AFTER: Final = 2 / 3
 _WAIT_FOR_ANSWERS: Final = 1 / 4
 _ASK_AGAIN_AFTER: Final = 1 / 12
+_ASK_MANY_AGAIN_AFTER: Final = 1 / 3
 
 
 def isolation_timeout(configuration: BrokerConfiguration) -> float:
@@ -124,7 +127,8 @@ class Isolation(Part):
             await asyncio.gather(
                 *(self._ask(each, self._monotonic()) for each in self._metadata.image.brokers)
             )
-            await asyncio.sleep(self._timeout * _ASK_AGAIN_AFTER)
+            pause = _ASK_MANY_AGAIN_AFTER if is_large(self._metadata.image) else _ASK_AGAIN_AFTER
+            await asyncio.sleep(self._timeout * pause)
             self._in_doubt.clear()
 
     async def _ask(self, broker_id: int, now: float) -> None:

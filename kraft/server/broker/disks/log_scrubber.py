@@ -332,7 +332,7 @@ class LogScrubber(Part):
         order = sorted(image.replicas, key=lambda each: (each != image.leader, each not in image.isr))
         for broker_id in order:
             peer = self._peer_of(broker_id)
-            if peer is not None and peer.connected:
+            if peer is not None and not peer.is_down:
                 yield broker_id, peer
 
     async def _repair_from(self, partition: LocalReplica, sources: Mapping[int, Peer]) -> int | None:

@@ -11,6 +11,7 @@ move. The partitions then stall until a timer fires, for up to a second.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from typing import Final
 
@@ -34,12 +35,14 @@ class SuspectedLeaders:
         return self._broker_links.lost_at(broker_id) is not None
 
     async def replaced(self, leaders: Callable[[], set[int]], client: ClientSession | None = None) -> None:
-        """Ping the brokers that `leaders` returns, and wait briefly for the successors of dead leaders.
+        """Wait briefly for the successors of the dead brokers among those that `leaders` returns.
 
         Returns at once if `client` must first learn of the loss.
         """
-        await self._broker_links.ping(leaders())
-        lost = self._lost(leaders())
+        await asyncio.sleep(0)  # the end of a link may be read in the same pass as the request
+        asked = leaders()
+        self._broker_links.watch(sorted(asked))
+        lost = self._lost(asked)
         if lost and not (client is not None and self._needs_notice(client, lost)):
             await self._metadata.wait_until(lambda _image: not self._lost(leaders()), ELECTION_TIMEOUT)
 

@@ -136,7 +136,7 @@ class RegistryService:
         leader = topic.partitions[0].leader
         if leader == base.identity.node_id:
             return await self._execute(Visit(base, self._runtime), command)
-        if (peer := base.broker_links.peer(leader)) is None or not peer.connected:
+        if (peer := base.broker_links.peer(leader)) is None or peer.is_down:
             raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE, f"{SCHEMAS} has no reachable leader")
         try:
             reply = await peer.call(EXECUTE, msgspec.msgpack.encode(command), timeout=CALL_SECONDS)

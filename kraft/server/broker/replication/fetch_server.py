@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from math import inf
 from typing import Any
 
 from kraft.process.clock import Clock
@@ -41,7 +42,9 @@ class FetchServer(Part):
         on_storage_failure: Callable[[BaseException], None],
         check_registered: Callable[[Link], None],
         on_presence: Callable[[int, bool], None] = lambda _follower, _present: None,
+        usual_wait: float = inf,
     ) -> None:
+        self._usual_wait = usual_wait
         self._replicas = replicas
         self._clock = clock
         self._check_registered = check_registered
@@ -66,7 +69,7 @@ class FetchServer(Part):
 
     def stream(self, channel: ServedChannel) -> StreamSender:
         """Handle `STREAM`."""
-        stream = ReplyStream(self._sessions, self._replicas.up_to_date)
+        stream = ReplyStream(self._sessions, self._replicas.up_to_date, self._usual_wait)
         return StreamSender(channel, stream, self._clock, self._admit, self._on_storage_failure)
 
     def _admit(self, link: Link, now: float) -> None:

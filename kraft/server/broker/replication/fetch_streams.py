@@ -168,8 +168,8 @@ class StreamReceiver:
     """Copies from one leader over a stream.
 
     Small replies are applied and answered as they arrive. All other work goes to the task of `run`, which
-    sleeps on `wake`. `next_fetch` builds a fetch. `compare` compares the logs that a fetch names for the
-    first time, and returns the fetch to send.
+    sleeps on `wake`. `next_fetch` builds a fetch from the time, and from whether the last reply was empty.
+    `compare` compares the logs that a fetch names for the first time, and returns the fetch to send.
     """
 
     def __init__(
@@ -177,7 +177,7 @@ class StreamReceiver:
         fetcher: ReplicaFetcher,
         wake: asyncio.Event,
         clock: Clock,
-        next_fetch: Callable[[float], StreamFetch],
+        next_fetch: Callable[[float, bool], StreamFetch],
         compare: Callable[[StreamFetch], Awaitable[StreamFetch]],
         waits: DiskWaits,
     ) -> None:
@@ -195,15 +195,18 @@ class StreamReceiver:
         self._replies: deque[tuple[ReplicaFetchReply, LogSteps[None]]] = deque()
         self._uncompared: StreamFetch | None = None
         self._failure: Exception | None = None
-        self._unanswered_since = inf
-        """The time of the first fetch since the last reply."""
+        self._was_empty = False
+        self._reply_due = inf
+        """The time at which the fetches since the last reply time out."""
+        self._sleeps_until = -inf
         self._stall_grace = StallGrace()
 
-    async def run(self, peer: Peer, timeout: float) -> None:
+    async def run(self, peer: Peer, settings: FetchSettings) -> None:
         """Copy until the stream fails. Raises PeerError, KafkaError, StorageError.
 
         A message may list all partitions, so no variable of this long-lived coroutine holds one.
         """
+        self._settings = settings
         self._channel = peer.open_channel(STREAM, self._received, self._failed)
         try:
             while self._failure is None:
@@ -215,7 +218,7 @@ class StreamReceiver:
                     self._fetch(self._clock.monotonic())
                     await asyncio.sleep(0)
                 else:
-                    await self._sleep(timeout)
+                    await self._sleep(settings.wait + settings.timeout)
             raise self._failure
         finally:
             self._is_idle = False
@@ -239,17 +242,18 @@ class StreamReceiver:
             await wait
 
     async def _sleep(self, timeout: float) -> None:
-        """Wait for work. Raises PeerTimeout if a fetch has been without a reply for `timeout` seconds."""
+        """Wait for work. Raises PeerTimeout if a reply is overdue. `timeout` is that of a usual fetch."""
         now = self._clock.monotonic()
-        due = self._unanswered_since + timeout
+        due = self._reply_due
         if now >= due and not self._stall_grace.postpones(due, now):
             if not self._channel.has_progressed():
                 raise PeerTimeout(f"node {self._fetcher.leader_id} did not answer a fetch within {timeout} s")
-            self._unanswered_since = now
+            self._reply_due = now + timeout
         self._wake.clear()
         self._is_idle = True
-        times_out_at = max(min(self._unanswered_since, now) + timeout, self._stall_grace.ends)
-        left = max(times_out_at - now, _SHORTEST_TIMER)
+        times_out_at = now + timeout if self._reply_due == inf else self._reply_due
+        self._sleeps_until = times_out_at
+        left = max(max(times_out_at, self._stall_grace.ends) - now, _SHORTEST_TIMER)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(left if self._fetcher.partitions else None):
                 await self._wake.wait()
@@ -257,9 +261,10 @@ class StreamReceiver:
 
     def _received(self, data: memoryview) -> None:
         now = self._clock.monotonic()
-        self._unanswered_since = inf
+        self._reply_due = inf
         try:
             reply, records = decode_reply(data)
+            self._was_empty = not reply.partitions
             steps = self._fetcher.apply_steps(reply, records, now)
             # A reply without slow work takes no step, and is then applied here. Otherwise the first step is
             # only a pause, and the task takes the others.
@@ -286,7 +291,7 @@ class StreamReceiver:
         fetcher = self._fetcher
         if not fetcher.partitions and not fetcher.has_changes:
             return
-        request = self._next_fetch(now)
+        request = self._next_fetch(now, self._was_empty)
         if fetcher.uncompared:  # only logs of an earlier process
             self._uncompared = request
             self._wake_task()
@@ -295,7 +300,12 @@ class StreamReceiver:
 
     def _send(self, request: StreamFetch, now: float) -> None:
         self._channel.send(encode_fetch(request))
-        self._unanswered_since = min(self._unanswered_since, now)
+        settings = self._settings
+        due = now + (max(request.wait_ms / 1000, settings.wait) + settings.timeout)
+        if due < self._reply_due:
+            self._reply_due = due
+            if self._is_idle and due < self._sleeps_until:  # a rest has ended
+                self._wake_task()
 
 
 class _Applying(StepPolicy):

@@ -21,12 +21,13 @@ from kraft.server.stepping.loading import loaded
 from kraft.server.stepping.pace import in_turns
 from kraft.server.transport.before_0_5 import CallFetcher
 from kraft.server.transport.client.client import Peer
-from kraft.server.transport.errors import PeerError
+from kraft.server.transport.errors import PeerError, PeerTimeout
 from logstore.disk.storage import StorageError
 from logstore.epochs import EpochStart
 from logstore.log import EpochEnd
 from replication.fetches.fetch_messages import ReplicaFetch, StreamFetch, decode_as
 from replication.fetches.fetcher import ReplicaFetcher
+from replication.fetches.streams import RESTING_WAIT
 from replication.partition import LocalReplica
 from replication.recovered_epochs import range_to_compare, take_epochs
 from replication.reused_epochs import (
@@ -43,6 +44,9 @@ EPOCHS = "replica.epochs"
 
 ERROR_BACKOFF = 1.0
 """Seconds to back off after an unexpected exception."""
+
+_LINK_WAIT = 1.0
+"""Seconds after which a fetcher without a link looks again. Its leader may have registered anew."""
 
 _LOST_SESSION = (ErrorCode.FETCH_SESSION_ID_NOT_FOUND, ErrorCode.INVALID_FETCH_SESSION_EPOCH)
 
@@ -100,7 +104,7 @@ class ReplicaFetcherManager(Part):
             peer = self._peer_of(leader_id)
             if peer is None or not peer.connected:
                 fetcher.reset()
-                await asyncio.sleep(0.02)
+                await (asyncio.sleep(0.02) if peer is None else peer.wait_connected(_LINK_WAIT))
                 continue
             try:
                 if peer.has_channels:
@@ -109,6 +113,8 @@ class ReplicaFetcherManager(Part):
                     await self._call(fetcher, peer)
             except PeerError as error:
                 self._events.info("fetch.failed", leader=leader_id, reason=str(error))
+                if isinstance(error, PeerTimeout):
+                    peer.drop_if_resting(str(error))
                 fetcher.reset()
                 await asyncio.sleep(0.02)
             except KafkaError as error:
@@ -128,9 +134,10 @@ class ReplicaFetcherManager(Part):
     async def _stream(self, fetcher: ReplicaFetcher, peer: Peer, wake: asyncio.Event) -> None:
         """Fetch over a stream until the stream fails."""
         settings, controller = self._settings, self._controller
-        wait_ms = round(settings.wait * 1000)
+        usual_ms, resting_ms = round(settings.wait * 1000), round(max(settings.wait, RESTING_WAIT) * 1000)
 
-        def next_fetch(now: float) -> StreamFetch:
+        def next_fetch(now: float, is_idle: bool) -> StreamFetch:
+            wait_ms = resting_ms if is_idle and peer.is_resting else usual_ms
             return fetcher.next_on_stream(
                 controller.broker_epoch, now, wait_ms, settings.max_bytes, settings.partition_bytes
             )
@@ -139,7 +146,7 @@ class ReplicaFetcherManager(Part):
         receiver = StreamReceiver(
             fetcher, wake, self._clock, next_fetch, partial(self._compared, fetcher, peer), self._waits
         )
-        await receiver.run(peer, settings.wait + settings.timeout)
+        await receiver.run(peer, settings)
 
     async def _call(self, fetcher: ReplicaFetcher, peer: Peer) -> None:
         """Fetch once from a leader that knows no streams; see `before_0_5`."""

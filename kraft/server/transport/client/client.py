@@ -16,12 +16,14 @@ from yarl import URL
 
 from kraft.process.events import Events
 from kraft.server.stepping.backoff import Backoff
+from kraft.server.system.sending import CAN_PROBE
 from kraft.server.transport import before_0_5, handshake
 from kraft.server.transport.bug_log import BugLog
 from kraft.server.transport.client.channel import Channel
 from kraft.server.transport.client.connection import PeerConnection
 from kraft.server.transport.client.connector import AbortableConnector
 from kraft.server.transport.client.dial_timeout import DialTimeout
+from kraft.server.transport.client.first_dial import FirstDial
 from kraft.server.transport.client.names import SharedLookupResolver
 from kraft.server.transport.errors import AuthenticationError, PeerError, PeerUnavailable, ProtocolError
 from kraft.server.transport.handshake import ClientHandshake, Identity, Signer, Transcript
@@ -37,6 +39,8 @@ from kraft.server.transport.security import (
 )
 
 _REMEMBERED_REASONS: Final = 8
+RARE_REDIAL: Final = 30.0
+"""Seconds between the dials of a peer that is known to be absent."""
 
 _NOT_TLS = ("wrong version number", "record layer failure", "packet length too long")
 """What OpenSSL's releases make of an HTTP response."""
@@ -144,6 +148,10 @@ class Peer:
         self._state: Up | Down = Down(PeerUnavailable("not started"))
         self._task: asyncio.Task[None] | None = None
         self._skip_backoff = asyncio.Event()
+        self._is_up = asyncio.Event()
+        self._first_dial: FirstDial | None = None
+        self._rests = False
+        self._is_absent = False
         self._events = Events("transport", node=self_id, peer=peer_id)
         self._bug_log = BugLog(self._events)
         self._logged: deque[str] = deque(maxlen=_REMEMBERED_REASONS)
@@ -169,6 +177,20 @@ class Peer:
     def connected(self) -> bool:
         """Whether there is a link now."""
         return isinstance(self._state, Up)
+
+    @property
+    def is_down(self) -> bool:
+        """Whether a call would fail at once. Calls wait for the first dial of a link on demand."""
+        match self._state:
+            case Up(connection):
+                return connection.has_ended
+            case _:
+                return self._first_dial is None
+
+    @property
+    def is_resting(self) -> bool:
+        """Whether there is a link now, and it rests."""
+        return isinstance(self._state, Up) and self._state.connection.is_resting
 
     @property
     def has_channels(self) -> bool:
@@ -226,9 +248,36 @@ class Peer:
         if isinstance(self._state, Up):
             self._state.connection.drop(PeerUnavailable("the peer has restarted or changed its address"))
 
-    def start(self) -> None:
-        """Connect, and keep reconnecting."""
+    def rest(self) -> None:
+        """Let this and each later link rest, if the peer can; see `keepalive`."""
+        self._rests = True
+        if isinstance(self._state, Up):
+            self._state.connection.rest()
+
+    def drop_if_resting(self, reason: str) -> None:
+        """Dial again, because the peer seems to hang. A resting link would not notice that for minutes."""
+        if isinstance(self._state, Up) and self._state.connection.is_resting:
+            self._state.connection.drop(PeerUnavailable(reason))
+
+    def set_absent(self, is_absent: bool) -> None:
+        """Dial rarely while the peer is known to be absent, and at once when it is back."""
+        if self._is_absent and not is_absent:
+            self._skip_backoff.set()
+        self._is_absent = is_absent
+
+    async def wait_connected(self, timeout: float) -> None:
+        """Return when there is a link, or after `timeout` seconds."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout):
+                await self._is_up.wait()
+
+    def start(self, turns: asyncio.Semaphore | None = None) -> None:
+        """Connect, and keep reconnecting.
+
+        With `turns`, the link opens on demand: its first dial waits for a turn, and calls wait for that dial.
+        """
         assert self._task is None, "started twice"
+        self._first_dial = None if turns is None else FirstDial(turns)
         self._task = asyncio.get_running_loop().create_task(
             self._stay_connected(), name=f"peer {self._peer_id}"
         )
@@ -238,6 +287,12 @@ class Peer:
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait((self._task,))
+        self._end_first_dial()
+
+    def _end_first_dial(self) -> None:
+        if self._first_dial is not None:
+            self._first_dial.end()
+            self._first_dial = None
 
     async def call(self, method: str, value: Any, *, timeout: float, bulk: bool = False) -> CallReply:
         """Call a method, and wait up to `timeout` seconds for the reply.
@@ -245,10 +300,23 @@ class Peer:
         Raises PeerUnavailable, PeerTimeout, or the handler's KafkaError. Cancelling the call cancels the
         handler. `bulk` is for old peers; see `before_0_5`.
         """
+        if self._first_dial is not None:
+            timeout -= await self._await_first_dial(self._first_dial, timeout)
         connection = self._connection()
         if bulk:
             return await before_0_5.bulk_call(connection, method, value, timeout)
         return await connection.call(method, value, timeout)
+
+    async def _await_first_dial(self, dial: FirstDial, timeout: float) -> float:
+        """Returns the seconds that it has waited. Raises PeerUnavailable after `timeout` seconds."""
+        now = asyncio.get_running_loop().time
+        began = now()
+        try:
+            async with asyncio.timeout(timeout):
+                await dial.ended.wait()
+        except TimeoutError:
+            raise PeerUnavailable(f"node {self._peer_id} is not connected yet") from None
+        return now() - began
 
     async def stream(self, method: str, value: Any) -> AsyncGenerator[CallReply, None]:
         """Yield the peer's items until its handler returns. The first iteration sends the request.
@@ -284,6 +352,8 @@ class Peer:
 
     async def _stay_connected(self) -> None:
         backoff = Backoff(self._options.backoff_min, self._options.backoff_max)
+        if self._first_dial is not None:
+            await self._first_dial.take_turn()
         while True:
             self._skip_backoff.clear()
             try:
@@ -293,7 +363,8 @@ class Peer:
             except PeerError as error:
                 self._log(error)
                 self._state = Down(error)
-                await self._back_off(backoff.next())
+                self._end_first_dial()
+                await self._back_off(RARE_REDIAL if self._is_absent else backoff.next())
             else:
                 backoff.reset()
                 await self._use(connection)
@@ -326,6 +397,10 @@ class Peer:
         self._logged.clear()
         running = asyncio.get_running_loop().create_task(connection.run())
         self._state = Up(connection)
+        self._is_up.set()
+        self._end_first_dial()
+        if self._rests:
+            connection.rest()
         reason: PeerError = PeerUnavailable("the peer was closed")
         try:
             self._run_callback(self._on_up)
@@ -337,6 +412,7 @@ class Peer:
             running.cancel()
             await asyncio.wait((running,))
             self._state = Down(reason)
+            self._is_up.clear()
             self._log(reason)
             self._run_callback(self._on_down)
 
@@ -434,11 +510,12 @@ class Peer:
         """Perform the handshake. Raises AuthenticationError, which names the mismatch."""
         first, *others = self._options.security.secrets(self._secret)
         try:
-            transcript, signer, is_framed = await self._prove(http, connector, url, first)
+            transcript, signer, offers = await self._prove(http, connector, url, first)
         except _WrongSecretError:
             if not others:
                 raise
-            transcript, signer, is_framed = await self._prove(http, connector, url, others[0])
+            transcript, signer, offers = await self._prove(http, connector, url, others[0])
+        is_framed = offers.get(handshake.FRAMES_HEADER) == handshake.FRAMES_VERSION
         _, authorization = signer.sign(handshake.LINK_PATH, b"")
         limits = self._options.limits
         query = {handshake.FRAMES_QUERY: handshake.FRAMES_VERSION} if is_framed else {}
@@ -448,13 +525,15 @@ class Peer:
             max_msg_size=limits.frame_for(transcript.server.incarnation),
             **connector.tls,
         )
-        connection = PeerConnection if is_framed else before_0_5.WebSocketConnection
-        return connection(socket, http, connector, signer, url, limits, transcript.server)
+        kind = PeerConnection if is_framed else before_0_5.WebSocketConnection
+        connection = kind(socket, http, connector, signer, url, limits, transcript.server)
+        connection.may_rest = CAN_PROBE and is_framed and handshake.REST_HEADER in offers
+        return connection
 
     async def _prove(
         self, http: aiohttp.ClientSession, connector: AbortableConnector, url: URL, secret: bytes
-    ) -> tuple[Transcript, Signer, bool]:
-        """Steps 1 and 2 of the handshake. The last result says whether the server offers frames."""
+    ) -> tuple[Transcript, Signer, Mapping[str, str]]:
+        """Steps 1 and 2 of the handshake. The last result has the server's offers."""
         options = self._options
         identity = Identity(self._self_id, self._cluster_id, options.role, options.incarnation)
         steps = ClientHandshake(identity, secret, self._peer_id, peer_incarnation=self._incarnation)
@@ -463,7 +542,7 @@ class Peer:
         accepted, offers = await self._post(http, connector, url.with_path(handshake.PROOF_PATH), proof)
         signer = steps.accepted(transcript, accepted)
         self._version = offers.get(handshake.RELEASE_HEADER)
-        return transcript, signer, offers.get(handshake.FRAMES_HEADER) == handshake.FRAMES_VERSION
+        return transcript, signer, offers
 
     async def _post(
         self, http: aiohttp.ClientSession, connector: AbortableConnector, url: URL, body: bytes

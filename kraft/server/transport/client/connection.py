@@ -21,7 +21,7 @@ from kraft.server.transport.client.connector import AbortableConnector
 from kraft.server.transport.errors import PeerError, PeerTimeout, PeerUnavailable, ProtocolError
 from kraft.server.transport.frames import FramedSocket
 from kraft.server.transport.handshake import Identity, Signer
-from kraft.server.transport.keepalive import ControlFrames, Keepalive
+from kraft.server.transport.keepalive import CLIENT_PROBES_AFTER, REST, ControlFrames, Keepalive
 from kraft.server.transport.limits import Limits
 from kraft.server.transport.messages import CHANNEL_PREFIX_SIZE, CallReply, Kind, LinkMessage
 from kraft.server.transport.outbox import Outbox
@@ -90,6 +90,8 @@ class PeerConnection:
 
     has_channels = True
     """Whether the peer knows channels."""
+    may_rest = False
+    """Whether both ends can let the link rest; see `keepalive`."""
 
     def __init__(
         self,
@@ -118,6 +120,8 @@ class PeerConnection:
         self._channels: dict[int, Channel] = {}
         self._reassembly = Reassembly(limits)
         self._parts = PartsSender(self._outbox, self._incomplete)
+        self._keepalive: Keepalive | None = None
+        self.is_resting = False
 
     def _open_outbox(self) -> tuple[Outbox, ControlFrames]:
         transport, limits = self.connector.latest, self.limits
@@ -130,12 +134,14 @@ class PeerConnection:
     async def run(self) -> PeerError:
         """Read until the link is lost, and return the reason. Fails all pending work and cleans up."""
         reading = self._loop.create_task(self._read())
-        keepalive = Keepalive(
+        keepalive = self._keepalive = Keepalive(
             lambda: self._socket.get_extra_info("socket"),
             self._control_frames,
             self._fell_silent,
             self.limits.dead_after,
         )
+        if self.is_resting:
+            keepalive.rest(CLIENT_PROBES_AFTER)
         grace = GRACE
         try:
             await asyncio.wait((reading, self.lost), return_when=asyncio.FIRST_COMPLETED)
@@ -143,12 +149,26 @@ class PeerConnection:
             return reading.result() if reading.done() else self.lost.result()
         finally:
             keepalive.stop()
+            self._keepalive = None
             reading.cancel()
             self._fail(f"{self.url.authority}: the link was lost before the reply arrived")
             try:
                 await asyncio.wait((reading,))
             finally:  # the owner may cancel a link that is ending by itself
                 await self._close(grace)
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the link is lost. `run` returns only some passes of the event loop later."""
+        return self.lost.done() or self._frames.has_ended
+
+    def rest(self) -> None:
+        """Let the link rest from now on, if both ends can."""
+        if self.may_rest and not self.is_resting:
+            self.is_resting = True
+            self.notify(REST, None)
+            if self._keepalive is not None:
+                self._keepalive.rest(CLIENT_PROBES_AFTER)
 
     async def discard(self) -> None:
         """Close a link that `run` has not been called for."""

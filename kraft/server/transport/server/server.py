@@ -18,13 +18,14 @@ from kraft.process.events import Events
 from kraft.process.http_port import HttpPort, trust
 from kraft.process.line_budget import LineBudget
 from kraft.server.system import open_files
+from kraft.server.system.sending import CAN_PROBE
 from kraft.server.transport import before_0_5, handshake
 from kraft.server.transport.binding import bind_host, start_listening
 from kraft.server.transport.bug_log import BugLog
 from kraft.server.transport.errors import AuthenticationError, ProtocolError
 from kraft.server.transport.frames import FramedSocket
 from kraft.server.transport.handshake import Identity, ServerHandshake
-from kraft.server.transport.keepalive import Keepalive
+from kraft.server.transport.keepalive import REST, SERVER_PROBES_AFTER, Keepalive
 from kraft.server.transport.limits import DEFAULT_LIMITS, Limits
 from kraft.server.transport.security import SECRET_ONLY, LinkSecurity
 from kraft.server.transport.server.acceptor import Acceptor, AdmitKafka, refuse_kafka
@@ -37,6 +38,8 @@ from kraft.version import __version__
 _BACKLOG = 128
 
 _OFFERS = {handshake.RELEASE_HEADER: __version__, handshake.FRAMES_HEADER: handshake.FRAMES_VERSION}
+if CAN_PROBE:
+    _OFFERS[handshake.REST_HEADER] = "1"
 
 _HttpHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -100,8 +103,10 @@ class NodeServer:
         if security.tls is not None:
             self._most_anonymous = min(self._most_anonymous, limits.tls_connections)
         self._links: dict[bytes, Link] = {}
+        self._keepalives: dict[Link, Keepalive] = {}
         self._events = Events("transport", node=node_id)
         self.handlers = Handlers(limits, on_bug or BugLog(self._events))
+        self.handlers.handle_notify(REST, lambda link, _: self._keepalives[link].rest(SERVER_PROBES_AFTER))
         self.failures = AuthenticationFailures(self._events, self._clock.monotonic)
         self._ports: list[HttpPort] = []
         self._acceptors: list[Acceptor] = []
@@ -233,6 +238,7 @@ class NodeServer:
             abort,
             self._limits.dead_after,
         )
+        self._keepalives[link] = keepalive
         try:
             if self._on_link is not None:
                 self._on_link(link)
@@ -247,7 +253,7 @@ class NodeServer:
         except Exception as error:  # noqa: BLE001 - the root of everything that comes over one link
             self.handlers.on_bug(error)
         finally:
-            keepalive.stop()
+            self._keepalives.pop(link).stop()
             del self._links[session.id]
             outbox.close()
             abort()  # a plain close would hang on a peer that does not read

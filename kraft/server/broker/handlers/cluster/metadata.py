@@ -62,7 +62,7 @@ class MetadataHandler:
         if names:
             return self._create_and_respond(request, message, names)
         if self._leaders_elsewhere(message):
-            return self._ping_and_respond(request, message)
+            return self._respond_with_live_leaders(request, message)
         return self._response(request, message, {})
 
     async def _respond_to_many(self, request: Request, message: MetadataRequest) -> MetadataResponse:
@@ -72,7 +72,7 @@ class MetadataHandler:
         names = [name for name in found if name]
         if names:
             return await self._create_and_respond(request, message, names)
-        return await self._ping_and_respond(request, message)
+        return await self._respond_with_live_leaders(request, message)
 
     def _refuse(self, message: MetadataRequest) -> Steps[MetadataResponse]:
         """Reject topic ids in a version that does not support them."""
@@ -94,7 +94,9 @@ class MetadataHandler:
         leaders = {each for topic in asked if topic is not None for each in self._described.of(topic).leaders}
         return leaders - {self._context.node_id, NO_LEADER}
 
-    async def _ping_and_respond(self, request: Request, message: MetadataRequest) -> MetadataResponse:
+    async def _respond_with_live_leaders(
+        self, request: Request, message: MetadataRequest
+    ) -> MetadataResponse:
         context = self._context
         await context.suspected_leaders.replaced(
             lambda: self._leaders_elsewhere(message), request.connection.session

@@ -45,7 +45,7 @@ class FindCoordinatorHandler:
         if not self._context.internal_topics.exists(topic):
             return self._create(request, topic, keys)
         if _are_many(keys) or self._leaders_elsewhere(topic, keys):
-            return self._ping_and_respond(request, topic, keys)
+            return self._respond_with_live_leaders(request, topic, keys)
         return self._response(request, topic, keys)
 
     async def _create(self, request: Request, topic: str, keys: list[str]) -> FindCoordinatorResponse:
@@ -63,7 +63,7 @@ class FindCoordinatorHandler:
             return leaders - {NO_LEADER, self._context.node_id}
         return {self._leader(topic, key) for key in keys} - {NO_LEADER, self._context.node_id}
 
-    async def _ping_and_respond(
+    async def _respond_with_live_leaders(
         self, request: Request, topic: str, keys: list[str]
     ) -> FindCoordinatorResponse:
         context = self._context
