@@ -76,12 +76,7 @@ def create_topic(
     """Create a topic and wait until the metadata shows all its leaders."""
     admin = AdminClient(quiet(bootstrap))
     new = NewTopic(name, partitions, replicas, config=config or {})
-    try:
-        admin.create_topics([new])[name].result(timeout=TIMEOUT)
-    except KafkaException as error:
-        # A busy disk can cause an election. The broker then sends the committed creation again.
-        if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
-            raise
+    admin.create_topics([new])[name].result(timeout=TIMEOUT)
     deadline = time.monotonic() + TIMEOUT
     while time.monotonic() < deadline:
         found = admin.list_topics(name, timeout=5).topics[name].partitions

@@ -26,10 +26,12 @@ class Traffic:
     """Sends inside a `with` block.
 
     On exit, raises ClientFailedError if a record was rejected or never acknowledged. Times come from
-    `time.perf_counter`.
+    `time.perf_counter`. `pause` slows the producer down by so many seconds for each record.
     """
 
-    def __init__(self, bootstrap: str, topic: str, settings: dict[str, Setting]) -> None:
+    def __init__(self, bootstrap: str, topic: str, settings: dict[str, Setting], pause: float = 0.0) -> None:
+        self._pause = pause
+        self._longest_wait = 0.0
         self._producer = Producer({**quiet(bootstrap), "enable.idempotence": True, **settings})
         self._topic = topic
         self._acknowledged: list[float] = []
@@ -61,10 +63,13 @@ class Traffic:
             self._producer.produce(self._topic, b"%d" % number, on_delivery=self._reported)
             number += 1
             self._producer.poll(PACE)
+            if self._pause:
+                self._stop.wait(self._pause)
 
-    def _reported(self, error: KafkaError | None, _message: Message) -> None:
+    def _reported(self, error: KafkaError | None, message: Message) -> None:
         if error is None:
             self._acknowledged.append(time.perf_counter())
+            self._longest_wait = max(self._longest_wait, message.latency() or 0.0)
         else:
             self._refused.append(error)
 
@@ -80,6 +85,11 @@ class Traffic:
             elif now - steady_from > 5 * STEADY:
                 return
         raise ClientFailedError(f"nothing was acknowledged for {TIMEOUT:.0f} s")
+
+    def take_longest_wait(self) -> float:
+        """The longest time from a record's sending to its acknowledgement, since the last call."""
+        longest, self._longest_wait = self._longest_wait, 0.0
+        return longest
 
     def longest_gap(self, since: float) -> float:
         """The longest acknowledgement gap that ended after `since`. The gap may have begun earlier."""
