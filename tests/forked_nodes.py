@@ -15,15 +15,16 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from kraft.launch.children import spawn_program
+from kraft.launch.forking import ForkServer
 from kraft.launch.local_cluster import ClusterPlan, LocalCluster
 from kraft.process.readiness import NodeAddresses
 from kraft.system import IS_LINUX
 from kraft.system.child_exit import ChildProcess
-from kraft.testing.real.forking import ForkServer
 from tests.applied_metadata import applied_everywhere
 from tests.waiting import PATIENCE
 
 _ROOT = Path(__file__).resolve().parents[1]
+_SERVER = "kraft.testing.real.fork_server"
 
 
 class Forks:
@@ -50,7 +51,7 @@ class Forks:
                 folder = Path(self._owned.enter_context(tempfile.TemporaryDirectory()))
                 # The server dies with the thread that starts it, and a test's thread may end early.
                 owner = self._owned.enter_context(ThreadPoolExecutor(1, "fork-server"))
-                self._server = owner.submit(ForkServer, folder / "forks.log", _ROOT).result()
+                self._server = owner.submit(ForkServer, folder / "forks.log", _ROOT, _SERVER).result()
                 self._owned.callback(self._server.close)
             return self._server.spawn(arguments, environment, log, ready)
 

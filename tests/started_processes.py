@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from kraft.testing.real.forking import ForkServer
+from kraft.launch.forking import ForkServer
 
 STARTERS = (
     (subprocess.Popen, "__init__"),

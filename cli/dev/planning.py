@@ -36,6 +36,8 @@ CONTAINER_PORT_DISTANCE = 10_000
 """The first port for containers is this far above `--port`, if such a port exists."""
 _SETTINGS = {**DEVELOPMENT_SETTINGS, "console.writes.enable": "true"}
 """The console listens only on loopback, where every client of the brokers may change the same things."""
+_MOST_UNFORKED = 8
+"""Nodes of a larger cluster are forked, which saves their imports. But `ps` then shows no command lines."""
 _FIRST_USER_PORT = 1024
 _PORTS = range(65536)
 _LISTENER_KEYS = frozenset({"advertised.listeners", "listener.security.protocol.map"})
@@ -61,7 +63,8 @@ def prepare_cluster(options: DevOptions, directory: Path, say: Say) -> LocalClus
     plan = msgspec.structs.replace(plan, listening_host="localhost")
     _check_security(plan, say, secure=options.secure, is_kept=bool(kept))
     plan.directory.mkdir(parents=True, exist_ok=True)
-    return LocalCluster(plan, {**_SETTINGS, **kept, **given}, secure=options.secure)
+    forks = len(plan.nodes) > _MOST_UNFORKED
+    return LocalCluster(plan, {**_SETTINGS, **kept, **given}, secure=options.secure, forks=forks)
 
 
 def has_data(directory: Path) -> bool:

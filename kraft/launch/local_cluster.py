@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import secrets
 import sys
@@ -16,7 +17,10 @@ import msgspec
 from kraft.credentials.secret_keys import is_secret_key, variable_of
 from kraft.launch import CONTAINER_LISTENER
 from kraft.launch.children import ManagedProcess, Spawn, concurrently, reserve_port, spawn_program
+from kraft.launch.forking import ForkServer
 from kraft.process.readiness import NodeAddresses
+from kraft.system import IS_LINUX
+from kraft.system.child_exit import ChildProcess
 
 if TYPE_CHECKING:
     from kraft.launch.secure.local_security import LocalSecurity
@@ -24,6 +28,8 @@ if TYPE_CHECKING:
 HOST = "127.0.0.1"
 FIRST_CONTROLLER_ID = 101
 MAX_NODES = 100
+STARTS_AT_ONCE = 8
+"""Brokers that start together. More would take the CPU from the controllers, and from running brokers."""
 USERS_TIMEOUT = 60.0
 """Seconds for the users and ACLs after a start without a timeout. A wrong setting may prevent them."""
 
@@ -194,6 +200,7 @@ class LocalCluster:
 
     `program` overrides the node command, by default this Python's `kraft`. `secret` is the cluster secret for
     existing directories. A `secure` cluster has TLS, SCRAM users and ACLs, which `security` describes.
+    With `forks`, one process imports the code and forks all nodes, if this is Linux.
     """
 
     def __init__(
@@ -205,7 +212,11 @@ class LocalCluster:
         spawn: Spawn = spawn_program,
         *,
         secure: bool = False,
+        forks: bool = False,
     ) -> None:
+        self._forks: ForkServer | None = None
+        if forks and IS_LINUX:
+            program, spawn = lambda _: ["kraft-node"], self._fork
         self.plan = plan
         self.settings = settings or {}
         self.secret = secret or secrets.token_hex(32)
@@ -239,6 +250,13 @@ class LocalCluster:
             for node in plan.nodes
         }
 
+    def _fork(
+        self, arguments: Sequence[str], environment: Mapping[str, str], log: int, ready: int
+    ) -> ChildProcess:
+        if self._forks is None:
+            self._forks = ForkServer(self.plan.directory / "fork-server.log")
+        return self._forks.spawn(arguments, environment, log, ready)
+
     async def __aenter__(self) -> Self:
         return self
 
@@ -253,6 +271,9 @@ class LocalCluster:
         for process in self.processes.values():
             if process.running:
                 await process.wait()
+        if self._forks is not None:
+            self._forks.close()
+            self._forks = None
 
     @property
     def scheme(self) -> str:
@@ -275,13 +296,18 @@ class LocalCluster:
         return [process.pid for process in self.processes.values() if process.running]
 
     async def start(self, timeout: float | None = 30.0) -> dict[int, NodeAddresses]:
-        """Start all nodes at once, and wait until they and the users are ready; raises StartError.
+        """Start all nodes, and wait until they and the users are ready; raises StartError.
 
         `timeout` is a `fair_timeout`. With None, each node has as long as it runs.
         """
         self.plan.directory.mkdir(parents=True, exist_ok=True)
-        starts = [process.start(timeout, self.pids) for process in self.processes.values()]
-        addresses = await concurrently(starts)
+        turns = asyncio.Semaphore(STARTS_AT_ONCE)
+
+        async def start(node: NodePlan) -> NodeAddresses:
+            async with contextlib.nullcontext() if node.votes else turns:  # a voter needs the other voters
+                return await self.processes[node.node_id].start(timeout, self.pids)
+
+        addresses = await concurrently([start(node) for node in self.plan.nodes])
         if self.security is not None:
             await self.security.set_up(self.plan.brokers, timeout or USERS_TIMEOUT, self.pids)
         return dict(zip(self.processes, addresses, strict=True))

@@ -15,6 +15,7 @@ from kraft.client.cluster import ClusterClient, ClusterOptions, describe_topics
 from kraft.client.connections import Connection, dial_tcp
 from kraft.client.security.options import PLAINTEXT
 from kraft.launch.children import ManagedProcess, concurrently, limit_files
+from kraft.launch.forking import ForkServer
 from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
 from kraft.system import IS_LINUX
 from kraft.testing.network.callers import CLIENT, OUTSIDE, SOCKET_TABLE
@@ -23,7 +24,6 @@ from kraft.testing.network.links import Network, Way, behind_proxies, both_ways
 from kraft.testing.observer import Observer
 from kraft.testing.real.cleaning import clean
 from kraft.testing.real.errors import ClusterError
-from kraft.testing.real.forking import ForkServer
 from kraft.testing.real.layout import ClusterLayout
 
 TIMEOUT: Final = 60.0
@@ -82,7 +82,7 @@ async def supervised(layout: ClusterLayout) -> AsyncIterator[ClusterSupervisor]:
         # Without an id, each node would derive the id from the secret by a slow password hash.
         settings = {"cluster.id": secrets.token_urlsafe(16), **dict(layout.settings)}
         if IS_LINUX:  # elsewhere a fork without `exec` is unsafe or impossible
-            forks = ForkServer(directory / "fork-server.log")
+            forks = ForkServer(directory / "fork-server.log", module="kraft.testing.real.fork_server")
             stack.callback(forks.close)
             nodes = LocalCluster(
                 plan, settings, lambda _: ["kraft-node"], spawn=forks.spawn, secure=layout.secure

@@ -1,4 +1,4 @@
-"""Starts nodes through `kraft.testing.real.fork_server`, which describes the protocol."""
+"""Starts nodes through `kraft.launch.fork_server`, which describes the protocol."""
 
 from __future__ import annotations
 
@@ -41,13 +41,18 @@ class ForkedChild:
 
 
 class ForkServer:
-    """Runs the fork server until `close`. All nodes inherit its working directory, `cwd`."""
+    """Runs the fork server until `close`. All nodes inherit its working directory, `cwd`.
 
-    def __init__(self, log_path: Path, cwd: Path | None = None) -> None:
+    `module` is the server's program, which calls `fork_nodes`.
+    """
+
+    def __init__(
+        self, log_path: Path, cwd: Path | None = None, module: str = "kraft.launch.fork_server"
+    ) -> None:
         self._log_path = log_path
         self._requests, theirs = socket.socketpair()
         theirs.setblocking(True)  # despite an application's socket.setdefaulttimeout
-        command = [sys.executable, "-P", "-m", "kraft.testing.real.fork_server", str(os.getpid())]
+        command = [sys.executable, "-P", "-m", module, str(os.getpid())]
         with theirs, log_path.open("wb") as log:
             self._process = subprocess.Popen(
                 command, stdin=theirs.fileno(), stdout=log, stderr=log, cwd=cwd, start_new_session=True
