@@ -147,14 +147,15 @@ class ReplicaSession:
         """Queue a partition that may have new records or a new role, and wake the waiting fetch."""
         key = partition.key
         known = self._fetching.get(key)
+        is_quiet = False
         if known is not None and known.role is partition.role:
             is_all_sent = known.offset >= partition.log.end_offset
-            if is_all_sent and not known.progress.has_consumers:
-                self._quiet[key] = None
-                if self.is_resting and self.wake is not None:
-                    self.wake()
+            is_quiet = is_all_sent and not known.progress.has_consumers
+        if is_quiet:
+            self._quiet[key] = None
+            if not self.is_resting:
                 return
-        if key not in self._backlog:
+        elif key not in self._backlog:
             self._changed[key] = None
         if self.wake is not None:
             self.wake()

@@ -1,0 +1,26 @@
+"""A cluster that is large enough for resting links, from the fork server that `dev` uses."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from benchmarks.wide_cluster import PARTITIONS_PER_TOPIC, WideCluster
+from kraft.launch.local_cluster import STARTS_AT_ONCE, LocalCluster, plan_cluster
+from kraft.server.broker.cluster.broker_links import FEW_BROKERS
+from tests.waiting import PATIENCE
+
+BROKERS = max(FEW_BROKERS, STARTS_AT_ONCE) + 1
+
+
+async def test_every_partition_takes_writes_after_a_kill_and_gets_in_sync_again(tmp_path: Path) -> None:
+    async with LocalCluster(plan_cluster(1, BROKERS, tmp_path), forks=True) as cluster:
+        await cluster.start(PATIENCE)
+        wide = WideCluster(cluster, PARTITIONS_PER_TOPIC)
+        await wide.create()
+        await wide.write()
+        await cluster.processes[BROKERS].kill()
+        await wide.write()
+        await wide.start([BROKERS])
+        await wide.settle()
+        assert len(cluster.pids()) == BROKERS + 1
+    assert not cluster.pids()
