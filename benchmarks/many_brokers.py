@@ -124,7 +124,7 @@ class Run:
         sent = f"of {traffic.acknowledged:,} acknowledged"
         later = await asyncio.to_thread(self._leader_epochs, struck)
         moved = sum(later.get(name) != epoch for name, epoch in epochs.items())
-        return [
+        figures = [
             *waits,
             _fault("lost", sum(not stored[each] for each in range(traffic.acknowledged)), "records", sent),
             _fault("stored twice", stored.total() - len(stored), "records"),
@@ -133,8 +133,11 @@ class Run:
             _fault(
                 "false elections of leaders before the faults", sum(map(bool, epochs.values())), "leaders"
             ),
-            _fault("false elections of leaders", moved, "leaders", f"of {len(epochs):,} on other brokers"),
         ]
+        if epochs:  # in a small cluster, every partition has a struck replica
+            note = f"of {len(epochs):,} without a struck replica"
+            figures.append(_fault("false elections of leaders", moved, "leaders", note))
+        return figures
 
     async def _kill(self, broker_id: int) -> None:
         await self._cluster.processes[broker_id].kill()
