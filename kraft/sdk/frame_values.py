@@ -11,7 +11,7 @@ def is_frame_value(value: object) -> bool:
 
 
 def native_value(value: Any) -> object:
-    """The equal Python value of a numpy or pandas value; raises TypeError. An `enc_hook` for msgspec."""
+    """The equal Python value of a numpy, pandas or freezegun value; raises TypeError. For `enc_hook`."""
     name = type(value).__name__
     if is_frame_value(value):
         if name in ("NaTType", "NAType"):
@@ -26,6 +26,8 @@ def native_value(value: Any) -> object:
             return list(value) if value.dtype.kind in "Mm" else value.tolist()
         if getattr(value, "ndim", None) == 0 and not is_frame_value(item := value.item()):
             return item
+    if type(value).__module__ == "freezegun.api":  # msgspec refuses subclasses of `datetime` and `date`
+        return type(value).__base__(*value.__reduce_ex__(4)[1])  # type: ignore[misc]
     raise TypeError(f"Encoding objects of type {name} is unsupported")
 
 

@@ -15,8 +15,7 @@ from kraft.sdk.flows.durations import Duration, seconds
 
 if TYPE_CHECKING:
     from kraft.client.cluster import ClusterClient
-    from kraft.client.consuming.topic_consumer import TopicConsumer
-    from kraft.client.group_consumer import GroupConsumer
+    from kraft.sdk.reading.feed import RecordFeed
     from kraft.sdk.runtime import ClientRuntime
 
 ReaderState = Literal["reading", "joining", "stalled", "failed"]
@@ -39,8 +38,8 @@ class ReaderHealth(msgspec.Struct, frozen=True):
     - `stalled`: the application has not asked for records within `max_poll_interval_ms`.
     - `failed`: the group has refused the reader for good.
 
-    `lag` counts the offsets that the reader has yet to take, as of its latest fetches; None before the first.
-    A queue is `joining` while it has no partitions, and has no `lag`.
+    `lag` counts the offsets from each partition's first unfinished record to its end, as of the reader's
+    latest fetches; None before the first. A queue is `joining` while it has no partitions, and has no `lag`.
     """
 
     topics: tuple[str, ...]
@@ -54,8 +53,8 @@ class Health(msgspec.Struct, frozen=True):
     """The result of `Client.health`, which is true if the client is `ready`.
 
     `problems` are the reasons why the client is not ready. `warnings` name the requests that keep failing,
-    such as those for a partition without a leader, and missing topics; they leave the client ready.
-    `pending_records` are queued or in flight, outside transactions.
+    such as those for a partition without a leader, missing topics, and handlers that seem to hang; they leave
+    the client ready. `pending_records` are queued or in flight, outside transactions.
     """
 
     ready: bool
@@ -70,7 +69,7 @@ class Health(msgspec.Struct, frozen=True):
 
     def as_dict(self) -> dict[str, Any]:
         """All fields as plain values, for a JSON response."""
-        fields: dict[str, Any] = msgspec.to_builtins(self)
+        fields: dict[str, Any] = msgspec.to_builtins(self, enc_hook=str.__str__)  # subclasses of str
         return fields
 
 
@@ -78,8 +77,8 @@ class Vitals:
     """The parts of one client that `check_health` reports. Each part adds and removes itself."""
 
     def __init__(self, _: ClientRuntime) -> None:
-        self.consumers: dict[GroupConsumer | TopicConsumer, float] = {}
-        """The open readers, each with its `max_poll_interval_ms` in seconds."""
+        self.feeds: dict[RecordFeed[Any, Any], None] = {}
+        """The open readers."""
         self.queues: dict[object, Callable[[], tuple[ReaderHealth, str | None]]] = {}
         """The open queues, each with a function that gives its health and its problem."""
         self.problems: dict[object, str] = {}
@@ -106,11 +105,11 @@ async def check_health(runtime: ClientRuntime, timeout: Duration) -> Health:
     if runtime.is_closing:
         problems.append("the client is closing")
     vitals = runtime.part(Vitals)
-    readers = [_reader(each, interval) for each, interval in vitals.consumers.items()]
+    readers = [_reader(each) for each in vitals.feeds]
     readers += [describe() for describe in vitals.queues.values()]
     problems += [problem for _, problem in readers if problem]
     problems += vitals.problems.values()
-    missing = sorted({topic for each in vitals.consumers for topic in each.topics.missing})
+    missing = sorted({topic for each in vitals.feeds for topic in each.consumer.topics.missing})
     waits = [f"a reader waits for topic {topic}, which does not exist" for topic in missing]
     waits += vitals.warnings.values()
     return Health(
@@ -133,11 +132,12 @@ def _brokers(cluster: ClusterClient) -> tuple[BrokerHealth, ...]:
     return tuple(brokers)
 
 
-def _reader(consumer: GroupConsumer | TopicConsumer, poll_interval: float) -> tuple[ReaderHealth, str | None]:
+def _reader(feed: RecordFeed[Any, Any]) -> tuple[ReaderHealth, str | None]:
     """A reader's health, and its problem."""
     from kraft.client.consuming.membership import Fenced, Member
     from kraft.client.group_consumer import GroupConsumer
 
+    consumer, poll_interval = feed.consumer, feed.settings.get("max_poll_interval_ms", 300_000) / 1000
     state: ReaderState = "reading"
     group = problem = None
     if isinstance(consumer, GroupConsumer):
@@ -152,5 +152,5 @@ def _reader(consumer: GroupConsumer | TopicConsumer, poll_interval: float) -> tu
     elif asyncio.get_running_loop().time() - consumer.polled_at > poll_interval:
         state, topics = "stalled", ", ".join(consumer.topics.names)
         problem = f"the reader of {topics} has not asked for records within max_poll_interval_ms"
-    fetcher = consumer.fetcher
-    return ReaderHealth(consumer.topics.names, group, state, len(fetcher.partitions), fetcher.lag), problem
+    partitions, lag = len(consumer.fetcher.partitions), consumer.fetcher.lag(feed.progress())
+    return ReaderHealth(consumer.topics.names, group, state, partitions, lag), problem

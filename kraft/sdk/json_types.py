@@ -14,6 +14,7 @@ from uuid import UUID
 import msgspec
 
 from kraft.sdk.aliases import StoredNames
+from kraft.sdk.computed_fields import ComputedFields
 from kraft.sdk.frame_values import native_value
 from kraft.sdk.record_types import event_classes
 from kraft.sdk.round_trip import RoundTrip, parts_of, wrong_type
@@ -25,9 +26,10 @@ if TYPE_CHECKING:
 
 _KEPT = (bytes, bytearray, memoryview, datetime, date, time, timedelta, UUID, Decimal)
 """Types that the check of a value compares as they are."""
+_FREEZABLE = (("datetime", "datetime"), ("datetime", "date"))
 
 
-def json_functions(kind: Any) -> JsonFunctions:
+def json_functions(kind: Any, *, stores_computed: bool = True) -> JsonFunctions:
     """The encoder and decoder of a type; raises TypeError if the type has no JSON form."""
     if kind is None:
         raise TypeError("None has no values")
@@ -36,7 +38,7 @@ def json_functions(kind: Any) -> JsonFunctions:
     if classes := tagged_classes(kind):
         return union_functions({each: json_functions(each) for each in classes})
     if uses_pydantic(kind):
-        encode, decode = _pydantic_functions(kind)
+        encode, decode = _pydantic_functions(kind, stores_computed=stores_computed)
     elif unknown := [each for each in _custom_types(kind) if each is not object]:
         raise TypeError(f"{unknown[0]!r} has no JSON form")
     else:
@@ -84,7 +86,9 @@ def pydantic_mistake(error: pydantic.ValidationError) -> ValueError:
 
 
 def _custom_types(kind: object) -> list[type]:
-    return [each.cls for each in _described_types(kind) if isinstance(each, msgspec.inspect.CustomType)]
+    found = [each.cls for each in _described_types(kind) if isinstance(each, msgspec.inspect.CustomType)]
+    # While freezegun has replaced these two classes, msgspec's description takes the real ones for custom.
+    return [each for each in found if (each.__module__, each.__name__) not in _FREEZABLE]
 
 
 def _described_types(kind: Any) -> list[object]:
@@ -99,7 +103,7 @@ def _described_types(kind: Any) -> list[object]:
     return list(found.values())
 
 
-def _pydantic_functions(kind: Any) -> JsonFunctions:
+def _pydantic_functions(kind: Any, *, stores_computed: bool) -> JsonFunctions:
     from pydantic import TypeAdapter, ValidationError
     from pydantic_core import from_json, to_json
 
@@ -109,10 +113,13 @@ def _pydantic_functions(kind: Any) -> JsonFunctions:
     by_alias = not any(each.serialization_alias and not each.validation_alias for each in fields)
     names = StoredNames(adapter.core_schema, by_alias=by_alias) or None
     tables = TableModels(adapter.core_schema)
+    computed = ComputedFields(adapter.core_schema) or None
 
     def decode(data: bytes) -> Any:
         try:
-            return tables.validated(adapter.validate_json(data))
+            if computed is None:
+                return tables.validated(adapter.validate_json(data))
+            return tables.validated(computed.validated(adapter.validate_json, data))
         except ValidationError as error:
             raise pydantic_mistake(error) from None
 
@@ -120,6 +127,9 @@ def _pydantic_functions(kind: Any) -> JsonFunctions:
         tables.check_loaded(value)
         try:
             data = adapter.dump_json(value, by_alias=by_alias, round_trip=True, warnings="error")
+            if computed is not None and stores_computed:
+                full = adapter.dump_json(value, by_alias=by_alias, warnings="error")
+                data = to_json(computed.added(from_json(data), from_json(full)))
         except ValueError:
             for name in getattr(kind, "model_fields", ()):  # older versions of pydantic name no field
                 try:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import logging
 import threading
-import time
 from collections.abc import Callable
 
 from kraft.client.retries import Backoff
+from kraft.system.steady_clock import steady_time
 
 _REMINDER_INTERVAL = 60.0
 """Seconds between the warnings of one outage."""
@@ -20,7 +20,7 @@ class OutageLog:
     """
 
     def __init__(
-        self, logger: logging.Logger, problem: str, recovery: str, clock: Callable[[], float] = time.monotonic
+        self, logger: logging.Logger, problem: str, recovery: str, clock: Callable[[], float] = steady_time
     ) -> None:
         self._logger = logger
         self._problem = problem

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from types import UnionType
-from typing import Annotated, Any, Union, get_args, get_origin
+from typing import Annotated, Any, Union, get_args, get_origin, get_type_hints
 
 from msgspec import NODEFAULT, inspect
 
@@ -72,6 +72,18 @@ def model_fields(model: Any) -> list[inspect.Field]:
         )
         for name, field in model.model_fields.items()
     ]
+
+
+def computed_fields(model: Any) -> list[inspect.Field]:
+    """The computed fields of a pydantic model. They are optional, since older records lack them."""
+    fields = []
+    for name, field in model.model_computed_fields.items():
+        kind, wrapped = field.return_type, field.wrapped_property
+        if type(kind).__name__ == "PydanticUndefinedType":  # the function's annotation has the type
+            kind = get_type_hints(wrapped.fget if isinstance(wrapped, property) else wrapped.func)["return"]
+        optional = inspect.UnionType((inspect.NoneType(), _described(kind)))
+        fields.append(inspect.Field(name, field.alias or name, optional, required=False, default=None))
+    return fields
 
 
 def _described(kind: object) -> inspect.Type:

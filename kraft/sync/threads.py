@@ -11,6 +11,7 @@ from typing import Any, Protocol, TypeVar
 
 from kraft.sdk.errors import UsageError
 from kraft.sdk.workers import BlockingJob, WorkerThreads
+from kraft.system.steady_clock import steady_time
 from kraft.system.waits import InterruptibleQueue
 
 T = TypeVar("T")
@@ -69,6 +70,9 @@ class ClientLoop(asyncio.SelectorEventLoop):
 
         selector.select = select_unlocked
         super().__init__(selector)
+
+    def time(self) -> float:
+        return steady_time()
 
     def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         try:

@@ -128,13 +128,14 @@ class Fetcher:
         """The next offset of each assigned partition, with the leader epoch of the preceding record."""
         return {key: each.position for key, each in self._tracked.items() if each.position is not UNRESOLVED}
 
-    @property
-    def lag(self) -> int | None:
-        """Offsets from the positions to the high watermarks of the latest fetches; None before the first."""
-        known = [
-            each for each in self._tracked.values() if min(each.high_watermark, each.position.offset) >= 0
+    def lag(self, offsets: Mapping[TopicPartition, int]) -> int | None:
+        """The distance from `offsets` to the high watermarks of the latest fetches; None before the first."""
+        lags = [
+            max(0, each.high_watermark - offsets[partition])
+            for partition, each in self._tracked.items()
+            if min(each.high_watermark, offsets.get(partition, -1)) >= 0
         ]
-        return sum(max(0, each.high_watermark - each.position.offset) for each in known) if known else None
+        return sum(lags) if lags else None
 
     def assign(self, positions: Mapping[TopicPartition, Found]) -> None:
         """Read these partitions, from these offsets, and no others."""

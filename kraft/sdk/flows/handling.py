@@ -32,12 +32,14 @@ from kraft.sdk.flows.handled_records import HandledRecord, decoded_copy
 from kraft.sdk.flows.key_queues import KeyedJob, KeyQueues
 from kraft.sdk.flows.side_topics import SideTopics
 from kraft.sdk.flows.writer import encoded_size
+from kraft.sdk.health import Vitals
 from kraft.sdk.outages import OutageWait
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.reading.feed import RecordFeed
 from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.settings.options import producer_options
+from kraft.sdk.slow_calls import SlowCalls
 from kraft.sdk.typed_topic import K, V
 
 if TYPE_CHECKING:
@@ -79,6 +81,8 @@ class Attempt(msgspec.Struct, Generic[K, V]):
     job: KeyedJob[ConsumerRecord[K, V]]
     subject: ConsumerRecord[K, V] | list[ConsumerRecord[K, V]]
     deadline: float
+    slow_at: float
+    """The time at which the call is reported as slow; infinite afterwards."""
     records: Sequence[HandledRecord[K, V]] = ()
     """The handler's copies of the subject."""
     argument: Any = None
@@ -115,6 +119,8 @@ class KeyedHandling(RecordFlow[K, V]):
         self._handler = handler
         self._concurrency = concurrency
         self._timeout = timeout
+        name = f"the handler of {', '.join(feed.topic_names) or 'a pattern'}"
+        self._slow = SlowCalls(runtime.part(Vitals).warnings, name, timeout)
         self._loop = asyncio.get_running_loop()
         self._owner = asyncio.current_task()
         self._cancellations = self._owner.cancelling() if self._owner else 0
@@ -230,13 +236,13 @@ class KeyedHandling(RecordFlow[K, V]):
             if (job := self._queues.start(now)) is None:
                 self._wake_by(self._queues.next_retry)
                 return
-            attempt = Attempt(job, self._subject(job), now + self._timeout)
+            attempt = Attempt(job, self._subject(job), now + self._timeout, now + self._slow.patience)
             if self._feed.observer is not None:
                 attempt.span = self._feed.observer.begin(attempt.subject, job.attempts)
             task = asyncio.create_task(self._call(attempt))
             task.add_done_callback(self._ended)
             self._running[task] = attempt
-            self._wake_by(attempt.deadline)
+            self._wake_by(min(attempt.deadline, attempt.slow_at))
 
     def _wake_by(self, moment: float) -> None:
         if moment < self._wake_at:
@@ -249,11 +255,14 @@ class KeyedHandling(RecordFlow[K, V]):
         for task, attempt in self._running.items():
             if attempt.deadline <= self._loop.time():
                 self._expire(task, attempt)
-            self._wake_by(attempt.deadline)
+            elif attempt.slow_at <= self._loop.time():
+                attempt.slow_at = math.inf
+                self._slow.add(task, attempt)
+            self._wake_by(min(attempt.deadline, attempt.slow_at))
         self._advance()
 
     def _expire(self, task: asyncio.Task[None], attempt: Attempt[K, V]) -> None:
-        record = attempt.job.record
+        record, attempt.slow_at = attempt.job.record, math.inf
         problem = f"The handler has not finished {attempt!r} within {self._timeout:g} s"
         if attempt.timeout is None:
             attempt.timeout = HandlerTimeoutError(f"{problem}. Fix the handler, or raise timeout=.", record)
@@ -277,6 +286,7 @@ class KeyedHandling(RecordFlow[K, V]):
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         attempt = self._running.pop(task)
+        self._slow.remove(task)
         self._changed.set()
         error, output = error_of(task), self._output(attempt)
         if attempt.timeout is not None:

@@ -17,8 +17,10 @@ from kraft.sdk.django_connections import with_usable_connections
 from kraft.sdk.errors import HandlerTimeoutError, UsageError
 from kraft.sdk.flows.durations import Duration
 from kraft.sdk.flows.handling import GENERATOR_HANDLER, checked_timeout, error_of
+from kraft.sdk.health import Vitals
 from kraft.sdk.queues.feed import TaskFeed, cancel
 from kraft.sdk.queues.tasks import QueueTask
+from kraft.sdk.slow_calls import SlowCalls
 from kraft.sdk.typed_topic import K, V
 from kraft.sdk.workers import WorkerThreads
 
@@ -58,6 +60,9 @@ class TaskHandling(Generic[K, V]):
         self._handler = handler
         self._concurrency = concurrency
         self._timeout = timeout
+        self._slow = SlowCalls(
+            feed.runtime.part(Vitals).warnings, f"the handler of queue {feed.name}", timeout
+        )
         self._loop = asyncio.get_running_loop()
         is_async = inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(type(handler).__call__)
         needs_threads = not is_async and not getattr(self._loop, "virtual_time", False)
@@ -117,8 +122,17 @@ class TaskHandling(Generic[K, V]):
         call = asyncio.create_task(self._call(attempt))
         call.add_done_callback(self._finish)
         self._running[call] = attempt
-        if self._timeout is not None:
+        if self._timeout is not None and self._timeout <= self._slow.patience:
             attempt.timer = self._loop.call_later(self._timeout, self._expire, call, attempt)
+        else:
+            attempt.timer = self._loop.call_later(self._slow.patience, self._note_slow, call, attempt)
+
+    def _note_slow(self, call: asyncio.Task[None], attempt: _Attempt[K, V]) -> None:
+        self._slow.add(call, attempt.task)
+        if self._timeout is not None:
+            attempt.timer = self._loop.call_later(
+                self._timeout - self._slow.patience, self._expire, call, attempt
+            )
 
     async def _call(self, attempt: _Attempt[K, V]) -> None:
         if attempt.span is not None:
@@ -172,6 +186,7 @@ class TaskHandling(Generic[K, V]):
     def _finish(self, call: asyncio.Task[None]) -> None:
         attempt, feed = self._running.pop(call), self._feed
         task, error = attempt.task, error_of(call)
+        self._slow.remove(call)
         if attempt.timer is not None:
             attempt.timer.cancel()
         if attempt.timeout is not None:

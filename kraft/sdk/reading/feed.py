@@ -218,8 +218,7 @@ class RecordFeed(Generic[K, V]):
         self._state = _State.OPEN
         if not self._is_auxiliary:
             self._runtime.on_close(self._close_with_client)
-            interval = self.settings.get("max_poll_interval_ms", 300_000) / 1000
-            self._runtime.part(Vitals).consumers[self.consumer] = interval
+            self._runtime.part(Vitals).feeds[self] = None
         if self.observer is not None:
             fetcher = self.consumer.fetcher
             self.observer.watch_lag(fetcher, lambda: self.progress())  # noqa: PLW0108 - a flow replaces it
@@ -262,7 +261,7 @@ class RecordFeed(Generic[K, V]):
             return
         self._runtime.check()
         self._state, self.turn_ends = _State.CLOSING, -math.inf
-        self._runtime.part(Vitals).consumers.pop(self.consumer, None)
+        self._runtime.part(Vitals).feeds.pop(self, None)
         try:
             async with self.companions:
                 await (self.consumer.close() if self.member is None else self.member.close(failing=failing))

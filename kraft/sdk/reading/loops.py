@@ -68,9 +68,7 @@ class LoopEndings:
         """Note a new loop, and fail the earlier loops that have ended unseen."""
         for earlier in [each for each in self._unseen.copy() if each is owner or not is_running(each)]:
             self._unseen.pop(earlier, None)
-            has_failed = earlier is not owner and failure_of(
-                earlier
-            )  # the next request for records sees that
+            has_failed = earlier is not owner and failure_of(earlier)  # its own failure is the better reason
             if not has_failed and not self.has_broken_off(earlier):
                 self.on_failure(FailedLoop(earlier, _UNSEEN_ENDING))
         if shows_failure:

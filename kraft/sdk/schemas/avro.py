@@ -21,6 +21,7 @@ from kraft.schemas.avro.codec import ParsedAvro
 from kraft.schemas.avro.types import AvroTypes, branch_name, short_name
 from kraft.schemas.prefix import SchemaKey, schema_key_of
 from kraft.sdk.aliases import StoredNames
+from kraft.sdk.computed_fields import ComputedFields
 from kraft.sdk.frame_values import native_value
 from kraft.sdk.json_types import pydantic_mistake, uses_pydantic
 from kraft.sdk.record_types import event_class_of, event_classes
@@ -106,7 +107,8 @@ class AvroFormat(_ResolvingFormat[T]):
         self._own = ParsedAvro(own, (), checks_defaults=True)
         self._is_derived = text is None
         self._round_trip = RoundTrip(stores_all=True, has_own_avro_schema=text is not None)
-        conversions = _pydantic_conversions if uses_pydantic(kind) else _msgspec_conversions
+        of_model = partial(_pydantic_conversions, stores_computed=self._is_derived)
+        conversions = of_model if uses_pydantic(kind) else _msgspec_conversions
         self._dump, load = conversions(kind, (*_NATIVE, Decimal) if '"decimal"' in (text or "") else _NATIVE)
         super().__init__(kind, own, load)
 
@@ -245,22 +247,28 @@ def _native_or_foreign(value: object) -> object:
         return _Foreign()
 
 
-def _pydantic_conversions(kind: Any, native: tuple[type, ...]) -> _Conversions:
+def _pydantic_conversions(kind: Any, native: tuple[type, ...], *, stores_computed: bool) -> _Conversions:
     import pydantic
 
     adapter = pydantic.TypeAdapter(kind)
     names = StoredNames(adapter.core_schema, by_alias=True) or None
     tables = TableModels(adapter.core_schema)
+    computed = ComputedFields(adapter.core_schema) or None
+    validate = partial(adapter.validate_python, strict=False)
 
     def load(plain: object) -> object:
         try:
-            return tables.validated(adapter.validate_python(plain, strict=False))
+            return tables.validated(
+                validate(plain) if computed is None else computed.validated(validate, plain)
+            )
         except pydantic.ValidationError as error:
             raise pydantic_mistake(error) from None
 
     def dump(value: object) -> object:
         tables.check_loaded(value)
         plain = adapter.dump_python(value, by_alias=True, round_trip=True, warnings=False)
+        if computed is not None and stores_computed:
+            plain = computed.added(plain, adapter.dump_python(value, by_alias=True, warnings=False))
         if names is not None:
             plain = names.renamed(value, plain)
         RoundTrip(stores_all=False).check(value, load(plain))

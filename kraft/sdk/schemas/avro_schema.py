@@ -9,7 +9,7 @@ import msgspec
 from msgspec import inspect
 
 from kraft.schemas.avro.types import branch_name, is_portable_name
-from kraft.sdk.record_types import event_classes, model_fields
+from kraft.sdk.record_types import computed_fields, event_classes, model_fields
 from kraft.sdk.schemas.defaults import is_json
 
 _SIMPLE: dict[type, Any] = {
@@ -73,7 +73,7 @@ class _Derivation:
             ):
                 return self._record(node.cls, node.fields, path)
             case inspect.CustomType() if hasattr(node.cls, "model_fields"):
-                return self._record(node.cls, model_fields(node.cls), path)
+                return self._record(node.cls, [*model_fields(node.cls), *computed_fields(node.cls)], path)
             case _ if type(node) in _SIMPLE:
                 return _SIMPLE[type(node)]
         raise TypeError(f"Cannot derive an Avro schema from the type at `{path}`")

@@ -19,6 +19,7 @@ from kraft.client.events import RETRIES
 from kraft.client.retries import HTTP_ATTEMPTS, HTTP_RETRIES, Backoff, is_passing_status, retry_after
 from kraft.sdk.schemas.errors import RegistryError, RegistryOutageError
 from kraft.sdk.schemas.transport import refusal_in
+from kraft.system.steady_clock import steady_time
 
 MAX_RESPONSE_BYTES = 16 << 20
 _MEDIA_TYPE = "application/vnd.schemaregistry.v1+json"
@@ -63,7 +64,7 @@ class HttpTransport:
     ) -> None:
         self._addresses = [_address(url, credentials, headers) for url in urls.split(",")]
         self._busy_until: dict[str, float] = {}
-        """The `time.monotonic` at which the `Retry-After` of each URL ends. All calls wait for that time."""
+        """The `steady_time` at which the `Retry-After` of each URL ends. All calls wait for that time."""
         self._tls = tls
         self._timeout = aiohttp.ClientTimeout(total=timeout)
         self._longest_wait = 3 * timeout
@@ -102,7 +103,7 @@ class HttpTransport:
         )
 
     def _wait_of(self, address: _Address) -> float:
-        return max(0.0, self._busy_until.get(address.url, 0.0) - time.monotonic())
+        return max(0.0, self._busy_until.get(address.url, 0.0) - steady_time())
 
     async def _request(
         self, address: _Address, method: str, path: str, body: bytes | None
@@ -115,7 +116,7 @@ class HttpTransport:
         ):
             if is_passing_status(response.status):
                 wait = retry_after(response.headers.get("Retry-After"), time.time())
-                self._busy_until[address.url] = time.monotonic() + max(wait, self._wait_of(address))
+                self._busy_until[address.url] = steady_time() + max(wait, self._wait_of(address))
             content = bytearray()
             async for chunk in response.content.iter_any():
                 content += chunk

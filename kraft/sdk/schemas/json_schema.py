@@ -9,6 +9,7 @@ from typing import Any, TypeVar, cast
 import msgspec
 
 from kraft.schemas.prefix import SchemaKey, schema_key_of
+from kraft.sdk.computed_fields import ComputedFields
 from kraft.sdk.json_types import json_functions, tagged_classes, uses_pydantic
 from kraft.sdk.schemas.api import RegistryApi
 from kraft.sdk.schemas.defaults import is_json
@@ -24,11 +25,15 @@ _DEFINITIONS = "#/definitions/"
 
 
 class JsonSchemaFormat(SchemaFormat[T]):
-    """JSON for one type. Values are checked against the type, and against the user's schema `text`."""
+    """JSON for one type. Values are checked against the type, and against the user's schema `text`.
+
+    Computed fields are stored unless the user's schema refuses them.
+    """
 
     def __init__(self, kind: Any, text: str | None) -> None:
         self.kind = kind
         self._encode, self._decode = json_functions(kind)
+        self._encode_declared, _ = json_functions(kind, stores_computed=False)
         self._text = json.dumps(derived_schema(kind), separators=(",", ":")) if text is None else text
         self._check = None if text is None else _checker(text)
         self._checked = WriterCache[bool](MAX_WRITERS)
@@ -41,7 +46,10 @@ class JsonSchemaFormat(SchemaFormat[T]):
         """Check and encode a value."""
         data = self._encode(value)
         if self._check is not None:
-            self._check(data)
+            try:
+                self._check(data)
+            except ValueError:
+                self._check(data := self._encode_declared(value))
         return data
 
     def decode(self, subject: str | None, schema_id: SchemaKey, body: bytes) -> T:  # noqa: ARG002
@@ -68,7 +76,10 @@ def derived_schema(kind: Any) -> dict[str, Any]:
     if uses_pydantic(kind):
         from pydantic import TypeAdapter
 
-        root = TypeAdapter(kind).json_schema(ref_template=_DEFINITIONS + "{model}")
+        adapter, template = TypeAdapter(kind), _DEFINITIONS + "{model}"
+        root = adapter.json_schema(ref_template=template)
+        if ComputedFields(adapter.core_schema):
+            _add_computed(root, adapter.json_schema(ref_template=template, mode="serialization"))
         definitions = root.pop("$defs", {})
     elif classes := tagged_classes(kind):
         root, definitions = _union_schema(classes)
@@ -81,6 +92,15 @@ def derived_schema(kind: Any) -> dict[str, Any]:
     schema = {"$schema": _DRAFT_7, **root, **({"definitions": definitions} if definitions else {})}
     _adapt(schema)
     return schema
+
+
+def _add_computed(read: dict[str, Any], written: dict[str, Any]) -> None:
+    """Add pydantic's read-only properties to a schema. They are optional, since older records lack them."""
+    for name, part in written.get("properties", {}).items():
+        if part.get("readOnly"):
+            read.setdefault("properties", {}).setdefault(name, part)
+    for name, part in written.get("$defs", {}).items():
+        _add_computed(read.setdefault("$defs", {}).setdefault(name, part), part)
 
 
 def _union_schema(classes: tuple[type, ...]) -> tuple[dict[str, Any], dict[str, Any]]:

@@ -16,6 +16,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kraft.admin.operations.target import Target
 from kraft.client import events
+from kraft.testing.real.cluster import TopicName
 from tests.sdk.citizen.gateway import Gateway
 from tests.waiting import PATIENCE, until
 
@@ -73,7 +74,7 @@ async def test_a_member_tells_of_its_group(k, numbers, name: str, logged, protoc
         assert (await k.health(PATIENCE)).readers == (kraft.ReaderHealth((name,), name, "joining", 0, None),)
         await anext(records)
         health = await k.health(PATIENCE)
-        assert health.readers == (kraft.ReaderHealth((name,), name, "reading", 1, 0),)
+        assert health.readers == (kraft.ReaderHealth((name,), name, "reading", 1, 3),)  # not finished
         assert json.loads(json.dumps(health.as_dict()))["readers"][0]["group"] == name
     assert (await k.health(PATIENCE)).readers == ()
     lines = logged("groups")
@@ -126,3 +127,9 @@ async def test_a_broker_that_leaves_and_returns_is_logged(gateway: Gateway, k, l
     assert logged("brokers", logging.WARNING) == [
         f"the cluster {change} lists broker 2 at localhost:{gateway.port}" for change in ("no longer", "now")
     ]
+
+
+async def test_health_has_plain_values_for_a_topic_of_the_test_kit(k, numbers) -> None:
+    async with k.topic(TopicName(numbers.name)).read():
+        (reader,) = json.loads(json.dumps((await k.health(PATIENCE)).as_dict()))["readers"]
+    assert reader["topics"] == [numbers.name]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import time
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -352,3 +353,36 @@ async def test_a_job_does_not_wait_for_ever_for_a_refused_record(sim: Simulation
         start = sim.now
         assert [tx async for tx in k.topic("orders").process(group="g", until_end=True)] == []
         assert 2 < sim.now - start < 5
+
+
+@healthy
+@pytest.mark.parametrize(
+    ("way", "timeout", "is_named", "level"),
+    [
+        ("read", 300, True, "WARNING"),
+        ("read", 1000, False, None),
+        ("queue", 300, True, "WARNING"),
+        ("queue", None, True, "INFO"),
+    ],
+)
+async def test_a_slow_handler_is_named(sim: Simulation, way, timeout, is_named, level, caplog) -> None:
+    async def bill(record) -> None:
+        if record.offset == 0:
+            await asyncio.sleep(60)
+
+    caplog.set_level("INFO", "kraft.sdk.slow_calls")
+    logging.getLogger("kraft.sdk.slow_calls").addHandler(caplog.handler)
+    async with kraft.connect("localhost:9092") as k:
+        orders = await filled(k, "orders", 50)
+        source = orders.read(group="g") if way == "read" else orders.queue("g")
+        async with source.handle_in_background(bill, concurrency=8, timeout=timeout):
+            await sim.elapse(45)
+            during = await k.health()
+            await sim.elapse(30)
+            after = await k.health()
+    assert ["orders-0 at offset 0" in each for each in during.warnings] == [True] * is_named
+    assert {each.levelname for each in caplog.records if "has not finished" in each.message} == {level} - {
+        None
+    }
+    assert (during.ready, after.warnings) == (True, ())
+    assert way == "queue" or (during.readers[0].lag, after.readers[0].lag) == (50, 0)

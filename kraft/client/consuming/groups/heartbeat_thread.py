@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import threading
-import time
 from collections.abc import Awaitable, Callable
 
 from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.groups.requests import SessionOptions
 from kraft.client.coordinators import Coordinator, CoordinatorType
+from kraft.system.steady_clock import steady_time
 
 _EXIT_WAIT = 0.05
 """Seconds that `stop` waits for the thread. A thread that is sending a heartbeat ends afterwards."""
@@ -31,7 +31,7 @@ class HeartbeatThread:
         self._options = options
         self._beat = beat
         self._loop = asyncio.get_running_loop()
-        self._alive_at = time.monotonic()
+        self._alive_at = steady_time()
         self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._run, name="kraft-heartbeat", daemon=True)
 
@@ -42,7 +42,7 @@ class HeartbeatThread:
 
     def postpone(self) -> None:
         """Record that the event loop has sent a heartbeat."""
-        self._alive_at = time.monotonic()
+        self._alive_at = steady_time()
 
     def stop(self) -> None:
         """End the thread."""
@@ -56,7 +56,7 @@ class HeartbeatThread:
                 asyncio.run(self._stand_in())
 
     def _is_needed(self) -> bool:
-        silence = time.monotonic() - self._alive_at
+        silence = steady_time() - self._alive_at
         is_overdue = 1.25 * self._options.heartbeat_interval < silence < self._options.rebalance_timeout
         return is_overdue and not self._stopped.is_set() and not self._loop.is_closed()
 
