@@ -217,9 +217,11 @@ def _maintenance(
     )
 
 
-def _stall_detector(session_timeout: float, stalled: Callable[[float, str], None]) -> StallDetector:
+def _stall_detector(
+    session_timeout: float, stalled: Callable[[float, str], None], has_started: Callable[[], bool]
+) -> StallDetector:
     threshold = min(STALL_THRESHOLD, STALL_SHARE * session_timeout)
-    return StallDetector(threshold, STALL_COOLDOWN, stalled, thread_time, running_jobs)
+    return StallDetector(threshold, STALL_COOLDOWN, stalled, thread_time, running_jobs, has_started)
 
 
 def _append_threads(base: BrokerBase) -> AppendThreads:
@@ -474,7 +476,7 @@ class BrokerServer:
     ) -> None:
         self._mark_format = mark_format
         session_timeout = configuration.seconds("broker.session.timeout.ms")
-        stalls = _stall_detector(session_timeout, self._stalled)
+        stalls = _stall_detector(session_timeout, self._stalled, lambda: self.has_started)
         with building_long_lived():
             directories = open_directories(
                 on_offline_logs=self._logs_went_offline, load_observers=[WatchedLoads(stalls).begin]

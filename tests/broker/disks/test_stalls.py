@@ -181,3 +181,11 @@ async def test_neither_a_stop_nor_the_exit_waits_for_a_hanging_read() -> None:
         is_free.set()
     await is_loaded.wait()
     assert all(each.daemon for each in threads)
+
+
+@pytest.mark.parametrize("has_started", [False, True])
+def test_a_late_check_is_a_sign_of_a_slow_disk_only_after_the_start(has_started: bool) -> None:
+    detector = StallDetector(THRESHOLD, COOLDOWN, pytest.fail, lambda: 0.0, has_started=lambda: has_started)
+    detector.tick(100.0)
+    detector.tick(102.0)
+    assert (detector.slow_at == 102.0) is has_started

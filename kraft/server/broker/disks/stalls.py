@@ -55,7 +55,8 @@ class StallDetector(Part):
     """Calls `stalled` once per stall, with its seconds and its log directory, if that is known.
 
     `threshold` and `cooldown` are seconds. `processor_time` returns the CPU seconds of the event loop's
-    thread. `jobs` returns the threads' work that does not go through `begin`.
+    thread. `jobs` returns the threads' work that does not go through `begin`. Until the broker
+    `has_started`, a late check is no sign of a slow disk: a large start takes long steps on busy cores.
     """
 
     def __init__(
@@ -65,7 +66,9 @@ class StallDetector(Part):
         stalled: Callable[[float, str], None],
         processor_time: Callable[[], float],
         jobs: Callable[[], Iterable[ThreadJob]] = tuple,
+        has_started: Callable[[], bool] = lambda: True,
     ) -> None:
+        self._has_started = has_started
         self._jobs = jobs
         self._of_jobs: dict[ThreadJob, DiskWork] = {}
         self._threshold = threshold
@@ -104,7 +107,7 @@ class StallDetector(Part):
         gap, computed = now - self._checked_at, self._processor_time()
         passed = min(gap, MAX_GAP)
         # The writes of followers and coordinators are not `measured`. A paused process looks the same.
-        if SLOW_BETWEEN_CHECKS < gap - (computed - self._computed) < inf:
+        if SLOW_BETWEEN_CHECKS < gap - (computed - self._computed) < inf and self._has_started():
             self.slow_at = now
         self._checked_at, self._computed = now, computed
         self._of_jobs = {job: self._of_jobs.get(job) or DiskWork() for job in self._jobs()}

@@ -38,8 +38,10 @@ SLOW_DISK: Final = 0.05
 """Seconds of one step on the event loop that end the trust."""
 MANY_LOGS: Final = 1000
 SKIPPED_CHECK: Final = 0.1
-"""Seconds by which the next check of the deadlines comes later, for every MANY_LOGS active partitions."""
-MOST_SKIPPED_CHECKS: Final = 10
+"""Seconds by which the next check of the deadlines comes later, for every CHECKED_AT_ONCE partitions."""
+CHECKED_AT_ONCE: Final = 500
+"""Partitions with running deadlines whose checks take up to a tenth of SKIPPED_CHECK."""
+MOST_SKIPPED_CHECKS: Final = 20
 PUBLISH_INTERVAL: Final = 0.1
 """Seconds between publications of newly opened topics."""
 PUBLISH_SHARE: Final = 0.05
@@ -156,7 +158,7 @@ class ReplicaChanges(Part):
     async def _check_deadlines(self) -> None:
         while True:
             await self._deadlines_due.wait()
-            skipped = min(len(self._replicas.outbox.awake) // MANY_LOGS, MOST_SKIPPED_CHECKS)
+            skipped = min(len(self._replicas.outbox.awake) // CHECKED_AT_ONCE, MOST_SKIPPED_CHECKS)
             steps = self._replicas.tick_steps(self._checks_as_of)
             for number, _ in enumerate(steps, start=1):
                 if number % DEADLINES_PER_STEP == 0:
