@@ -28,7 +28,7 @@ FOUNDING: Final = "cluster.founding"
 
 
 class Level(IntEnum):
-    """A level of `cluster.version`. Its number is that of the stored format in CONTRIBUTING.md.
+    """A level of `cluster.version`. Its number is that of the stored format in tests/releases.toml.
 
     A cluster without a level writes only what the later build of 0.1.0 reads.
     """

@@ -1,32 +1,27 @@
-"""The releases and stored formats, as the one table in CONTRIBUTING.md lists them."""
+"""The releases and stored formats of `releases.toml`."""
 
 from __future__ import annotations
 
-import re
+import tomllib
 from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(__file__).parents[1]
+_TABLES = tomllib.loads(Path(__file__).with_suffix(".toml").read_text("utf-8"))
 
 
 class Row(NamedTuple):
     version: str
-    commit: str
-    """The release's commit, or words such as `unreleased`."""
     format: int
+    commit: str = ""
+    """Empty for a version that is no release."""
 
 
-ROWS = [
-    Row(version, commit, int(stored_format))
-    for version, commit, stored_format in re.findall(
-        r"^\| (\d+\.\d+\.\d+) \| ([^|]+) \| (\d+) \|",
-        (ROOT / "CONTRIBUTING.md").read_text("utf-8"),
-        re.MULTILINE,
-    )
-]
-RELEASES = {row.version: row for row in ROWS if re.fullmatch(r"[0-9a-f]{7,40}", row.commit)}
+ROWS = [Row(**row) for row in _TABLES["releases"]]
+RELEASES = {row.version: row for row in ROWS if row.commit}
 """The released versions, oldest first."""
 OLDEST, *_, LATEST = RELEASES
+FORMATS = [int(each) for each in _TABLES["formats"]]
 
 
 def number(version: str) -> list[int]:

@@ -8,7 +8,7 @@ with a queue. `mirror_sample` adds two clusters, and `registry_sample` a node wi
 adds a bucket with two clusters, and `iceberg_sample` a cluster with tables. `checkpoint_sample` adds a killed
 broker with checkpoints. `expected.json` also names the version that wrote the sample.
 
-CONTRIBUTING.md names the commit that wrote each sample.
+`tests/releases.toml` names the commit that wrote each sample.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from kraft.version import __version__
-from tests.releases import ROWS, number
+from tests.releases import FORMATS, ROWS, number
 
 HERE = Path(__file__).parent
 
@@ -33,3 +33,4 @@ def test_a_new_format_raises_the_version() -> None:
 
 def test_the_table_of_formats_names_each_version() -> None:
     assert {row.format: row.version for row in reversed(ROWS)} == WRITERS
+    assert sorted(WRITERS) == FORMATS

@@ -12,6 +12,8 @@ import importlib
 import inspect
 import json
 import re
+import subprocess
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, get_args, is_typeddict
@@ -25,17 +27,20 @@ import kraft.sync
 import kraft.testing
 from chaos.__main__ import app as chaos_app
 from cli.app import app
+from cli.dev.environment import cluster_variables
 from kafkawire.apis import APIS
 from kafkawire.messages import request_class, response_class
+from kraft.launch.local_cluster import LocalCluster, plan_cluster
 from kraft.server.metrics.catalogue import SECTIONS, metrics_of
 from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, TOPIC_KEYS
 from metadata.records import RECORD_TYPES
+from tests.releases import ROOT
 from tests.repository.command_outputs import command_fields
 from tests.repository.json_fields import broker_routes, console_routes
 from tests.sdk.api.reference_page import CONSTRUCTED
 
 RELEASED = Path(__file__).with_name("public_surface.json")
-"""The list of the last release."""
+"""The list of the last release. Its entry `commit` names the commit on which it was renewed."""
 
 EXPORTS = {each.__name__: each.__all__ for each in (kraft, kraft.sync, kraft.testing, kraft.admin.sql)}
 """A package offers the names in its `__all__`, and nothing else."""
@@ -60,7 +65,14 @@ def surface() -> dict[str, Any]:
         ),
         "stored": {f"record {number}": list(_stored(record)) for number, record in RECORD_TYPES.items()},
         "keys": {"topic": sorted(TOPIC_KEYS), "broker": sorted(BROKER_KEYS), "group": sorted(GROUP_KEYS)},
+        "names": _other_names(),
     }
+
+
+def _other_names() -> dict[str, list[str]]:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
+    variables = cluster_variables(LocalCluster(plan_cluster(1, 1, Path("unused"), 9092)))
+    return {"extra": sorted(project["optional-dependencies"]), "variable of dev": sorted(variables)}
 
 
 def _metrics() -> Iterator[tuple[str, list[str]]]:
@@ -184,7 +196,7 @@ def taken_away(old: dict[str, Any], new: dict[str, Any]) -> Iterator[str]:
                     yield from _broken_calls(f"{name}.{member}", of_member, members[member])
         else:
             yield from _broken_calls(name, parameters, new["python"][name])
-    for kind in (each for each in old if each != "python"):
+    for kind in (each for each in old if each not in ("python", "commit")):
         for name, words in old[kind].items():
             if not words and name not in new[kind]:
                 yield name
@@ -216,7 +228,8 @@ def _renew() -> None:
     if missing := list(taken_away(released, today)):
         raise SystemExit("released, and missing:\n" + "\n".join(missing))
     today["python"] = released["python"] | dict(_exported())
-    sections = []
+    describe = ["git", "describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"]
+    sections = [f'"commit": "{subprocess.check_output(describe, cwd=ROOT, text=True).strip()}"']
     for kind, entries in sorted(today.items()):
         lines = (json.dumps({name: entries[name]}, sort_keys=True)[1:-1] for name in sorted(entries))
         sections.append(f'"{kind}": {{\n' + ",\n".join(lines) + "\n}")

@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from tests.docs.command_lines import all_commands
+from tests.releases import LATEST, RELEASES
 from tests.repository.command_outputs import ACL_COMMANDS, LINES
 from tests.repository.json_fields import value_fields
 from tests.repository.public_surface import surface, taken_away
@@ -20,6 +21,11 @@ RELEASED = json.loads(Path(__file__).with_name("public_surface.json").read_text(
 def test_nothing_is_taken_away() -> None:
     missing = list(taken_away(RELEASED, surface()))
     assert not missing, "released, and missing:\n" + "\n".join(missing)
+
+
+def test_the_list_is_that_of_the_latest_release() -> None:
+    commit = RELEASES[LATEST].commit
+    assert RELEASED["commit"] == commit, f"run `python -m tests.repository.public_surface` on {commit}"
 
 
 def test_the_output_of_every_command_is_listed() -> None:

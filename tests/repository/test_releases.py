@@ -8,7 +8,7 @@ import pytest
 
 from kraft.version import __version__
 from metadata.levels import FIRST_RELEASES, NEWEST_LEVEL
-from tests.releases import LATEST, OLDEST, RELEASES, ROOT, ROWS, number
+from tests.releases import LATEST, OLDEST, RELEASES, ROOT, ROWS, Row, number
 
 URGENT = "Fixed: data loss and security"
 
@@ -33,7 +33,7 @@ def test_this_tree_has_a_higher_version_than_each_recorded_release():
     """A commit cannot contain its own hash, so a tree that lists a release is later than that release."""
     assert list(RELEASES) == sorted(RELEASES, key=number)
     assert number(__version__) > number(LATEST)
-    assert ROWS[-1] == (__version__, "unreleased", NEWEST_LEVEL)
+    assert ROWS[-1] == Row(__version__, NEWEST_LEVEL)
 
 
 def test_each_level_names_the_first_version_with_its_format():
