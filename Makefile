@@ -36,7 +36,7 @@ unexport PYTHONDONTWRITEBYTECODE
 	test test-without-lint test-rest test-full test-long test-simulations test-planted test-properties test-tools \
 	test-lowest test-pythons test-bytecode test-celery test-containers compiled test-compiled \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest \
-	prepare-windows test-windows lint-platforms release-check search select-tests
+	prepare-windows test-windows test-install lint-platforms release-check search select-tests
 
 $(RUNTIME): pyproject.toml kraft/version.py $(LOCK)
 	$(PYTHON) -m venv $(if $(UV),--without-pip) $(VENV)
@@ -281,7 +281,11 @@ pictures: $(WITH)test-tools bytecode
 release-check:
 	$(PYTHON) .ci/release_check.py $(ARGS)
 
-# The sdist and two wheels in dist/, each installed outside the checkout and tried with the README's first example.
+# A wheel, a git URL and the sdist, each installed outside the checkout, without a lock file, and then used.
+test-install:
+	$(PYTHON) .ci/install_check.py $(ARGS)
+
+# The sdist, and this system's wheels for each supported Python, in dist/.
 release:
 	$(PYTHON) .ci/release.py
 

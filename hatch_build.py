@@ -1,6 +1,7 @@
 """Compiles parts of the source with mypyc, while a wheel or an editable install is built.
 
-- By default, the hook compiles the record kernels. If it cannot, the install goes on without them.
+- By default, the hook compiles the record kernels. If it cannot, the install goes on without them. An
+  installer gives up if it cannot get a declared requirement, so the hook fetches mypyc itself.
 - With HATCH_BUILD_HOOKS_ENABLE=1, it also compiles the modules that `pyproject.toml` lists, and any failure
   ends the build.
 - With HATCH_BUILD_NO_HOOKS=1, Hatch does not run the hook, and the wheel is pure Python.
@@ -20,16 +21,23 @@ import subprocess
 import sys
 import sysconfig
 import tempfile
+import tomllib
+from importlib import metadata
 from importlib.machinery import EXTENSION_SUFFIXES
 from pathlib import Path
 from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+from packaging.requirements import Requirement
 
 ROOT = Path(__file__).resolve().parent
 KERNELS = Path("kafkawire", "kernels")
 KERNEL_LIBRARY = runpy.run_path(str(ROOT / "kafkawire" / "kernel_library.py"))
 LIBRARY_FILES = f"*{EXTENSION_SUFFIXES[0]}"
+PROJECT_TOOLS = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]
+COMPILER = PROJECT_TOOLS["hatch"]["build"]["targets"]["wheel"]["hooks"]["custom"]["compiler"]
+COMPILER_FOLDER = "fetched-compiler"
+"""The subfolder of the working copy for the packages of COMPILER, if the build's environment lacks them."""
 
 KERNELS_CONFIG = f"""
 [mypy]
@@ -59,10 +67,8 @@ class CompilingHook(BuildHookInterface):
     """Adds the compiled modules to a wheel. An editable install gets its kernels in the checkout."""
 
     def dependencies(self) -> list[str]:
-        """The packages that compile. A machine without a C compiler does not download them."""
-        if is_full_build():
-            return [*self.config["compiler"], *self.config["typed-dependencies"]]
-        return self.config["compiler"] if may_have_compiler() else []
+        """The packages without which the build must fail."""
+        return [*COMPILER, *self.config["typed-dependencies"]] if is_full_build() else []
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         """Compile."""
@@ -101,6 +107,38 @@ def may_have_compiler() -> bool:
     return has_headers and (not command or shutil.which(command[0]) is not None)
 
 
+def is_installed(requirement: Requirement) -> bool:
+    """Whether the build's environment has an allowed version of a package."""
+    try:
+        return metadata.version(requirement.name) in requirement.specifier
+    except metadata.PackageNotFoundError:
+        return False
+
+
+def fetch_compiler(copy: Path) -> bool:
+    """Install COMPILER into the working copy. Returns whether that has worked.
+
+    The installer follows the user's configuration files and variables. A build never sees the options on the
+    user's command line.
+    """
+    if uv := os.environ.get("UV"):  # uv tells its children where it is
+        install = [uv, "pip", "install", "--python", sys.executable]
+        constraints = os.environ.get("UV_BUILD_CONSTRAINT", "").split()
+    else:  # an isolated build hides the user's pip
+        environment = copy / "installer"
+        if subprocess.call([sys.executable, "-I", "-m", "venv", environment]):
+            return False
+        python = Path(sysconfig.get_path("scripts", "venv", {"base": str(environment)}), "python")
+        install = [str(python), "-I", "-m", "pip", "install", "--no-compile", "--retries", "2"]
+        constraints = os.environ.get("PIP_BUILD_CONSTRAINT", "").split()
+    options = ["--quiet", "--only-binary", ":all:", "--target", str(copy / COMPILER_FOLDER)]
+    options += (f"--constraint={file}" for file in constraints)
+    try:
+        return subprocess.call([*install, *options, *COMPILER], stdin=subprocess.DEVNULL) == 0
+    except OSError:
+        return False
+
+
 def compile_checkout() -> None:
     """Give the checkout a current library of the kernels, and remove the older libraries."""
     if KERNEL_LIBRARY["library_folder"](ROOT / KERNELS).exists():
@@ -124,6 +162,9 @@ def compile_kernels(copy: Path) -> Path | None:
     if not may_have_compiler():
         warn_uncompiled("a C compiler or Python's header files are missing")
         return None
+    if not (all(is_installed(Requirement(line)) for line in COMPILER) or fetch_compiler(copy)):
+        warn_uncompiled(f"{' and '.join(COMPILER)} cannot be installed")
+        return None
     copy_sources(KERNELS, copy)
     (copy / KERNELS.parent / "__init__.py").touch()
     modules = [str(KERNELS / file.name) for file in KERNEL_LIBRARY["kernel_sources"](copy / KERNELS)]
@@ -134,7 +175,18 @@ def compile_kernels(copy: Path) -> Path | None:
     folder.mkdir(parents=True)
     for library in list((copy / KERNELS).glob(LIBRARY_FILES)):
         library.rename(folder / library.name)
+    if not kernels_load(copy):
+        warn_uncompiled("this Python cannot load their library. Is CC a compiler for another platform?")
+        return None
     return folder
+
+
+def kernels_load(copy: Path) -> bool:
+    """Whether this Python, after which the wheel is named, can load the kernels of the working copy."""
+    shutil.copy(ROOT / "kafkawire" / "kernel_library.py", copy / "kafkawire")
+    program = "import sys; from kafkawire.kernels import IS_COMPILED; sys.exit(not IS_COMPILED)"
+    variables = os.environ | {"PYTHONPATH": str(copy), "KAFKAWIRE_UNCOMPILED": ""}
+    return subprocess.call([sys.executable, "-B", "-c", program], cwd=copy, env=variables) == 0
 
 
 def compile_server(copy: Path, packages: list[str], modules: list[str]) -> bool:
@@ -161,7 +213,10 @@ def run_compiler(copy: Path, config: str, library: str, level: str, modules: lis
     (copy / "mypy.ini").write_text(config)
     shutil.rmtree(copy / "build", ignore_errors=True)
     command = [sys.executable, "-P", str(ROOT / "hatch_build.py"), library, level, *modules]
-    return subprocess.run(command, cwd=copy, check=False).returncode == 0
+    search_path = filter(None, [str(copy / COMPILER_FOLDER), os.environ.get("PYTHONPATH")])
+    return (
+        subprocess.call(command, cwd=copy, env=os.environ | {"PYTHONPATH": os.pathsep.join(search_path)}) == 0
+    )
 
 
 def compile_in_place(library: str, level: str, *modules: str) -> None:

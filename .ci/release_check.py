@@ -24,6 +24,7 @@ STAGES = {
     "test-newest": ("curl", "javac", "jq", "kcat", "mvn"),
     "test-pythons": (),
     "test-lowest": (),
+    "test-install": ("cc",),
     "test-compiled": ("cc",),
     "test-windows": ("wine", "wineserver", "x86_64-w64-mingw32-ld"),
     "test-apache": ("javac", "mvn", "chromium-headless-shell", "curl", "jq"),

@@ -1,4 +1,4 @@
-# Builds and tries the files of a release on three systems, and keeps them as artifacts. It publishes nothing.
+# Builds and tries the files of a release on four platforms, and keeps them as artifacts. It publishes nothing.
 name: release
 
 on:
@@ -14,20 +14,21 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        os: [ubuntu-latest, macos-latest, windows-latest]
-        python: ["3.11", "3.14"]
+        os: [ubuntu-latest, ubuntu-24.04-arm, macos-latest, windows-latest]
     runs-on: ${{ matrix.os }}
-    timeout-minutes: 45
+    timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: ${{ matrix.python }}
+          python-version: "3.13" # runs cibuildwheel, which brings the other Pythons
       - run: python .ci/release.py
-      - uses: actions/upload-artifact@v4
+      - run: python .ci/install_check.py dist
+        if: matrix.os == 'ubuntu-latest'
+      - uses: actions/upload-artifact@v7
         with:
-          name: dist-${{ matrix.os }}-${{ matrix.python }}
+          name: dist-${{ matrix.os }}
           path: dist/
           if-no-files-found: error

@@ -25,7 +25,7 @@ jobs:
     env:
       HYPOTHESIS_PROFILE: suite
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0 # the upgrade tests build earlier releases
           persist-credentials: false
@@ -35,4 +35,7 @@ jobs:
           cache: pip
           cache-dependency-path: requirements.lock
       - run: sudo .ci/install-packages curl jq kcat
+      # The tests of full disks mount them in a user namespace, and would skip themselves.
+      - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - run: unshare --user --map-root-user --mount mount -t tmpfs none /mnt
       - run: make ${{ matrix.targets }}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 import sys
@@ -108,6 +109,35 @@ def test_an_install_from_source_compiles_the_kernels(tmp_path: Path) -> None:
 def test_an_install_survives_a_failed_build(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CC", "false")
     assert kernels_of(install(ROOT, tmp_path / "environment")) == "Record kernels: not compiled"
+
+
+@needs_compiler
+def test_a_build_survives_if_mypyc_cannot_be_installed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An installer would give up on a declared requirement. The environment seems to have an old mypy."""
+    (tmp_path / "mypy-1.0.dist-info").mkdir()
+    (tmp_path / "mypy-1.0.dist-info/METADATA").write_text("Name: mypy\nVersion: 1.0\n")
+    (constraints := tmp_path / "constraints.txt").write_text("mypy<2")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    monkeypatch.setenv("PIP_NO_INDEX", "1")
+    monkeypatch.setenv("PIP_BUILD_CONSTRAINT", str(constraints))
+    monkeypatch.delenv("UV", raising=False)
+    hooks = f"backend.get_requires_for_build_wheel(), backend.build_wheel({str(tmp_path)!r})"
+    done = run(sys.executable, "-c", f"import hatchling.build as backend; print({hooks})", cwd=ROOT)
+    assert re.search(r"^\[\] \S+-py3-none-any.whl$", done.stdout, re.MULTILINE)
+    assert "cannot be installed" in done.stderr
+
+
+@pytest.mark.long
+@needs_compiler
+def test_a_compiler_for_another_platform_gives_a_pure_wheel(tmp_path: Path) -> None:
+    compiler = tmp_path / "cross-cc"
+    compiler.write_text('#!/bin/sh\nwhile [ "$1" != -o ]; do shift || exit; done\necho foreign > "$2"\n')
+    compiler.chmod(0o755)
+    command = (sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", tmp_path)
+    assert "cannot load their library" in run("env", f"CC={compiler}", *command, cwd=ROOT).stderr
+    assert list(tmp_path.glob("*-py3-none-any.whl"))
 
 
 def test_the_compiled_build_fails_without_a_compiler(tmp_path: Path) -> None:

@@ -1,14 +1,18 @@
-"""The release command takes no evidence from another version."""
+"""A release covers each Python and each extra, and takes no evidence from another version."""
 
+import re
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 from runpy import run_path
 
 import pytest
 
-SCRIPT = Path(__file__).parents[2] / ".ci" / "release.py"
+ROOT = Path(__file__).parents[2]
+PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))
+SCRIPT = ROOT / ".ci" / "release.py"
 RELEASE = run_path(str(SCRIPT))
 
 
@@ -23,7 +27,19 @@ def checkout(tmp_path):
 
 
 def test_the_first_example_of_the_readme_is_found():
-    assert [words[1] for words in RELEASE["first_example"]()] == ["dev", "topics", "produce", "consume"]
+    example = run_path(str(ROOT / ".ci/installed/readme.py"))["first_example"]()
+    assert [words[1] for words in example] == ["dev", "topics", "produce", "consume"]
+
+
+def test_the_check_of_installs_has_a_job_for_each_extra_with_a_library():
+    jobs = run_path(str(ROOT / ".ci/installed/extras.py"))["JOBS"]
+    extras = PYPROJECT["project"]["optional-dependencies"]
+    assert {name: bool(jobs[name]) for name in jobs} == {name: bool(extras[name]) for name in extras}
+
+
+def test_each_supported_python_gets_wheels():
+    minors = re.findall(r"Python :: 3\.(\d+)", "\n".join(PYPROJECT["project"]["classifiers"]))
+    assert PYPROJECT["tool"]["cibuildwheel"]["build"] == [f"cp3{minor}-*" for minor in minors]
 
 
 def test_results_of_this_version_pass(checkout):
