@@ -87,7 +87,8 @@ def checked_flags(flags: dict[str, Any], of_backend: set[str], script: str | Non
             f"--prune-days {flags['prune_days']} is wrong. Pass a number from 0 to {MOST_DAYS}."
         )
     log_level = logging.INFO if flags["verbosity"] else logging.WARNING
-    launch = ProcessLaunch(script, not flags.get("skip_checks", True), log_level, flags["time_limit"])
+    runs_checks = not flags.get("skip_checks", True)
+    launch = ProcessLaunch(script, runs_checks, log_level, flags["time_limit"], flags["reload"])
     return WorkerOptions(
         queues=queues,
         order="strict" if flags["strict"] else "in_turn",

@@ -2,7 +2,7 @@
 
 Each slot of the worker has one process, which runs one task after the other. The process is a new
 interpreter, so it has none of the worker's connections, threads or signal handlers. It leads a process
-group, so the children of a task end with the task.
+group, so the children of a task end with that process, also if the worker is killed.
 `task_process` is the process's side.
 """
 
@@ -25,6 +25,7 @@ from kraft.django.calling import TaskCall, WorkerTaskCaller
 from kraft.django.database import reset_connections
 from kraft.django.errors import TaskProcessError, TaskTimeoutError
 from kraft.django.models import StoredTask
+from kraft.django.reloading import watch_files
 from kraft.django.sessions import end_sessions
 from kraft.django.task_process import ProcessLaunch, Report
 from kraft.system import children
@@ -86,7 +87,10 @@ class _TaskProcess:
         try:
             with far_end:
                 self._process.start()
+            assert self._process.pid is not None
+            self._end_group = children.guard_group(self._process.pid)
         except OSError:
+            self._pipe.close()  # a process that has started exits
             self._stacks.close()
             raise
 
@@ -124,6 +128,8 @@ class _TaskProcess:
                         deadline = moment
                     case Report.AWAITING, text:
                         coroutines = text[:_LONGEST_STACKS]
+                    case Report.IMPORTED, files:
+                        watch_files(files)
                     case _, answer:
                         return answer
         if (threads := self._stacks.read()) or time.monotonic() >= deadline:
@@ -148,6 +154,7 @@ class _TaskProcess:
         assert self._process.pid is not None
         children.kill_group(self._process.pid)
         self._process.kill()
+        self._end_group()
         self._process.join()
 
     def dismiss(self) -> None:
@@ -155,10 +162,11 @@ class _TaskProcess:
         self._pipe.close()
 
     def await_exit(self) -> None:
-        """Wait for the end of a free process, and delete its file."""
+        """Wait for the end of a free process, end the children that it has left, and delete its file."""
         self._process.join(_EXIT_WAIT)
         if self.is_alive:
             self.kill()
+        self._end_group()
         self._stacks.close()
 
 

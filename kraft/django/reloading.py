@@ -10,7 +10,8 @@ import logging
 import subprocess
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from functools import cache
 from pathlib import Path
 from typing import NoReturn
 
@@ -20,10 +21,19 @@ from kraft.system.children import replace_process
 
 _log = logging.getLogger(__name__)
 
+_reloader = cache(autoreload.get_reloader)
+_adding_files = threading.Lock()
+
+
+def watch_files(files: Iterable[Path]) -> None:
+    """Also watch the modules that a task's process has imported. Any thread may call this."""
+    with _adding_files:  # a new set, because the reloader's thread may be walking the old one
+        _reloader().extra_files = _reloader().extra_files.union(files)
+
 
 def watch_code(on_change: Callable[[], None]) -> None:
     """Call `on_change` on another thread, when a file has changed and the project still loads."""
-    reloader = autoreload.get_reloader()
+    reloader = _reloader()
 
     def note_change(file_path: Path, **_: object) -> bool:
         command = [*autoreload.get_child_arguments(), "--load-only"]

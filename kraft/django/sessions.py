@@ -27,7 +27,6 @@ from weakref import WeakKeyDictionary
 
 from django.db import Error, connections
 from django.db.backends.signals import connection_created
-from django.utils.crypto import get_random_string
 
 _log = logging.getLogger(__name__)
 
@@ -38,8 +37,8 @@ _REFUSED_TIMEOUT = 1.0
 _CONNECT_TIMEOUT = 5
 """Seconds in which each of the project's databases must answer, unless its settings name another time."""
 _TIMEOUT_OPTIONS = {"postgresql": ["connect_timeout"], "mysql": ["connect_timeout", "read_timeout"]}
-_MARKING_SUFFIX, _PLAIN_SUFFIX = 10, 6
-"""Random characters at the end of the id of a worker that marks its sessions, and of any other worker."""
+MARKING_WORKER = "-with_locks"
+"""The end of the id of a worker that marks its sessions. Release 0.19 knows such ids by these ten letters."""
 _WATCH_CLIENT = (
     "select set_config('client_connection_check_interval', '250ms', false) "
     "where current_setting('client_connection_check_interval', true) = '0'"
@@ -169,11 +168,6 @@ _current: ContextVar[set[Attempt]] = ContextVar("attempts", default=_RUNNING)
 """The attempts for which the code works. A thread without a context may work for any running attempt."""
 
 
-def worker_id_suffix(*, marks_sessions: bool) -> str:
-    """The part of a new worker's id after its last hyphen."""
-    return str(get_random_string(_MARKING_SUFFIX if marks_sessions else _PLAIN_SUFFIX))
-
-
 def can_mark_sessions() -> bool:
     """Whether each of the project's databases answers now, and either supports the marks or needs none."""
     return all(_with_locks(alias, lambda _: True) for alias in connections)
@@ -224,7 +218,7 @@ def _mark(connection: Any, attempts: set[Attempt]) -> None:
     if session is None:
         session = _SESSIONS[connection.connection] = _Session(locks.are_usable(connection))
         if not session.is_markable:
-            _warn_of_unmarkable(connection.alias)
+            _note_unmarkable(connection.alias)
     for each in session.locks.keys() - attempts:
         if locks.release(connection, session.locks[each]):  # the driver may have reconnected
             each.marked.discard(session)
@@ -235,8 +229,8 @@ def _mark(connection: Any, attempts: set[Attempt]) -> None:
 
 
 @cache  # once for each database
-def _warn_of_unmarkable(alias: str) -> None:
-    _log.warning(
+def _note_unmarkable(alias: str) -> None:
+    _log.info(
         "the sessions in database %r cannot be marked, as through a pooler, so a killed task's statement can "
         "commit later. Set a statement timeout, and write inside atomic()",
         alias,
@@ -276,7 +270,7 @@ def end_sessions(task_id: object, attempts: int, worker_ids: Sequence[str] = ())
 
     Returns a warning, after a space, if a session may remain. Otherwise the result is empty.
     """
-    are_marked = all(len(each.rpartition("-")[2]) == _MARKING_SUFFIX for each in worker_ids)
+    are_marked = all(each.endswith(MARKING_WORKER) for each in worker_ids)
 
     def end(connection: Any) -> bool:
         keys = [_key(task_id, number, connection) for number in range(1, attempts + 1)]

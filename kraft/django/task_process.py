@@ -26,11 +26,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from enum import Enum, auto
 from multiprocessing.connection import Connection
+from pathlib import Path
 from typing import Any, NamedTuple, NoReturn, TextIO
 
 import django
 from django.conf import settings
 from django.core import checks
+from django.utils import autoreload
 
 from kraft.django.console_log import log_to_console
 from kraft.django.database import reset_connections, separate_forked_children
@@ -51,6 +53,7 @@ class ProcessLaunch(NamedTuple):
     runs_checks: bool
     log_level: int
     time_limit: float
+    reloads: bool
 
 
 class Report(Enum):
@@ -62,6 +65,8 @@ class Report(Enum):
     """The `time.monotonic` at which the time limit ends, or infinity."""
     AWAITING = auto()
     """The stacks of the coroutines, shortly before the time limit."""
+    IMPORTED = auto()
+    """The files of newly imported modules, for `--reload`. Precedes an answer."""
     DONE = auto()
     """Answers a task's row."""
 
@@ -72,6 +77,7 @@ class _TaskServer:
         self._launch = launch
         self._stacks = stacks
         self._sending = threading.Lock()
+        self._reported_files: frozenset[Path] = frozenset()
 
     def serve(self) -> NoReturn:
         """Finish loading the project, run tasks until the worker closes the pipe, and exit."""
@@ -89,9 +95,14 @@ class _TaskServer:
         while True:
             request = self._pipe.recv()  # blocks the event loop, which has nothing else to do
             if isinstance(request, str):
-                self._report(Report.LOADED, await threads.run(_import_problem, request))
+                kind, answer = Report.LOADED, await threads.run(_import_problem, request)
             else:
-                self._report(Report.DONE, await threads.run(self._call, request))
+                kind, answer = Report.DONE, await threads.run(self._call, request)
+            if self._launch.reloads:
+                files = autoreload.iter_all_python_module_files()
+                self._report(Report.IMPORTED, files - self._reported_files)
+                self._reported_files = files
+            self._report(kind, answer)
 
     def _report(self, kind: Report, value: object) -> None:
         if not self._pipe.closed:  # as in a task's forked child

@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 from django.core.management import CommandError
 from django.db import DatabaseError, connections
+from django.utils.crypto import get_random_string
 
 from kafkawire.errors import KafkaError
 from kraft.client.retries import RESTARTS, Backoff
@@ -25,7 +26,7 @@ from kraft.django.options import BackendOptions
 from kraft.django.processes import TaskProcesses
 from kraft.django.running import TaskRunner
 from kraft.django.sending import Ticket, destination, ensure_topic
-from kraft.django.sessions import abandon_attempts, can_mark_sessions, worker_id_suffix
+from kraft.django.sessions import MARKING_WORKER, abandon_attempts, can_mark_sessions
 from kraft.django.upkeep import Upkeep
 from kraft.sdk.client import Client
 from kraft.sdk.outages import OutageLog
@@ -138,7 +139,9 @@ class Worker:
 
 
 def _new_id(*, marks_sessions: bool) -> str:
-    return f"{socket.gethostname()[:40]}-{os.getpid()}-{worker_id_suffix(marks_sessions=marks_sessions)}"
+    """An id of at most 64 characters, as Django demands."""
+    marker = MARKING_WORKER if marks_sessions else ""
+    return f"{socket.gethostname()[:38]}-{os.getpid()}-{get_random_string(6)}{marker}"
 
 
 def _check_table() -> None:

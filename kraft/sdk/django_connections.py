@@ -89,8 +89,13 @@ def usable_connections() -> Iterator[None]:
         _last_call.ended_at = time.monotonic()
 
 
-async def with_usable_connections(call: Awaitable[T]) -> T:
-    """Await an async handler. After its failure, clean up the thread on which the async ORM runs."""
+def with_usable_connections(call: Awaitable[T]) -> Awaitable[T]:
+    """Wrap the call of an async handler. Without Django, this module stays out of its tracebacks."""
+    return _cleaning_up(call) if "django" in sys.modules else call
+
+
+async def _cleaning_up(call: Awaitable[T]) -> T:
+    """After a failure, clean up the thread on which the async ORM runs."""
     try:
         return await call
     except Exception:

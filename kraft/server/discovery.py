@@ -40,13 +40,7 @@ async def first_voters(config: NodeConfig, storage: Storage, make_peer: MakePeer
     voters = await _choose_voters(config, make_peer, is_new=is_new)
     can_grow = bool(config.settings[_STANDALONE] or config.cluster.bootstrap_servers)
     if is_new and can_grow and voters.keys() == {config.node_id} and not config.is_member:
-        Events("quorum").warning(
-            "quorum.created",
-            reason="this controller creates a new quorum in an empty directory. If it has lost its disk, and "
-            "its quorum has other controllers, this is a second cluster",
-            advice=f"In that case, stop it, empty its directories, remove {_STANDALONE}, and list the other "
-            "controllers in controller.quorum.bootstrap.servers. Otherwise ignore this warning.",
-        )
+        Events("quorum").info("quorum.created", reason="this controller creates a new, empty quorum")
     return voters
 
 

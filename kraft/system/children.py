@@ -21,6 +21,7 @@ pause = _own.pause
 resume = _own.resume
 kill = _own.kill
 kill_group = _own.kill_group
+guard_group = _own.guard_group
 was_killed = _own.was_killed
 describe_exit = _own.describe_exit
 split_command = _own.split_command

@@ -20,6 +20,13 @@ from kraft.system.child_exit import ChildProcess
 
 _NICENESS = 5
 _MACOS_OPEN_MAX = 10240
+_GROUP_GUARD = """
+import os, signal, sys
+for number in (signal.SIGTERM, signal.SIGINT):  # systemd signals all processes of a service
+    signal.signal(number, signal.SIG_IGN)
+os.read(0, 1)
+os.killpg(int(sys.argv[1]), signal.SIGKILL)
+"""
 """macOS starts with 256 files, reports no hard limit, and may refuse more than this."""
 _WANTS_RECEIPT = b"r"
 """A running node before 0.14.0 sends another byte to a child of the upgraded package, and reads nothing."""
@@ -125,6 +132,25 @@ def kill_group(pid: int) -> None:
     """End a child that leads a group, with its own children."""
     with contextlib.suppress(OSError):  # the group is empty, or does not exist yet
         os.killpg(pid, signal.SIGKILL)
+
+
+def guard_group(pid: int) -> Callable[[], object]:
+    """End the group of the child `pid` when this process ends in any way, or calls the returned function.
+
+    No system call does that, so an idle process outside both groups waits for the end of a pipe. Raises
+    OSError.
+    """
+    command = [sys.executable, "-I", "-S", "-c", _GROUP_GUARD, str(pid)]
+    guard = subprocess.Popen(
+        command, stdin=subprocess.PIPE, stderr=subprocess.DEVNULL, start_new_session=True
+    )
+
+    def end_group() -> None:
+        assert guard.stdin is not None
+        guard.stdin.close()
+        guard.wait()
+
+    return end_group
 
 
 def was_killed(status: int) -> bool:

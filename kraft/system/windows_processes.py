@@ -222,6 +222,11 @@ def kill_group(pid: int) -> None:
         os.kill(pid, _KILLED)  # terminates the process with this status
 
 
+def guard_group(pid: int) -> Callable[[], object]:  # noqa: ARG001
+    """Do nothing: the descendants end with the child's job."""
+    return lambda: None
+
+
 def was_killed(status: int) -> bool:
     """Only a kill by this module is recognised."""
     return status == _KILLED

@@ -124,22 +124,25 @@ def test_a_member_that_has_lost_its_address_waits_for_the_network(
 def test_a_first_node_without_a_default_route_says_that_it_guesses(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
+    caplog.set_level("INFO")
     Path("routes").write_text("Iface")
     monkeypatch.setattr(own_host, "_ROUTES", Path("routes"))
     entry.enter(start_of(f"--init --listeners CLIENTS://127.0.0.1:0 --node-listener :{reserve_port()}"))
-    assert caplog.messages == ["join.host_guessed", "join.alone"]
+    assert caplog.messages == ["join.host_guessed", "join.founded"]
 
 
-def test_a_first_node_warns_that_it_may_be_a_second_cluster(caplog: pytest.LogCaptureFixture) -> None:
-    """A lost disk looks like a first start, and an early snapshot like a node that nobody has joined."""
+def warnings_in(caplog: pytest.LogCaptureFixture) -> list[str]:
+    return [each.getMessage() for each in caplog.records if each.levelname == "WARNING"]
+
+
+def test_a_restarted_node_warns_until_another_has_joined(caplog: pytest.LogCaptureFixture) -> None:
+    """An early snapshot looks like a node that nobody has joined."""
     enter("--init")
     write_membership("data", replace(read_membership("data"), has_served=True))
     enter("--init")
     enter("")
-    new, *restarts = map(HumanFormatter().format, caplog.records)
-    assert caplog.messages == ["join.alone"] * 3
-    assert "lost its disk" in new
-    assert all("restored" in each for each in restarts)
+    assert warnings_in(caplog) == ["join.alone"] * 2
+    assert all("restored" in each for each in map(HumanFormatter().format, caplog.records[-2:]))
     caplog.clear()
     write_membership("data", replace(read_membership("data"), others=MEMBER.others))
     enter("--init")
@@ -147,9 +150,7 @@ def test_a_first_node_warns_that_it_may_be_a_second_cluster(caplog: pytest.LogCa
 
 
 @pytest.mark.parametrize("by_token", [False, True])
-def test_a_single_node_warns_only_when_it_creates_a_cluster(
-    by_token: bool, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_declared_single_node_never_warns(by_token: bool, caplog: pytest.LogCaptureFixture) -> None:
     address = f"127.0.0.1:{reserve_port()}"
     line = f"--init --host 127.0.0.1 --listeners CLIENTS://127.0.0.1:0 --node-listener {address}"
     line += " --set listener.security.protocol.map=CLIENTS:PLAINTEXT"
@@ -162,7 +163,7 @@ def test_a_single_node_warns_only_when_it_creates_a_cluster(
     assert first.is_set_up_single
     assert again.is_set_up_single
     assert first.warnings == again.warnings == ()
-    assert caplog.messages.count("join.alone") == 1
+    assert warnings_in(caplog) == []
 
 
 def test_a_token_always_names_its_own_node() -> None:

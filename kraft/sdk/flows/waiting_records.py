@@ -89,12 +89,6 @@ async def cancel(runtime: ClientRuntime, topic: str, handle: RecordMetadata | st
         return False
     if runtime.clock_ms() >= found[0]:  # a tombstone would withdraw the record, although the result is False
         return False
-    if key is None:
-        _log.warning(
-            "%r is cancelled by its offset alone, which names another record if the cluster or the topic "
-            "was replaced; store the position's `token`, and pass that to cancel_delayed",
-            stored,
-        )
     written = await runtime.sender.send(tombstone(topic, stored.raw_key))
     with explained():
         async with asyncio.timeout(limit):

@@ -99,7 +99,7 @@ async def configure_group(
         if options.get("configure", True):
             _report_denied_change(error, group, given, values)
         else:
-            _warn_of_unread_settings(error, group)
+            _log.info("queue %s has configure=False, and may not read the group's settings", group)
     if share_version < 2 and "dead_letter" not in options:
         _log.warning(_NO_DEAD_LETTERS, group)
     backoff = seconds("backoff", options.get("backoff", _USUAL_BACKOFF))
@@ -175,18 +175,6 @@ def _report_unprepared(group: str, values: Mapping[str, str], own: set[str]) -> 
             ", and ".join(risks.values()),
             " and ".join(risks),
         )
-
-
-def _warn_of_unread_settings(error: KafkaError, group: str) -> None:
-    _log.warning(
-        "queue %s has configure=False, and may not read the group's settings: %s. Unless the operator "
-        "has set %s and %s, it skips earlier tasks and drops failed tasks. With DESCRIBE_CONFIGS on the "
-        "group, the worker can check this",
-        group,
-        error.code.name,
-        _START,
-        _DEAD_LETTER,
-    )
 
 
 def _report_denied_change(

@@ -13,7 +13,6 @@ from kraft.sdk.serializers import PLAIN_KEY
 from kraft.sdk.typed_topic import K, TypedTopic, V
 
 if TYPE_CHECKING:
-    from kraft.client.consuming.offset_lookup import TopicPartition
     from kraft.sdk.reading.records import ConsumerRecord
 
 _log = logging.getLogger(__name__)
@@ -26,28 +25,18 @@ _MOVED_KEY = (
     "the table of %s has a key in several partitions, at offset %d of partition %d. The newer timestamp "
     "wins, but a deleted key can return unless each of its partitions has a tombstone"
 )
-_MISPLACED_KEYS = (
-    "the table of %s has keys outside the partitions that the default partitioners choose. If partitions "
-    "were added, a deleted key can return unless each of its partitions has a tombstone. Otherwise ignore "
-    "this warning"
-)
 
 
 class LatestRecords(Generic[K, V]):
     """The latest record of each key. One thread writes, and any thread may read."""
 
     def __init__(self, topic: TypedTopic[K, V]) -> None:
-        from kraft.client.consuming.oldest_keys import OldestKeys  # a first connection need not wait for it
-
         self._topic = topic
         self._runtime = topic.runtime
         self._records: dict[Any, ConsumerRecord[K, V]] = {}
         self._deletions: OrderedDict[Any, tuple[int, int]] = OrderedDict()
         """The partition and the timestamp of each deleted key's tombstone."""
         self._warnings: set[str] = set()
-        self._oldest = OldestKeys()
-        self._next_offsets: dict[int, int] = {}
-        """For each partition, the first offset for which the load has got no record."""
         self.is_loaded = False
         self.failure: Exception | None = None
 
@@ -56,8 +45,6 @@ class LatestRecords(Generic[K, V]):
 
     def apply(self, record: ConsumerRecord[K, V]) -> None:
         """Store a record, or delete its key for a tombstone; raises DeserializationError for the key."""
-        if not self.is_loaded:
-            self._note_loaded(record)
         if record.raw_key is None:
             self._warn_once(_WITHOUT_KEY, record)
             return
@@ -83,19 +70,6 @@ class LatestRecords(Generic[K, V]):
                 self._deletions.popitem(last=False)
         else:
             self._records[key] = record
-
-    def _note_loaded(self, record: ConsumerRecord[K, V]) -> None:
-        if record.offset == self._next_offsets.get(record.partition, 0):
-            self._next_offsets[record.partition] = record.offset + 1
-        if record.raw_value is not None:
-            self._oldest.add(record.partition, (record.raw_key,))
-
-    def finish_loading(self, end_offsets: Mapping[TopicPartition, int]) -> None:
-        """Allow lookups, and warn if the topic may have lost the tombstones of some keys."""
-        self.is_loaded = True
-        has_gaps = any(self._next_offsets.get(each.partition, 0) < end for each, end in end_offsets.items())
-        if has_gaps and self._oldest.may_have_moved(len(end_offsets)):
-            _log.warning(_MISPLACED_KEYS, self._topic.name)
 
     def _warn_once(self, text: str, record: ConsumerRecord[K, V]) -> None:
         if text not in self._warnings:

@@ -56,11 +56,11 @@ class AsyncTable(TableMapping[K, V]):
         self._following = asyncio.create_task(self._follow())
         self._runtime.on_close(self.close)
         try:
-            ends = await self._read_to_end()
+            await self._read_to_end()
         except BaseException:
             await self.close()
             raise
-        self._latest.finish_loading(ends.offsets)
+        self._latest.is_loaded = True
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:

@@ -113,19 +113,9 @@ def _is_set_up_single(start: Start, token: JoinToken | None) -> bool:
     return is_only_node_of_token or start.text(STANDALONE).lower() == "true"
 
 
-def _warn_of_being_alone(reason: str, otherwise: str) -> None:
-    """The node cannot tell whether its cluster runs elsewhere."""
-    advice = f"In that case, stop the node, move its directories away, and start it with --join. {otherwise}"
-    Events("join").warning("join.alone", reason=reason, advice=advice)
-
-
-def _warn_of_founding() -> None:
-    """Other nodes may have joined even a node that is set up as a single node, so no setting omits this."""
-    _warn_of_being_alone(
-        "this node creates a new, empty cluster. If it has lost its disk, and its cluster's other nodes are "
-        "down, this is a second cluster",
-        "Otherwise ignore this warning.",
-    )
+def _note_founding() -> None:
+    """A node that has lost its disk starts in the same way, and nothing tells the two cases apart."""
+    Events("join").info("join.founded", reason="this node creates a new, empty cluster")
 
 
 def _warnings(start: Start, declared: Declaration, stored: MembershipFile) -> Iterator[str]:
@@ -295,11 +285,11 @@ def _warn_of_restored_data(
         advice = advice if start.host else f"{_GIVE_HOST} {advice}"
         Events("join").warning("join.host_changed", previous=stored.host, host=host, advice=advice)
     if not stored.others and not _is_set_up_single(start, token):
-        _warn_of_being_alone(
-            "this node knows no other node, and serves as the whole cluster. If it was restored from a "
-            "snapshot from before other nodes joined, their cluster never gets the records that it now takes",
-            "Otherwise ignore this warning, which stops once another node has joined. "
-            f"For a cluster that stays a single node, set {STANDALONE}=true.",
+        Events("join").warning(
+            "join.alone",
+            reason="this node knows no other node, and serves as the whole cluster",
+            advice=f"Join another node, or set {STANDALONE}=true. If this node was restored from a snapshot "
+            "from before others joined, stop it, move its directories away, and start it with --join.",
         )
 
 
@@ -361,7 +351,7 @@ def _first_start(
         if start.host is None and is_guess(founded.host):
             Events("join").warning("join.host_guessed", host=founded.host, advice=_GIVE_HOST)
         if owner is None and not start.text(RESTORE_URL):
-            _warn_of_founding()
+            _note_founding()
         return founded
     wanted = None if given_id is None and owner is None else config.node_id
     application = Application(
@@ -371,7 +361,7 @@ def _first_start(
     if isinstance(result, NoClusterYet):
         founded = _found(start, declared, config, draft, owner)
         if owner is None and not start.text(RESTORE_URL) and len(token.addresses) == 1:
-            _warn_of_founding()
+            _note_founding()
         return founded
     return _join(start, draft, token, result)
 

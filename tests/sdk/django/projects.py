@@ -59,6 +59,8 @@ class Project:
             "limited",
             "renewed",
             "reloaded",
+            "converting",
+            "pricing",
             "late",
             "mariadb",
         ]

@@ -44,6 +44,34 @@ def test_the_time_limit_kills_a_task_with_its_children(project: Project) -> None
         fcntl.flock(held, fcntl.LOCK_EX)  # waits for the end of the task's child
 
 
+def test_a_killed_worker_takes_the_programs_of_its_tasks_along(project: Project) -> None:
+    held = project.folder / "held-by-program"
+    (project.folder / "converting.py").write_text(
+        "import fcntl, subprocess\nfrom tests.sdk.django.tasks import task\n@task\ndef run():\n"
+        f" held = open({str(held)!r}, 'w'); fcntl.flock(held, fcntl.LOCK_EX)\n"
+        f" program = subprocess.Popen(['sleep', '{2 * PATIENCE}'], stdout=held)\n"
+        " print('started', file=held, flush=True); program.wait()\n"
+    )
+    project.enqueue_path("converting.run", "converting")
+    worker = project.worker("--queue=converting", f"--time-limit={PATIENCE}")
+    eventually(lambda: held.exists() and held.read_text())
+    worker.kill()
+    with held.open() as file:
+        eventually(lambda: not fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB), despite=BlockingIOError)
+
+
+def test_a_worker_reloads_a_module_that_only_a_tasks_process_has_imported(project: Project) -> None:
+    prices, times = project.folder / "prices.py", count(int(time.time()) + 10)
+    prices.write_text("")
+    (project.folder / "pricing.py").write_text(
+        "from tests.sdk.django.tasks import task\n@task\ndef run(): import prices\n"
+    )
+    row = project.enqueue_path("pricing.run", "pricing")
+    worker = project.worker("--queue=pricing", "--reload", f"--time-limit={PATIENCE}")
+    eventually(lambda: row.get().finished_at)
+    eventually(lambda: os.utime(prices, (next(times),) * 2) or "prices.py has changed" in project.log(worker))
+
+
 def test_a_slow_import_and_a_script_that_runs_only_once_cost_a_task_nothing(
     project: Project, monkeypatch: pytest.MonkeyPatch
 ) -> None:

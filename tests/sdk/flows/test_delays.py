@@ -121,6 +121,5 @@ async def test_a_stored_position_never_cancels_a_record_of_a_later_topic(orders,
     with pytest.raises(kraft.UsageError, match="result of send"):
         await orders.cancel_delayed(new.token[:-1])
     assert await orders.cancel_delayed(new.token)
-    assert "offset alone" not in caplog.text
     assert await orders.cancel_delayed(tuple(new))
-    assert "offset alone" in caplog.text
+    assert "cancel" not in caplog.text

@@ -67,6 +67,7 @@ async def test_a_worker_that_may_not_read_the_settings_says_that_they_are_unchec
         await create_acls(
             admin, AclSelection(["writer"], [("group", "q"), ("topic", name)], ["read"]).expand()
         )
+    caplog.set_level("INFO", "kraft.sdk.queues")
     async with kraft.connect(kafka.settings("writer")) as k, k.topic(name).queue("q", configure=False):
         assert "queue q has configure=False, and may not read the group's settings" in caplog.text
 

@@ -9,7 +9,6 @@ from dataclasses import dataclass
 import pytest
 
 import kraft
-from kraft.client.producing.partitioners import Partitioner
 from kraft.testing import Simulation, simulated
 from tests.sdk.reading.test_jumps import delete_before
 
@@ -91,28 +90,14 @@ async def test_a_deleted_key_does_not_return_from_another_partition(
     assert caplog.text.count(f"{name} has a key in several partitions") == 1
 
 
-@pytest.mark.parametrize("partitioner", Partitioner)
-async def test_a_table_warns_of_keys_whose_tombstones_would_go_to_another_partition(
-    k: kraft.Client, name: str, caplog: pytest.LogCaptureFixture, partitioner: Partitioner
-) -> None:
-    """Once the topic has lost such a tombstone, only the old record's place shows the risk."""
-    placements = {
-        "unchanged": lambda key: partitioner.partition_of(key, 3),
-        "grown": lambda key: partitioner.partition_of(key, 2),
-        "custom": lambda key: int(key) % 3,
-    }
-    for suffix, partition_of in placements.items():
-        topic = k.topic(f"{name}-{suffix}", value=kraft.optional(int))
-        await topic.create(partitions=3)
-        await topic.send(None, key=b"deleted", partition=0)
-        for key in (b"%d" % number for number in range(20)):
-            await topic.send(1, key=key, partition=partition_of(key))
-        await (await topic.table()).close()
-        assert f"{topic.name} has keys outside" not in caplog.text
-        await delete_before(topic, 1)
-        async with topic.table() as table:
-            assert len(table) == 20
-        assert caplog.text.count(f"{topic.name} has keys outside") == (suffix != "unchanged")
+async def test_a_table_of_keys_in_chosen_partitions_is_silent(k: kraft.Client, name: str, caplog) -> None:
+    topic = k.topic(name, value=int)
+    await topic.create(partitions=3)
+    for number in range(21):
+        await topic.send(1, key=b"%d" % number, partition=number % 3)
+    await delete_before(topic, 1)
+    async with topic.table() as table:
+        assert (len(table), caplog.text) == (20, "")
 
 
 async def test_a_table_warns_once_of_records_without_a_key(

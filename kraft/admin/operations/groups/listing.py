@@ -92,7 +92,10 @@ async def describe_group(target: Target, group_id: str) -> GroupDetails:
 def require_inactive(group: GroupDetails) -> None:
     """Raise OperationError if the group has members."""
     if group.is_active:
-        advice = "Stop the group's consumers first; `kraft groups describe` shows their hosts."
+        advice = (
+            "Stop the group's consumers first; `kraft groups describe` shows their hosts. "
+            "A killed consumer stays a member until its session timeout ends, by default 45 s."
+        )
         raise OperationError(FailureKind.CONFLICT, f"group {group.group_id!r} has members", advice)
 
 
