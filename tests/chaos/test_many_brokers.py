@@ -2,8 +2,10 @@
 
 import pytest
 
+from chaos.cluster.machines.disconnects import Disconnect
 from chaos.cluster.scenarios import small_cluster
 from chaos.simulation.layers import run_seeds
+from kraft.server.broker.cluster.broker_links import FEW_BROKERS
 
 pytestmark = pytest.mark.cluster
 
@@ -23,3 +25,13 @@ def test_fifty_brokers_lose_nothing(seed):
     assert result.problem is None
     assert "kill" in result.kinds
     assert result.operations > 100
+
+
+@pytest.mark.simulation
+@pytest.mark.parametrize("disconnect", [Disconnect.NODE_PORT, Disconnect.PEERS])
+def test_a_leader_is_replaced_when_its_resting_links_break(disconnect):
+    scenario = small_cluster(
+        {}, brokers=FEW_BROKERS + 1, producers=0, trial_disconnects=(disconnect,), lag=7.0
+    )
+    (result,) = run_seeds("cluster", 0, 1, jobs=1, scenario=scenario)
+    assert result.problem is None

@@ -30,7 +30,7 @@ from metadata.image import EMPTY_IMAGE, BrokerImage, MetadataImage
 from replication.partition import LocalReplica
 
 FEW_BROKERS = 6
-"""The most brokers of a small cluster. Not Final: a simulation lowers it."""
+"""The most brokers of a small cluster."""
 DIALS_AT_ONCE = 4
 
 
