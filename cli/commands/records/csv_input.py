@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from cli.commands.records.csv_cells import QUOTING_ADVICE, Cell, CellSplitter
+from cli.commands.records.csv_types import ColumnSurvey
 from kraft.admin.operations.errors import invalid, suggestion
 from kraft.admin.operations.records.columns import ABSENT, CellType, ColumnTypes, cell_value
 from kraft.admin.operations.records.csv_rows import COLUMNS
@@ -27,7 +28,10 @@ _LONGEST_QUOTE: Final = 60
 
 
 class CsvOptions(NamedTuple):
-    """The flags and schemas that apply to CSV. `is_guessed` means that only the file's name says CSV."""
+    """The flags and schemas that apply to CSV. `is_guessed` means that only the file's name says CSV.
+
+    A `survey` sees each cell. With `infers_types`, the survey also gives the cells their types.
+    """
 
     flags: RecordDraft
     delimiter: str | None = None
@@ -36,6 +40,8 @@ class CsvOptions(NamedTuple):
     types: ColumnTypes = MappingProxyType({})
     is_guessed: bool = False
     on_doubt: Callable[[str], None] = ignore
+    survey: ColumnSurvey | None = None
+    infers_types: bool = False
 
 
 class CsvDrafts:
@@ -146,10 +152,16 @@ class CsvDrafts:
         return cell.encode() if cell else None
 
     def _value(self, column: str, cell: Cell) -> object:
-        value = cell_value(column, cell, self._options.types.get(column, CellType.TEXT))
+        options = self._options
+        if options.survey is not None:
+            options.survey.see(column, cell)
+        if options.survey is not None and options.infers_types:
+            value = options.survey.value(column, cell)
+        else:
+            value = cell_value(column, cell, options.types.get(column, CellType.TEXT))
         is_number = isinstance(value, msgspec.Raw)
         if is_number and self._delimiter == ";" and _THOUSANDS_OR_FRACTION.fullmatch(cell or ""):
-            self._options.on_doubt(f"column {column!r} has numbers like 1.234; the point is read as decimal")
+            options.on_doubt(f"column {column!r} has numbers like 1.234; the point is read as decimal")
         return value
 
 

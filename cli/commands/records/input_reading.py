@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 from io import BytesIO
 from pathlib import Path
+from tempfile import TemporaryFile
 from typing import Final
 
 from cli.commands.records.csv_input import CsvDrafts, CsvOptions
@@ -34,6 +35,8 @@ async def send_input(
     if is_typed:
         first = "a header, then " if isinstance(maker, CsvOptions) else ""
         session.note(f"type {first}one record per line; Ctrl-D ends")
+    if isinstance(maker, CsvOptions) and maker.infers_types and stream.size is None:
+        stream = await _as_file(session, stream)
     if isinstance(maker, DraftMaker) and maker.format is InputFormat.WHOLE:
         await sink.send(maker.of_value(await stream.read_all()))
         return
@@ -58,6 +61,15 @@ def _open(session: Invocation, file: Path | None) -> InputStream:
         return InputStream(session.resources.enter_context(file.open("rb")))
     stdin = session.terminal.stdin
     return InputStream(getattr(stdin, "buffer", None) or BytesIO(stdin.read().encode()))
+
+
+async def _as_file(session: Invocation, pipe: InputStream) -> InputStream:
+    """A column's type depends on its last cell too, so the input must be read twice."""
+    file = session.resources.enter_context(TemporaryFile())  # noqa: SIM115 - the session closes the file
+    while chunk := await pipe.read():
+        file.write(chunk)
+    file.seek(0)
+    return InputStream(file)
 
 
 async def _elements(stream: InputStream) -> list[bytes]:

@@ -11,6 +11,7 @@ import typer
 from msgspec.structs import replace
 
 from cli.commands.records.csv_input import CSV_SUFFIXES, CsvOptions
+from cli.commands.records.csv_types import ColumnSurvey
 from cli.commands.records.input_reading import send_input
 from cli.commands.records.input_records import DraftMaker, InputFormat
 from cli.commands.records.options import (
@@ -34,7 +35,7 @@ from kraft.admin.operations.records.producing import RecordDraft, TopicWriter
 from kraft.admin.operations.records.query import ValueFormat
 from kraft.admin.operations.records.scanning.fields import FieldCondition
 from kraft.admin.operations.records.write_checks import WriteCheck
-from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.safe_text import counted, shortened
 from kraft.admin.operations.units import parse_time_ms
 from kraft.client.producing.outbox import wall_clock_ms
 from kraft.client.producing.partitioners import Partitioner
@@ -63,6 +64,14 @@ _Delimiter = Annotated[
         "--delimiter",
         metavar="CHARACTER",
         help=r"The CSV delimiter; \t is a tab (default: detected from the header)",
+    ),
+]
+_InferTypes = Annotated[
+    bool | None,
+    typer.Option(
+        "--infer-types/--no-infer-types",
+        help="Store the numbers, booleans and empty cells of CSV as such, or all cells as text (default)",
+        show_default=False,
     ),
 ]
 _Key = Annotated[str | None, typer.Option("--key", "-k", metavar="TEXT", help="The key of all records")]
@@ -165,6 +174,7 @@ async def produce(
     file: _File = None,
     form: _Input = InputFormat.AUTO,
     delimiter: _Delimiter = None,
+    infers_types: _InferTypes = None,
     key: _Key = None,
     separator: _Separator = None,
     key_field: _KeyField = None,
@@ -185,7 +195,8 @@ async def produce(
 ) -> None:
     """Write records from arguments, from the lines of stdin, or from a file.
 
-    Each row of a .csv or .tsv file becomes a JSON object. Its cells are text, unless a schema types them.
+    Each row of a .csv or .tsv file becomes a JSON object. Its cells are text, unless --infer-types or a
+    schema types them.
 
     Blank lines are skipped. Arguments and files are checked before the first record is written. In a pipe, a
     bad line stops the command, after the lines before it have been written.
@@ -194,7 +205,7 @@ async def produce(
     exclude({"--key": key, "--key-separator": separator, "--key-field": key_field})
     exclude({"--partition": partition, "--partitioner": partitioner})
     exclude({"--input array": form is InputFormat.ARRAY or None, "values": values})
-    is_csv = _is_csv(form, file, values, separator, delimiter)
+    is_csv = _is_csv(form, file, values, separator, {"--delimiter": delimiter, "--infer-types": infers_types})
     flags = _flags_draft(key, headers or [], partition, timestamp, tombstone=tombstone)
     split_at, key_path = _separator(form, separator), None if is_csv else _key_path(key_field)
     encodings = (
@@ -204,7 +215,9 @@ async def produce(
     sink = await _open_sink(session, topic, rate, partitioner, encodings)
     file = None if file == Path("-") else file
     if is_csv and not tombstone:
-        await _write(session, sink, [], _csv_options(sink, form, flags, delimiter, key_field), file)
+        csv = _csv_options(sink, form, flags, delimiter, key_field, infers_types)
+        await _write(session, sink, [], csv, file)
+        _note_numbers_as_text(session, csv)
         return
     repartition |= bool(partitioner)
     maker = DraftMaker(form, flags, split_at, key_path, repartition, sink.warn, sink.encoded)
@@ -305,30 +318,47 @@ def _is_csv(
     file: Path | None,
     values: list[str] | None,
     separator: str | None,
-    delimiter: str | None,
+    csv_flags: dict[str, object],
 ) -> bool:
     """Whether the flags or the file's name say CSV. With --key-separator, a .csv file is read as lines."""
     if form not in (InputFormat.AUTO, InputFormat.CSV):
-        exclude({f"--input {form}": True, "--delimiter": delimiter})
+        for name, value in csv_flags.items():
+            exclude({f"--input {form}": True, name: value})
         return False
-    if form is InputFormat.CSV or delimiter is not None:
+    if form is InputFormat.CSV or any(each is not None for each in csv_flags.values()):
         exclude({"CSV": True, "values": values, "--key-separator": separator})
         return True
     return file is not None and file.suffix.lower() in CSV_SUFFIXES and separator is None
 
 
 def _csv_options(
-    sink: RecordSink, form: InputFormat, flags: RecordDraft, delimiter: str | None, key_column: str | None
+    sink: RecordSink,
+    form: InputFormat,
+    flags: RecordDraft,
+    delimiter: str | None,
+    key_column: str | None,
+    infers_types: bool | None,
 ) -> CsvOptions:
+    types = sink.values.columns()
+    if types and infers_types:
+        raise invalid("the schema already gives each column its type", "Leave out --infer-types.")
     return CsvOptions(
         flags,
         _delimiter(delimiter),
         key_column,
         has_integer_keys=sink.keys.format is ValueFormat.INT,
-        types=sink.values.columns(),
+        types=types,
         is_guessed=form is InputFormat.AUTO,
         on_doubt=sink.warn,
+        survey=None if types or infers_types is False else ColumnSurvey(),
+        infers_types=bool(infers_types),
     )
+
+
+def _note_numbers_as_text(session: Invocation, csv: CsvOptions) -> None:
+    if csv.survey is not None and not csv.infers_types and (columns := csv.survey.numeric_columns):
+        listed = shortened(", ".join(columns), 100)
+        session.note(f"Numbers are stored as text in: {listed}. --infer-types stores them as numbers.")
 
 
 def _delimiter(text: str | None) -> str | None:

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from cli.commands.records.csv_cells import CellSplitter
 from cli.commands.records.csv_input import CsvDrafts, CsvOptions
+from cli.commands.records.csv_types import ColumnSurvey
 from cli.commands.records.input_stream import LineSplitter
 from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.records.columns import CellType
@@ -254,3 +255,34 @@ def test_two_rows_of_a_tsv_without_quoting_are_not_taken_for_one():
     with pytest.raises(OperationError, match="may be several rows"):
         rows_of(text)
     assert rows_of(text, is_guessed=False) == [{"id": "1", "size": "five\n2\t6"}]
+
+
+@pytest.mark.parametrize(
+    "cells",
+    [
+        *("95|350||-0", '""|"1"| 2 ', "1|2.5|.5|5.|1E+3", "01067|10115", "00.5|1", "+1|2", "1|NA", "1_000|1"),
+        *("True|f|YES|no|", "y|n", "1|true", "|", 'a|""', "2025/01/31|", "2025/13/31|", "1| "),
+    ],
+)
+def test_inferred_values_are_those_of_duckdb(cells: str, tmp_path) -> None:
+    duckdb = pytest.importorskip("duckdb")
+    file, survey = tmp_path / "cells.csv", ColumnSurvey()
+    file.write_text(text := "k,v\n" + "".join(f"x,{cell}\n" for cell in cells.split("|")))
+    _, rows = (rows_of(text, survey=survey, infers_types=True) for _ in range(2))
+    expected = duckdb.sql(f"select to_json(v) from read_csv('{file}', header = true, delim = ',')").fetchall()
+    assert [row["v"] for row in rows] == [json.loads(each or "null") for (each,) in expected]
+
+
+async def test_the_default_names_the_flag_that_infers_types(cli, target, name):
+    await fill(target, name)
+    produce, text = f"produce {name} --input csv", "knots,zip,late\n95,10115,1\nNaN,01067,x\n"
+    (line,) = (await cli.run(produce, input=text)).stderr.splitlines()
+    assert line == "Numbers are stored as text in: knots. --infer-types stores them as numbers."
+    for flag in ("--no-infer-types", "--infer-types"):
+        assert (await cli.run(f"{produce} {flag}", input=text)).stderr == ""
+    assert (await cli.run(f"consume {name} --exit")).stdout.splitlines()[3:] == [
+        '{"knots":"NaN","zip":"01067","late":"x"}',
+        '{"knots":95,"zip":"10115","late":"1"}',
+        '{"knots":null,"zip":"01067","late":"x"}',
+    ]
+    await cli.run(f"produce {name} --input json --infer-types", input="1", status=2)
