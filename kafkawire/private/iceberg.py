@@ -11,18 +11,6 @@ from kafkawire.access.acls import AclOperation
 from kafkawire.private.call import Nothing, PrivateCall
 
 NO_EXTRA: Final = "Iceberg tables and SQL need the extra `iceberg`: pip install 'kraft-node[iceberg]'"
-CONNECTOR_SETTINGS: Final = (
-    "Debezium's connector requires skipped.operations=none, value.converter.replace.null.with.default=false "
-    "and the default unavailable.value.placeholder. The table cannot check these. Without them, truncated "
-    "rows stay, NULL becomes the column's default, and placeholders are stored as data"
-)
-UNSENT_VALUES: Final = (
-    "Debezium sends no events for the values that ALTER TABLE ... USING changes, so take a new snapshot "
-    "afterwards. It sends a NUMERIC's NaN as null, and approximates an INTERVAL's months unless "
-    "interval.handling.mode=string"
-)
-DEBEZIUM_REMINDERS: Final = (CONNECTOR_SETTINGS, UNSENT_VALUES)
-"""The ways in which a table can differ from its source although no event shows it."""
 TABLES_FOLDER: Final = "iceberg"
 """The folder of the bucket that has a folder for each table."""
 METADATA_SUFFIX: Final = "metadata.json"
@@ -106,6 +94,8 @@ class TableStatus(msgspec.Struct, frozen=True):
     """Whether the writer still has to copy the table, after a restore or a change of the bucket."""
     is_restorable: bool = False
     """Whether the restore of the topic from a new restore point would return the table."""
+    is_captured: bool = False
+    """Whether the topic has Debezium's change events."""
 
 
 class OpenedTable(msgspec.Struct, frozen=True):

@@ -16,7 +16,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from kraft.iceberg.connect_json import Payloads
-from kraft.iceberg.upserts.source import NO_KEY, NO_SCHEMA, UNWRAPPED, Layout, looks_like_connect_json
+from kraft.iceberg.upserts.source import Doubt, Layout
 from kraft.sdk.arrow.decoders.avro import decimal_shape
 from kraft.sdk.arrow.decoders.decoder import DecodedRows
 from kraft.sdk.arrow.decoders.misfits import leniently
@@ -40,7 +40,7 @@ class Events(NamedTuple):
     captured: pa.Array
     is_truncation: bool = False
     layout: Layout | None = None
-    warning: str | None = None
+    warning: Doubt | None = None
 
 
 def open_events(
@@ -82,9 +82,9 @@ def open_events(
         events = Events(captured.take(rows), is_truncation=effect == "truncation")
         if effect == "row":
             layout = _layout(after.type, json, is_envelope=is_envelope)
-            warning = NO_SCHEMA if layout is None else None
+            warning = Doubt.NO_SCHEMA if layout is None else None
             if layout is not None and not is_envelope:
-                warning = NO_KEY if keys.take(rows).null_count else UNWRAPPED
+                warning = Doubt.NO_KEY if keys.take(rows).null_count else Doubt.UNWRAPPED
             yield (
                 DecodedRows(rows, _row(after.take(rows), events.captured)),
                 events._replace(layout=layout, warning=warning),
@@ -92,7 +92,7 @@ def open_events(
         elif effect == "keyless":
             yield (
                 DecodedRows(rows, error="the update or deletion has no key"),
-                events._replace(warning=NO_KEY),
+                events._replace(warning=Doubt.NO_KEY),
             )
         elif effect == "unknown":
             yield DecodedRows(rows, error="the value is not an insert, update, deletion or TRUNCATE"), events
@@ -106,7 +106,8 @@ def _is_envelope(names: Collection[str]) -> bool:
 
 def has_unopened_events(column_names: Collection[str]) -> bool:
     """Whether a table has the columns of change events that were stored as ordinary records."""
-    return looks_like_connect_json(column_names) or _is_envelope(column_names) or _DELETED in column_names
+    is_wrapped = "schema" in column_names and "payload" in column_names  # by Connect's JSON converter
+    return is_wrapped or _is_envelope(column_names) or _DELETED in column_names
 
 
 def may_be_one_source_type(kinds: Iterable[pa.DataType]) -> bool:

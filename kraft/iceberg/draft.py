@@ -16,8 +16,7 @@ from kraft.iceberg.rows import Rows
 from kraft.iceberg.table import Change, Table
 from kraft.iceberg.upserts.applying import Upserts, remove_truncated, without_settled_warnings
 from kraft.iceberg.upserts.identity import KeyDecoder
-from kraft.iceberg.upserts.placement import Placement
-from kraft.iceberg.upserts.source import OLD_TYPES, SWITCHED, Source, Truncation
+from kraft.iceberg.upserts.source import Doubt, Source, Truncation
 from kraft.iceberg.upserts.unchanged import with_placeholders_named
 
 _GROWTH: Final = 7
@@ -42,7 +41,6 @@ class Draft:
         self._waiting_bytes = 0
         self._upserts: Upserts | None = None
         self._has_events = False
-        self._placement = Placement()
 
     @property
     def source(self) -> Source:
@@ -68,7 +66,7 @@ class Draft:
         """Before reading, record a warning if the stored rows were decoded with the other setting."""
         if self.data and opens_envelopes != self.source.has_decoded_keys:
             if not opens_envelopes or has_unopened_events(self.columns.schema.names):
-                self._doubt_earlier_rows(SWITCHED)
+                self._doubt_earlier_rows(Doubt.SWITCHED)
             self.source = replace(self.source, has_decoded_keys=False)
 
     def append(self, rows: Rows, keys: KeyDecoder | None = None) -> None:
@@ -80,8 +78,6 @@ class Draft:
         if rows.events is not None and keys is not None:
             self._note(rows.events, _records_of(rows), keys)
         if not rows.is_deletion:
-            if self._upserts is not None and keys is None and not self._earlier_rows:
-                self._placement.add(_records_of(rows))
             batch = self.fitting.as_batch(rows)
             self._add(with_placeholders_named(batch) if self._has_events else batch)
         elif self._upserts is not None:
@@ -95,7 +91,6 @@ class Draft:
         if upserts is not None:
             if self._has_events and not self.source.has_decoded_keys:
                 self._note_old_types()
-            self.source = self._placement.checked(self.progress, self._taken_records)
             source = upserts.apply(self.progress, self.columns.schema, self._add)
             self._store_file()
             self.source = without_settled_warnings(self.stored, remove_truncated(self.stored, source))
@@ -118,12 +113,12 @@ class Draft:
         """Older releases stored some of Debezium's types undecoded. Such a field now gets a second column."""
         families = self.columns.by_field(self.columns.of_values()).values()
         if self._earlier_rows and any(len(columns) > 1 for columns in families):
-            self._doubt_earlier_rows(OLD_TYPES)
+            self._doubt_earlier_rows(Doubt.OLD_TYPES)
 
-    def _doubt_earlier_rows(self, warning: str) -> None:
+    def _doubt_earlier_rows(self, doubt: Doubt) -> None:
         column = self.columns.schema.field("_timestamp")
         bounds = filter(None, (self.stored.bounds(entry.data_file, column) for entry in self.base.entries()))
-        self.source = self.source.with_doubt(warning, max((last for _, last in bounds), default=0))
+        self.source = self.source.with_doubt(doubt, max((last for _, last in bounds), default=0))
 
     def _add(self, batch: pa.RecordBatch) -> None:
         if self._file is not None and (self._file.is_large or not self._file.schema.equals(batch.schema)):

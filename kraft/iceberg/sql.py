@@ -5,15 +5,16 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final
 
 import duckdb
 import pyarrow as pa
 
+from kraft.iceberg.field_usage import FieldUsage, spelled_names
 from kraft.iceberg.gathering import TableFileSystem, TopicRows
-from kraft.iceberg.statements import QueryError, named_tables
+from kraft.iceberg.statements import QueryError, SyntaxNode, named_tables, syntax_tree
 from kraft.iceberg.views import View, quoted
 
 _NAMES_A_TIME: Final = re.compile(r"\b(timestamp|date)\b", re.IGNORECASE)
@@ -40,9 +41,13 @@ class Query:
         """Stop a running query."""
         self._database.interrupt()
 
+    @cached_property
+    def _tree(self) -> SyntaxNode:
+        return syntax_tree(self._database, self._text)
+
     def named_tables(self) -> list[tuple[str, ...]]:
         """The names in the FROM clauses, each split at its unquoted dots."""
-        return named_tables(self._database, self._text)
+        return named_tables(self._tree)
 
     def list_topics(self, names: Iterable[str]) -> None:
         """Let `show tables` find topics that the query does not read."""
@@ -66,11 +71,7 @@ class Query:
             except (duckdb.BinderException, duckdb.ConversionException) as error:
                 if not _NAMES_A_TIME.search(_first_line(error)):
                     raise
-                result = self._run(parses_times=False)
-                self.warnings.append(
-                    "the query uses a time as text, so all times in JSON are compared as text"
-                )
-                return result
+                return self._run(parses_times=False)
         except (duckdb.Error, pa.ArrowException, OSError) as error:
             for rows in self._topics.values():
                 if rows.files.failure is not None:  # DuckDB keeps only the text of an exception
@@ -79,19 +80,25 @@ class Query:
 
     def _run(self, *, parses_times: bool) -> pa.Table:
         self.warnings, self._sequences = [], {}
+        names, views = set(spelled_names(self._tree)), {}
         for parts, rows in self._topics.items():
             stored = f"({rows.select(self._database, self._file_system)}) AS stored"
             view = View(
                 rows.draft.columns,
-                self._text,
+                names,
                 partial(self._has_row, stored),
                 partial(self._warning_call, rows.topic),
                 parses_times=parses_times,
                 follows_database=rows.settings.opens_envelopes,
             )
-            self._create_view(parts, f"SELECT {view.select_list()} FROM {stored}")
-            of_source = rows.draft.source.warnings(rows.draft.columns.schema.names)
-            warnings = dict.fromkeys([*of_source, *view.warnings, *self._incomplete_rows(rows, stored)])
+            self._create_view(parts, f"SELECT {view.select_list} FROM {stored}")
+            views[parts] = view, stored
+        usage = FieldUsage(self._tree, {parts: view.columns for parts, (view, _) in views.items()})
+        for parts, (view, stored) in views.items():
+            rows = self._topics[parts]
+            of_source = rows.draft.source.warnings(rows.draft.columns.schema)
+            of_fields = view.doubts.warnings(partial(usage.of, parts), partial(self._first_row, stored))
+            warnings = dict.fromkeys([*of_source, *of_fields, *self._incomplete_rows(rows, stored)])
             self.warnings += (f"{rows.topic}: {warning}" for warning in warnings)
         result = self._result()
         self.warnings += self._raised_warnings()
@@ -125,6 +132,9 @@ class Query:
 
     def _has_row(self, stored: str, condition: str) -> bool:
         return bool(self._database.execute(f"SELECT 1 FROM {stored} WHERE {condition} LIMIT 1").fetchall())
+
+    def _first_row(self, stored: str, query: str) -> tuple[Any, ...] | None:
+        return next(iter(self._database.execute(f"WITH stored AS (FROM {stored}) {query}").fetchall()), None)
 
     def _incomplete_rows(self, rows: TopicRows, stored: str) -> list[str]:
         if not (rows.draft.progress.bad_records or rows.draft.fitting.bad_records):

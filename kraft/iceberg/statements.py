@@ -18,6 +18,8 @@ _COPY: Final = re.compile(rb"copy\b", re.IGNORECASE)
 _PIVOT: Final = re.compile(rb"pivot\b", re.IGNORECASE)
 _TO: Final = re.compile(rb"to\b", re.IGNORECASE)
 
+SyntaxNode = dict[str, Any]
+
 
 class QueryError(Exception):
     """A query is invalid, or has failed. The message is one line."""
@@ -38,11 +40,12 @@ def split_statements(text: str) -> tuple[list[str], str]:
     return list(filter(_token_starts, complete)), "" if is_blank else rest
 
 
-def named_tables(database: duckdb.DuckDBPyConnection, text: str) -> list[tuple[str, ...]]:
-    """The names in the FROM clauses, each split at its unquoted dots. Raises QueryError."""
+def syntax_tree(database: duckdb.DuckDBPyConnection, text: str) -> SyntaxNode:
+    """The tree of a query, or of the query whose result COPY writes. Raises QueryError."""
 
     def parsed(query: str) -> Any:
-        return json.loads(database.execute("SELECT json_serialize_sql(?)", [query]).fetchall()[0][0])
+        ((serialized,),) = database.execute("SELECT json_serialize_sql(?)", [query]).fetchall()
+        return json.loads(serialized, object_hook=_in_one_form)
 
     tree = parsed(text)
     if tree["error"] and tree["error_type"] == "parser":
@@ -57,6 +60,21 @@ def named_tables(database: duckdb.DuckDBPyConnection, text: str) -> list[tuple[s
         raise QueryError(
             "kraft sql runs one query: SELECT, FROM, DESCRIBE, SUMMARIZE, SHOW TABLES or COPY TO"
         )
+    return dict(tree["statements"][0]["node"])
+
+
+def _in_one_form(node: SyntaxNode) -> SyntaxNode:
+    """Give each call its `children`, and each constant its `text`. DuckDB 1 and 2 differ in both."""
+    if node.get("class") == "CONSTANT":
+        text = node["literal"].get("text") if "literal" in node else node["value"].get("value")
+        return {"class": "CONSTANT", "type": node["type"], "alias": node["alias"], "text": str(text)}
+    if "class" in node and (arguments := node.pop("arguments", None)):
+        node["children"] = [each["expression"] for each in arguments]
+    return node
+
+
+def named_tables(tree: SyntaxNode) -> list[tuple[str, ...]]:
+    """The names in the FROM clauses, each split at its unquoted dots. Raises QueryError."""
     return sorted(set(_table_names(tree)))
 
 
@@ -72,14 +90,15 @@ def _copied_sources(text: str) -> Iterator[str]:
 def _table_names(node: Any) -> Iterator[tuple[str, ...]]:
     if isinstance(node, dict):
         if node.get("type") == "BASE_TABLE" or (node.get("type") == "SHOW_REF" and not node["query"]):
-            yield _table_name(node)
+            yield table_name(node)
         node = list(node.values())
     if isinstance(node, list):
         for part in node:
             yield from _table_names(part)
 
 
-def _table_name(node: Any) -> tuple[str, ...]:
+def table_name(node: SyntaxNode) -> tuple[str, ...]:
+    """The parts of a table's name."""
     if "qualified_name" in node:  # since DuckDB 2, which allows any number of parts
         parts = tuple(filter(None, node["qualified_name"]["path"]))
     else:

@@ -36,9 +36,6 @@ _PROGRESS: Final = "kraft.progress"
 _TIMES_CHECKED: Final = "kraft.times-checked"
 """Marks a snapshot whose writer has kept each `Origin.time_type` true. Releases before 0.14.0 do not: they
 pass the table's properties on unchanged, but write each summary anew."""
-_SPLIT_TRANSACTIONS: Final = (
-    "outside `kraft sql`, a snapshot may have only a part of a Kafka transaction, until a later commit"
-)
 _MAX_GAPS: Final = 20
 _LOGGED_VERSIONS: Final = 10
 _FULL_MANIFEST: Final = 100
@@ -128,9 +125,8 @@ class Table(NamedTuple):
 
     def warnings(self) -> list[str]:
         """The lines that tell the table's readers how its rows may mislead them."""
-        columns, progress = self.columns(), self.progress
-        of_transactions = [_SPLIT_TRANSACTIONS] if progress.has_transactions else []
-        return [*progress.source.warnings(columns.schema.names), *of_transactions, *columns.advice()]
+        columns = self.columns()
+        return [*self.progress.source.warnings(columns.schema), *columns.advice()]
 
     def entries(self) -> Iterator[ManifestEntry]:
         """The live data files and delete files."""

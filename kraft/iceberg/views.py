@@ -9,14 +9,15 @@ from __future__ import annotations
 
 import itertools
 import json
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final, NamedTuple
 
 import pyarrow as pa
 
 from kraft.iceberg.columns import OWN_COLUMNS, Columns, placeholders_meaning
 from kraft.iceberg.debezium import may_be_one_source_type
-from kraft.iceberg.field_usage import FieldUsage
+from kraft.iceberg.doubts import FieldDoubts
+from kraft.iceberg.field_usage import Use
 from kraft.sdk.arrow.decoders.shapes import MOMENT, same
 
 _EXACT_IN_DOUBLE: Final = 2**53
@@ -28,12 +29,13 @@ _CHANGED_TYPE: Final = (
     "the source has changed the type of {}, and older rows lack any conversion that ALTER TABLE has made. "
     "Take a new snapshot of the source table"
 )
+_AMONG_OTHERS: Final = (
+    "{} has times among other or unchecked values, so it is compared as text. Use try_cast to get the times"
+)
+_TIMES_AS_TEXT: Final = "the query uses a time as text, so {} is compared as text. Cast that time to VARCHAR"
 _NO_TIMESTAMP: Final = (
     "_timestamp is null for records without a timestamp, or with one after the year 294,000"
 )
-_DURATION: Final = r"-?\d+:\d\d:\d\d(\.\d+)?"
-_UNSORTABLE_DURATION: Final = r"-.*|\d{3}.*"
-"""A negative duration, or one of 100 hours or more."""
 _BEYOND_MICROSECONDS: Final = r".*\.\d{6}0*[1-9].*"
 
 
@@ -60,6 +62,10 @@ class _Value(NamedTuple):
     field: str = ""
     for_row: Callable[[str], str] = same
     """Turns a condition on this value, which may lie within lists, into a condition on the row."""
+    as_list: Callable[[str], str] = same
+    """Turns a list that is made of this value into one list for the whole row."""
+    column: str = ""
+    """The outermost field that has this value."""
 
     def part(self, name: str) -> str:
         return f"struct_extract({self.sql}, {literal(name)})" if self.sql else f"stored.{quoted(name)}"
@@ -74,51 +80,44 @@ class _Value(NamedTuple):
 class View:
     """One topic as one query sees it. `has_row` tests a condition on the relation `stored`.
 
-    `warning_call` turns a warning into a condition that is always true. The query gets the warning if it
-    evaluates that condition.
+    `names` are the names that the query spells. `warning_call` turns a warning into a condition that is
+    always true. The query gets the warning if it evaluates that condition.
     """
 
     def __init__(
         self,
         columns: Columns,
-        query: str,
+        names: Collection[str],
         has_row: Callable[[str], bool],
         warning_call: Callable[[str], str],
         *,
         parses_times: bool,
         follows_database: bool,
     ) -> None:
-        self.warnings: list[str] = []
+        self.doubts = FieldDoubts()
         self._columns = columns
-        self._usage = FieldUsage(query)
+        self._names = names
+        self._lowered_names = set(map(str.casefold, names))
         self._has_row = has_row
         self._warning_call = warning_call
         self._parses_times = parses_times
         self._follows_database = follows_database
         self._variables = (f"item{number}" for number in itertools.count())
+        self.columns = self._all_columns()
+        """The expression over `stored` for each column."""
+        self.select_list = ", ".join(f"{sql} AS {quoted(name)}" for name, sql in self.columns.items())
 
-    def select_list(self) -> str:
-        """The view's columns, as expressions over `stored`."""
+    def _all_columns(self) -> dict[str, str]:
         row = _Value("", pa.struct(self._columns.of_values()))
         own = {name: row.part(name) for name in OWN_COLUMNS}
         for column in row.kind:
             if self._columns.origin(column).is_rest:
                 own[column.name] = f"{row.part(column.name)}::JSON"
-        times = _Value(own["_timestamp"], MOMENT, "_timestamp")
-        self._warn_if_any(times, f"{times.sql} IS NULL", _NO_TIMESTAMP)
-        shown = self._fields(row, list(own)) | own
-        return ", ".join(f"{sql} AS {quoted(name)}" for name, sql in shown.items())
-
-    def _warn(self, field: str, text: str) -> None:
-        if self._usage.may_use(field):
-            self.warnings.append(text)
+        self.doubts.add(Use.READ, _NO_TIMESTAMP, "_timestamp", condition=f"{own['_timestamp']} IS NULL")
+        return self._fields(row, list(own)) | own
 
     def _has_value(self, value: _Value, condition: str) -> bool:
         return self._has_row(value.for_row(condition))
-
-    def _warn_if_any(self, value: _Value, condition: str, text: str) -> None:
-        if self._usage.may_use(value.field) and self._has_value(value, condition):
-            self.warnings.append(text)
 
     def _fields(self, struct: _Value, reserved: Sequence[str] = ()) -> dict[str, str]:
         """The expression for each field. Stored names and former names are added if the query uses them."""
@@ -131,16 +130,18 @@ class View:
                 name = family[0].name
                 while name.casefold() in taken | field_names:
                     name += "_"
-                self._warn(
-                    field, f"the field {field} is the column {name}, since SQL has another of its name"
-                )
+                self.doubts.aliases[field].add(name)
+                if field in self._names and name.casefold() not in self._lowered_names:
+                    warning = f"the field {field} is the column {name}, since SQL has another of its name"
+                    self.doubts.add(Use.READ, warning, field)
             taken.add(name.casefold())
             shown[name] = self._noting_missing_default(self._field(struct, family), struct, family)
             for column in family:
                 optional[column.name] = struct.part(column.name)
-                optional |= dict.fromkeys(self._columns.origin(column).aliases, shown[name])
+                optional |= dict.fromkeys(aliases := self._columns.origin(column).aliases, shown[name])
+                self.doubts.aliases[field].update(aliases)
         for name, sql in optional.items():
-            if name and name.casefold() not in taken and self._usage.names(name):
+            if name and name.casefold() not in taken and name.casefold() in self._lowered_names:
                 taken.add(name.casefold())
                 shown[name] = sql
         return shown
@@ -164,34 +165,40 @@ class View:
                     if is_ever_alone:
                         verb = "includes" if owner == field else "does not include"
                         reason = "an older release made that column without recording its field"
-                        self._warn(field, f"{field} {verb} the values of {column.name}; {reason}")
+                        self.doubts.add(
+                            Use.READ, f"{field} {verb} the values of {column.name}; {reason}", field
+                        )
                 families.setdefault(owner, []).append(column)
         return families
 
     def _stored(self, struct: _Value, column: pa.Field) -> _Value:
         origin = self._columns.origin(column)
         kind = placeholders_meaning(column.type) if origin.is_placeholder else column.type
-        return _Value(struct.part(column.name), kind, origin.field, struct.for_row)
+        outermost = struct.column or origin.field
+        return _Value(struct.part(column.name), kind, origin.field, struct.for_row, struct.as_list, outermost)
 
     def _field(self, struct: _Value, family: Sequence[pa.Field]) -> str:
         values = [self._stored(struct, column) for column in family]
         if len(family) > 1 and self._follows_database:  # a former type ends with the last row that has it
             live = [value for value in values if self._has_value(value, f"{value.sql} IS NOT NULL")]
             if not may_be_one_source_type(value.kind for value in live):
-                self._warn(live[0].field, _CHANGED_TYPE.format(live[0].field))
+                self.doubts.add(Use.READ, _CHANGED_TYPE.format(live[0].field), live[0].field)
             values = live or values
         origins = list(map(self._columns.origin, family))
         has_only_times = len(family) == 1 and origins[0].time_type
+        field = origins[0].field
         if not has_only_times and any(origin.has_times for origin in origins):
-            field = origins[0].field
-            self._warn(field, f"{field} has times among other or unchecked values, so it is compared as text")
+            self.doubts.add(Use.ORDERED, _AMONG_OTHERS.format(field), field)
+        elif has_only_times and origins[0].time_type != "DATE" and not self._parses_times:
+            self.doubts.add(Use.ORDERED | Use.EQUATED, _TIMES_AS_TEXT.format(field), field)
         if len(family) > 1:
             return f"coalesce({', '.join(self._in_one_type(values))})"
         origin, (sql,) = origins[0], self._in_one_type(values)
         if origin.time_type and self._parses_times:
             if origin.time_type != "DATE":
                 dropped = f"{origin.field} has digits beyond microseconds, which are dropped"
-                self._warn_if_any(values[0], values[0].matches(_BEYOND_MICROSECONDS), dropped)
+                is_finer = values[0].for_row(values[0].matches(_BEYOND_MICROSECONDS))
+                self.doubts.add(Use.READ, dropped, field, condition=is_finer)
             return f"{sql}::{origin.time_type}"
         return sql if origin.default is None else self._with_default(sql, struct, family[0])
 
@@ -275,6 +282,8 @@ class View:
                 value.kind.item_type if is_map else value.kind.value_type,
                 value.field,
                 lambda test: value.for_row(f"len(list_filter({items}, lambda {variable}: {test})) > 0"),
+                lambda cells: value.as_list(f"flatten(list_transform({items}, lambda {variable}: {cells}))"),
+                value.column,
             )
 
         def rebuilt(value: _Value, item: str) -> str:
@@ -310,38 +319,24 @@ class View:
         kinds = {value.kind for value in values}
         if len(kinds) == 1:
             if kinds == {pa.string()}:
-                self._check_order_of_texts(values[0])
+                self._add_texts(values)
             return [value.sql for value in values]
         if self._follows_database and any(map(is_number, kinds)):  # MySQL's BOOLEAN is a TINYINT
             kinds.discard(pa.bool_())
         common = _common_type(kinds)
         if common is None:
-            if any(map(is_number, kinds)):
-                field = values[0].field
-                self._warn(field, f"{field} has numbers among other values, so it is compared as text")
+            self._add_texts(values)
             return [_as_text(value) for value in values]
         for value in values:
             is_huge = f"{value.sql} NOT BETWEEN -{_EXACT_IN_DOUBLE} AND {_EXACT_IN_DOUBLE}"
-            if common == "DOUBLE" and value.kind == pa.int64() and self._has_value(value, is_huge):
-                self.warnings.append(f"{value.field} has fractions, so its integers beyond 2^53 are rounded")
+            if common == "DOUBLE" and value.kind == pa.int64():
+                rounded = f"{value.field} has fractions, so its integers beyond 2^53 are rounded"
+                self.doubts.add(Use.READ | Use.SHOWN, rounded, value.column, condition=value.for_row(is_huge))
         return [f"{value.sql}::{common}" for value in values]
 
-    def _check_order_of_texts(self, texts: _Value) -> None:
-        """Warn if the query may sort texts that stand for numbers or durations.
-
-        Iceberg has no type for durations, or for numbers with more than 38 digits. JSON's integers beyond 64
-        bits are stored as text too. The table does not record this, so the values decide.
-        """
-        if not (self._usage.sorts and self._usage.may_use(texts.field)):
-            return
-        is_number_text, is_duration = f"try_cast({texts.sql} AS DOUBLE) IS NOT NULL", texts.matches(_DURATION)
-        if self._has_value(texts, f"{texts.sql} IS NOT NULL AND NOT ({is_number_text} OR {is_duration})"):
-            return
-        is_long_duration = f"{is_duration} AND {texts.matches(_UNSORTABLE_DURATION)}"
-        for condition, kind in ((is_number_text, "numbers"), (is_long_duration, "durations")):
-            self._warn_if_any(
-                texts, condition, f"{texts.field} holds {kind} as text, so it is sorted as text"
-            )
+    def _add_texts(self, values: Sequence[_Value]) -> None:
+        lists = (value.as_list(f"[{_as_text(value)}]") for value in values)
+        self.doubts.add_texts(values[0].field, f"flatten([{', '.join(lists)}])")
 
     def _as_json(self, values: Sequence[_Value]) -> list[str]:
         return [self._json(value) for value in values]

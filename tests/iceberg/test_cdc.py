@@ -7,7 +7,6 @@ import json
 import random
 from datetime import UTC, date, datetime
 from decimal import Decimal
-from functools import partial
 
 import fastavro
 import pyarrow as pa
@@ -19,7 +18,6 @@ from kafkawire.batches.header import BATCH_OVERHEAD, read_header
 from kafkawire.private.iceberg import TableSettings
 from kraft.client.consuming.lazy_records import FetchedBatch, LazyRecords
 from kraft.client.consuming.offset_lookup import Found
-from kraft.client.producing.partitioners import Partitioner
 from kraft.iceberg.copying import copy_to_folder
 from kraft.iceberg.draft import Draft
 from kraft.iceberg.files import MissingFileError
@@ -27,6 +25,7 @@ from kraft.iceberg.reading import TopicReader
 from kraft.iceberg.rows import RowDecoder
 from kraft.iceberg.table import Position, new_table, write_version
 from kraft.iceberg.upserts import source, versions
+from kraft.iceberg.upserts.source import WARNINGS, Doubt
 from kraft.iceberg.upserts.unchanged import PLACEHOLDER
 from kraft.sdk.schemas.api import RegistryApi
 from tests.iceberg.queries import QueriedTopic
@@ -230,7 +229,7 @@ async def test_rows_with_undecoded_types_are_reported_until_they_are_replaced():
     table.send({"id": 1}, {"id": 1, "blob": "AP8="})
     await table.commit()
     table.settings, table.time = replace(table.settings, opens_envelopes=True), table.time + 10**6
-    for key, warnings in ((2, [source.OLD_TYPES]), (1, [])):
+    for key, warnings in ((2, [WARNINGS[Doubt.OLD_TYPES]]), (1, [])):
         table.change("r", id=key, blob="AP8=")
         await table.commit()
         assert table.warnings == warnings
@@ -290,7 +289,7 @@ async def test_a_value_that_was_taken_from_an_outdated_row_is_reported():
     table.change("u", 1, id=1, body=PLACEHOLDER)
     await table.commit(1)
     await table.commit(0)
-    assert table.warnings == [source.UNORDERED]
+    assert table.warnings == [WARNINGS[Doubt.UNORDERED]]
 
 
 async def test_a_row_that_is_older_than_a_forgotten_deletion_is_reported(monkeypatch):
@@ -301,7 +300,7 @@ async def test_a_row_that_is_older_than_a_forgotten_deletion_is_reported(monkeyp
         table.change("d", 1, id=key)
     await table.commit(1)
     assert await table.rows("id") == [(1,)]
-    assert table.warnings == [source.UNORDERED]
+    assert table.warnings == [WARNINGS[Doubt.UNORDERED]]
     assert not table.table.progress.source.aged(table.time + source.DELETIONS_MICROSECONDS).deletions.file
 
 
@@ -312,7 +311,7 @@ async def test_changes_at_one_time_in_two_partitions_are_reported(op):
     table.time -= 10
     table.change(op, 1, **({} if op == "t" else {"id": 1}))
     await table.commit()
-    assert table.warnings == [source.UNORDERED]
+    assert table.warnings == [WARNINGS[Doubt.UNORDERED]]
 
 
 async def test_changes_without_events_are_reported_until_all_rows_are_replaced():
@@ -343,7 +342,7 @@ async def test_settings_that_cannot_work_are_reported():
     table.change("u", id=1)
     table.send({"id": 2}, {"op": "c", "after": {"id": 2}})
     assert await table.rows("id") == [(1,), (2,), (None,)]
-    assert table.table.warnings() == [source.NO_KEY, source.NO_SCHEMA]
+    assert table.table.warnings() == [WARNINGS[Doubt.NO_KEY], WARNINGS[Doubt.NO_SCHEMA]]
 
 
 async def test_unwrapped_records_are_rows():
@@ -366,37 +365,46 @@ async def test_a_table_says_that_it_mixes_events_with_rows(before, after):
     assert ["was changed" in line for line in draft.source.warnings()] == [True] * (before != after)
 
 
-@pytest.mark.parametrize(
-    ("choose", "is_warned"),
-    [
-        *(
-            (partial(each.partition_of, partitions=count), count < 3)
-            for each in Partitioner
-            for count in (1, 2, 3)
-        ),
-        (lambda key: int(key) % 3, True),
-    ],
-)
-@pytest.mark.parametrize("removed", [0, 1])
-async def test_a_compacted_topic_reports_moved_keys_after_it_has_lost_records(choose, is_warned, removed):
-    table = Captured(3)
-    table.settings = TableSettings(has_upserts=True)
-    for key in (b"%d" % number for number in range(30)):
-        table.send(key, {"n": 1}, choose(key))
-    table.removed = removed
-    assert len(await table.rows("n")) == 30
-    assert table.warnings == [source.MISPLACED_KEYS] * is_warned * removed
-
-
-async def test_the_first_commit_of_a_load_reports_moved_keys_if_later_tombstones_are_gone():
+async def test_a_producers_own_choice_of_partitions_is_no_reason_for_a_warning():
     table = Captured(3)
     table.settings = TableSettings(has_upserts=True)
     for number in range(30):
         table.send(b"%d" % number, {"n": 1}, number % 3)
-    draft = await table.drafted()
-    draft.progress = draft.progress.at(0, Position(10, purged_to=500))
-    await asyncio.to_thread(draft.finish)
-    assert draft.source.warnings() == [source.MISPLACED_KEYS]
+    table.removed = 1
+    assert (len(await table.rows("n")), table.warnings) == (30, [])
+
+
+OLD_SENTENCES = {
+    Doubt.NO_SCHEMA: "change events have no schema, so decimals and bytes are base64 text",
+    Doubt.NO_KEY: "change events have no key, so updates and deletions cannot be applied",
+    Doubt.UNORDERED: "changes in different partitions could not be put in order",
+    Doubt.OLD_TYPES: "rows that were written before kraft-node 0.14 may have bytes as base64 text",
+    Doubt.UNWRAPPED: "some records are plain rows instead of change events",
+    Doubt.SWITCHED: "iceberg.debezium.enable was changed, and the older rows were not decoded again",
+    Doubt.SPREAD_KEYS: "some keys occur in several partitions, for example because partitions were added",
+}
+
+
+@pytest.mark.parametrize("doubt", Doubt)
+async def test_a_sentence_of_an_old_table_becomes_a_code_and_ends_with_its_rows(doubt):
+    def summary():
+        return table.table.snapshots[-1]["summary"]
+
+    table = Captured()
+    table.change("r", id=1)
+    await table.commit()
+    progress = json.loads(summary()["kraft.progress"])
+    ((time, _),) = progress["source"]["layouts"]
+    withdrawn = "some keys are not in the partitions that the default partitioners choose"
+    progress["source"]["doubts"] = {OLD_SENTENCES[doubt]: time, withdrawn: time}
+    summary()["kraft.progress"] = json.dumps(progress)
+    assert table.warnings == [WARNINGS[doubt]]
+    table.change("c", id=2)
+    await table.commit()
+    assert json.loads(summary()["kraft.progress"])["source"]["doubts"] == {doubt.value: time}
+    table.change("r", id=1)
+    await table.commit()
+    assert table.warnings == []
 
 
 async def test_a_compacted_topic_reports_a_key_in_two_partitions():
@@ -406,7 +414,7 @@ async def test_a_compacted_topic_reports_a_key_in_two_partitions():
     await table.commit()
     table.send(b"key", None, 1)
     assert await table.rows("n") == [(1,)]
-    assert table.warnings == [source.SPREAD_KEYS]
+    assert table.warnings == [WARNINGS[Doubt.SPREAD_KEYS]]
 
 
 async def test_a_loss_in_one_partition_makes_the_table_read_all_partitions_again():
@@ -419,12 +427,6 @@ async def test_a_loss_in_one_partition_makes_the_table_read_all_partitions_again
     await log.reader.align(draft, table.settings, [0, 1])
     assert [position.offset for position in draft.progress.positions.values()] == [0, 0]
     assert not draft.source.truncations
-
-
-async def test_a_query_says_that_events_were_not_opened():
-    await (topic := QueriedTopic()).write({"schema": struct({"id": "int32"}), "payload": {"id": 1}})
-    assert topic.select("payload.id") == [1]
-    assert "iceberg.debezium.enable=true" in topic.warnings[0]
 
 
 async def test_a_field_has_its_new_type_once_all_rows_are_replaced():

@@ -3,14 +3,13 @@
 import pytest
 from msgspec.structs import replace
 
-from kraft.iceberg.field_usage import FieldUsage
 from tests.iceberg.queries import QueriedTopic
 from tests.iceberg.test_cdc import NUMERIC, Captured, decimal, encoded, named
 from tests.iceberg.test_hard_columns import record
 from tests.iceberg.test_whole_fields import AS_TEXT, committed, write_avro
 
 HOUR = 3_600_000_000
-SORTED_AS_TEXT = "t: v holds {} as text, so it is sorted as text"
+DURATIONS_AS_TEXT = AS_TEXT.replace("numbers", "durations").replace("double", "interval")
 LACKS_DEFAULT = "t: {} may be null instead of its default in the rows of older schemas"
 
 
@@ -32,15 +31,17 @@ async def captured(kind, *values):
 @pytest.mark.parametrize(
     ("kind", "values", "warnings"),
     [
-        (decimal(65, 30), [encoded(9 * 10**30), encoded(10 * 10**30)], ["numbers"]),
-        (decimal(78, 0), [encoded(9), encoded(10)], ["numbers"]),
-        (named("int64", "time.MicroDuration"), [99 * HOUR, 100 * HOUR], ["durations"]),
+        (decimal(65, 30), [encoded(9 * 10**30), encoded(10 * 10**30)], [AS_TEXT]),
+        (decimal(78, 0), [encoded(9), encoded(10)], [AS_TEXT]),
+        (named("int64", "time.MicroDuration"), [99 * HOUR, 100 * HOUR], [DURATIONS_AS_TEXT]),
         (named("int64", "time.MicroDuration"), [9 * HOUR, 10 * HOUR], []),
     ],
 )
 async def test_a_type_that_iceberg_lacks_is_sorted_with_a_warning(kind, values, warnings):
     topic = await captured(kind, *values)
-    assert warnings_of(topic, "select max(v) from t") == list(map(SORTED_AS_TEXT.format, warnings))
+    assert warnings_of(topic, "select max(v) from t") == [each.format("v") for each in warnings]
+    for each in warnings:
+        assert warnings_of(topic, f"select max({each.format('v').partition('as in ')[2]}) from t") == []
     assert warnings_of(topic, "select count(v) from t") == []
 
 
@@ -76,18 +77,9 @@ async def test_a_timestamp_that_is_out_of_range_is_reported():
     assert warnings_of(topic, "select sum(n) from t") == []
 
 
-async def test_the_status_tells_other_engines_of_split_transactions():
-    table = (topic := await committed({"n": 1})).writer.table
-    assert table.warnings() == []
-    draft = topic.draft()
-    draft.progress = replace(draft.progress, has_transactions=True)
-    await topic.writer.commit(draft.finish())
-    assert ["part of a" in line for line in topic.writer.table.warnings()] == [True]
-
-
 async def test_integers_beyond_64_bits_are_sorted_with_a_warning_and_words_without():
     topic = await committed({"v": [95 * 10**17], "word": "9"}, {"v": [10**19], "word": "ten"})
-    assert warnings_of(topic, "select max(v[1]), max(word) from t") == [SORTED_AS_TEXT.format("numbers")]
+    assert warnings_of(topic, "select max(v[1]), max(word) from t") == [AS_TEXT.format("v")]
 
 
 @pytest.mark.parametrize(
@@ -198,12 +190,6 @@ async def test_a_null_that_a_record_has_is_not_taken_for_a_missing_default():
     for value in ("b", None):
         await write_avro(topic, with_default(["string", "null"], "a"), {"n": 1, "v": value})
     assert warnings_of(topic, "select count(v) from t") == []
-
-
-def test_only_an_order_counts_as_sorting():
-    sorting = ["a < b", "a >= b", "a BETWEEN b AND c", "arg_max(a, b)", "list_sort(a)", "ORDER\nBY a"]
-    others = ["a <> b", "a ->> 'b'", "a -> 'b'", "minute(a)", "sum(a)"]
-    assert [text for text in sorting + others if FieldUsage(text).sorts] == sorting
 
 
 async def test_a_binary_integer_is_not_taken_for_a_missing_schema():

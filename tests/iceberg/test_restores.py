@@ -188,13 +188,12 @@ def test_the_commands_name_the_settings_that_debezium_needs(lake):
         f"topics create captured --dry-run -c {setting}",
         f"topics alter {topic} --dry-run -c {setting}",
         f"configs set --topic {topic} {setting}",
-        f"iceberg flush {topic}",
-        "iceberg status",
-        "doctor",
     ):
         output = said(lake.kraft(command, status=None))
         assert "skipped.operations=none" in output, command
         assert "interval.handling.mode=string" in output, command
+    for command in (f"iceberg flush {topic}", "iceberg status", f"sql 'from {topic}'"):
+        assert "skipped.operations" not in said(lake.kraft(command)), command
 
 
 def test_the_doctor_and_a_query_check_the_stored_settings_of_connectors(lake):
@@ -216,7 +215,7 @@ def test_the_doctor_and_a_query_check_the_stored_settings_of_connectors(lake):
     assert "hunter2" not in output
 
 
-def test_a_query_says_that_it_cannot_check_a_connector(lake):
+def test_the_doctor_says_that_it_cannot_check_a_connector(lake):
     topic, configs = (
         lake.topic("iceberg.debezium.enable=true", name="hr.staff"),
         lake.topic(name="hr-configs", enabled=False),
@@ -225,8 +224,9 @@ def test_a_query_says_that_it_cannot_check_a_connector(lake):
     complete = plain | {"value.converter": "AvroConverter"}
     for settings in ({}, plain, complete | {"skipped.operations": "${env:SKIPPED}"}, complete):
         lake.produce(configs, (b"connector-hr", {"properties": settings}))
-        output = said(lake.kraft("sql", f"select count(*) from {topic}"))
-        assert ("cannot check the settings" in output) == (settings != complete)
+        findings = lake.json("doctor --observe 0", status=None)["findings"]
+        unchecked = (each["subjects"] for each in findings if each["rule"] == "iceberg-connector-unchecked")
+        assert (topic in next(unchecked, ())) == (settings != complete)
 
 
 def test_connectors_of_one_name_in_two_config_topics_are_both_checked(lake):

@@ -11,8 +11,10 @@ import pytest
 from tests.iceberg.queries import QueriedTopic
 from tests.iceberg.test_hard_columns import connect_value, record
 
-AS_TEXT = "t: {} has numbers among other values, so it is compared as text"
-TIMES_AS_TEXT = "t: v has times among other or unchecked values, so it is compared as text"
+AS_TEXT = "t: {0} holds numbers as text, so it is sorted as text. Cast it, as in try_cast({0} as double)"
+TIMES_AS_TEXT = (
+    "t: v has times among other or unchecked values, so it is compared as text. Use try_cast to get the times"
+)
 
 
 async def committed(*documents, **settings):
@@ -53,7 +55,8 @@ async def test_a_field_is_one_column_in_any_order(values, expected, step):
     topic = await committed(*({"v": value} for value in values[::step]))
     warnings = [AS_TEXT.format("v")] if "free" in values else []
     warnings += [TIMES_AS_TEXT] if "2026-01-02" in values else []
-    assert (topic.select("v")[::step], topic.warnings) == (expected, warnings)
+    assert (topic.select("v")[::step], topic.warnings) == (expected, [])
+    assert topic.answer("max(v)")[1] == warnings
 
 
 async def test_a_first_fraction_is_a_plain_append_and_other_readers_get_advice():
@@ -169,7 +172,8 @@ async def test_times_in_plain_json_compare_as_times_and_stay_usable_as_text():
 async def test_a_query_says_that_one_empty_text_makes_times_compare_as_text():
     topic = QueriedTopic()
     await topic.write({"v": "", "code": "1234-5"}, {"v": "2026-01-02T01:00:00Z"}, {"v": None})
-    assert (topic.select("v")[0], topic.warnings) == ("", [TIMES_AS_TEXT])
+    assert topic.answer("min(v)") == ("", [TIMES_AS_TEXT])
+    assert topic.answer("min(try_cast(v as timestamptz))")[1] == []
     assert (topic.select("code")[0], topic.warnings) == ("1234-5", [])
 
 
@@ -180,9 +184,9 @@ async def test_a_timestamp_from_an_older_writer_is_not_cut_to_a_date():
     await topic.write({"v": texts[1]})
     topic.writer.table.metadata["properties"] = properties  # as release 0.13 leaves the table
     del topic.writer.table.snapshots[-1]["summary"]["kraft.times-checked"]
-    assert (topic.select("v"), topic.warnings) == (texts, [TIMES_AS_TEXT])
+    assert (topic.select("v"), topic.answer("max(v)")[1]) == (texts, [TIMES_AS_TEXT])
     await topic.write({"v": texts[0]})
-    assert (topic.select("v")[:2], topic.warnings) == (texts, [TIMES_AS_TEXT])
+    assert (topic.select("v")[:2], topic.answer("max(v)")[1]) == (texts, [TIMES_AS_TEXT])
 
 
 async def test_nan_and_half_a_surrogate_pair_cost_no_row():
@@ -235,7 +239,7 @@ async def test_records_with_many_combinations_of_types_all_arrive():
     await topic.write(
         *({f"f{bit}": "x" if number >> bit & 1 else 0 for bit in range(6)} for number in range(64))
     )
-    assert (topic.select("f0"), topic.warnings) == (["0", "x"] * 32, [AS_TEXT.format("f0")])
+    assert (topic.select("f0"), topic.warnings) == (["0", "x"] * 32, [])
 
 
 async def test_an_optional_avro_field_counts_once():

@@ -17,14 +17,7 @@ from kraft.iceberg.debezium import CAPTURED, capture_times, event_times, old_key
 from kraft.iceberg.files import Files, MissingFileError, read_whole, store_new
 from kraft.iceberg.table import Progress
 from kraft.iceberg.upserts.identity import KeyDecoder
-from kraft.iceberg.upserts.source import (
-    DELETIONS_MICROSECONDS,
-    SPREAD_KEYS,
-    UNORDERED,
-    Deletions,
-    Source,
-    Truncation,
-)
+from kraft.iceberg.upserts.source import DELETIONS_MICROSECONDS, Deletions, Doubt, Source, Truncation
 from kraft.iceberg.upserts.unchanged import Completion, lacking_columns
 from kraft.iceberg.upserts.versions import DELETION, EVENT_VERSIONS, PLACES_PER_FILE, PLAIN_VERSIONS, Versions
 from kraft.sdk.arrow.raw_columns import row_numbers
@@ -106,7 +99,7 @@ class Upserts:
                 self._versions.add_deletions(file.read(use_threads=False))
         first = self._versions.first_new_row()
         if first is not None and 0 < first < deletions.forgotten:
-            source = source.with_doubt(UNORDERED, deletions.forgotten)
+            source = source.with_doubt(Doubt.UNORDERED, deletions.forgotten)
         if self._has_deletions:
             recent, newest, forgotten = self._versions.recent_deletions()
             pq.write_table(recent, sink := pa.BufferOutputStream(), compression="zstd")
@@ -121,12 +114,12 @@ class Upserts:
     def _checked_order(self, source: Source) -> Source:
         if self._keys is None:
             spread = self._versions.last_spread_key()
-            return source if spread is None else source.with_doubt(SPREAD_KEYS, spread)
+            return source if spread is None else source.with_doubt(Doubt.SPREAD_KEYS, spread)
         if (tie := self._versions.last_tie()) is not None:
-            source = source.with_doubt(UNORDERED, tie)
+            source = source.with_doubt(Doubt.UNORDERED, tie)
         late = self._versions.first_overtaken() if source.borrowed else None
         if late is not None and late < source.borrowed:  # the late row may have been the right donor
-            source = source.with_doubt(UNORDERED, source.borrowed)
+            source = source.with_doubt(Doubt.UNORDERED, source.borrowed)
         return source
 
     def _read(self, files: range) -> Iterator[pa.RecordBatch]:
@@ -179,7 +172,7 @@ def remove_truncated(stored: DataFiles, source: Source) -> Source:
     ties: list[int] = []
     for path in paths:
         stored.remove_rows(path, _ORDER, partial(_is_truncated, source.truncations, ties))
-    return source.with_doubt(UNORDERED, max(ties)) if ties else source
+    return source.with_doubt(Doubt.UNORDERED, max(ties)) if ties else source
 
 
 def _is_truncated(truncations: Mapping[int, Truncation], ties: list[int], rows: pa.RecordBatch) -> pa.Array:

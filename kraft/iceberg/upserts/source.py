@@ -7,63 +7,88 @@ snapshot of the source replaces all rows, and so ends the warnings.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Iterator, Mapping
+from enum import StrEnum
 from typing import Final, NamedTuple
 
 import msgspec
-from msgspec.structs import replace
+import pyarrow as pa
+from msgspec.structs import force_setattr, replace
 
 DELETIONS_MICROSECONDS: Final = 3_600_000_000
 """The time for which a table remembers a deletion."""
 _MAX_LAYOUTS: Final = 8
 _RESEND: Final = "Take a new snapshot of the source table"
 
-NO_SCHEMA: Final = (
-    "change events have no schema, so decimals and bytes are base64 text, and dates are numbers. "
-    f"Set value.converter.schemas.enable=true in the connector. {_RESEND} afterwards"
-)
-NO_KEY: Final = (
-    "change events have no key, so updates and deletions cannot be applied. Give the source table a primary "
-    "key, or set message.key.columns in the connector, and capture the table into a new topic"
-)
+
+class Doubt(StrEnum):
+    """A reason why rows may differ from their source. Snapshots store these codes."""
+
+    NO_SCHEMA = "events-without-schema"
+    NO_KEY = "events-without-key"
+    UNORDERED = "unordered-changes"
+    OLD_TYPES = "types-before-0.14"
+    UNWRAPPED = "unwrapped-events"
+    SWITCHED = "debezium-setting-changed"
+    SPREAD_KEYS = "keys-in-several-partitions"
+
+
+WARNINGS: Final[Mapping[str, str]] = {
+    Doubt.NO_SCHEMA: (
+        "change events have no schema, so decimals and bytes are base64 text, and dates are numbers. "
+        f"Set value.converter.schemas.enable=true in the connector. {_RESEND} afterwards"
+    ),
+    Doubt.NO_KEY: (
+        "change events have no key, so updates and deletions cannot be applied. Give the source table a "
+        "primary key, or set message.key.columns in the connector, and capture the table into a new topic"
+    ),
+    Doubt.UNORDERED: (
+        "changes in different partitions could not be put in order, so some rows may be outdated, missing or "
+        "already deleted. Use a topic with one partition, or rebuild the table with `kraft iceberg drop`"
+    ),
+    Doubt.OLD_TYPES: (
+        "rows that were written before kraft-node 0.14 may have bytes as base64 text, and intervals, maps "
+        f"and plain NUMERIC in Debezium's encoding, unlike newer rows. {_RESEND}"
+    ),
+    Doubt.UNWRAPPED: (
+        "some records are plain rows instead of change events, so the table misses each TRUNCATE, and "
+        "deletions that the connector drops. Remove ExtractNewRecordState from the connector, and use a new "
+        "topic"
+    ),
+    Doubt.SWITCHED: (
+        "iceberg.debezium.enable was changed, and the older rows were not decoded again, so they have other "
+        "columns and may be outdated. `kraft iceberg drop` rebuilds the table from the topic's remaining "
+        "records"
+    ),
+    Doubt.SPREAD_KEYS: (
+        "some keys occur in several partitions, for example because partitions were added. Like compaction, "
+        "the table keeps the latest row of such a key in each partition"
+    ),
+}
+_OF_SENTENCES: Final = {
+    "change events have no schema": Doubt.NO_SCHEMA,
+    "change events have no key": Doubt.NO_KEY,
+    "changes in different partitions": Doubt.UNORDERED,
+    "rows that were written before": Doubt.OLD_TYPES,
+    "some records are plain rows": Doubt.UNWRAPPED,
+    "iceberg.debezium.enable was changed": Doubt.SWITCHED,
+    "some keys occur in several": Doubt.SPREAD_KEYS,
+}
+"""Releases before 0.20 stored whole warnings, with these beginnings. Their other warnings are withdrawn."""
 LACKING: Final = (
     "some rows have Debezium's placeholder instead of a large unchanged value; see their `_error`. "
     f"Set REPLICA IDENTITY FULL in PostgreSQL. {_RESEND} afterwards"
 )
-UNORDERED: Final = (
-    "changes in different partitions could not be put in order, so some rows may be outdated, missing or "
-    "already deleted. Use a topic with one partition, or rebuild the table with `kraft iceberg drop`"
-)
-OLD_TYPES: Final = (
-    "rows that were written before kraft-node 0.14 may have bytes as base64 text, and intervals, maps and "
-    f"plain NUMERIC in Debezium's encoding, unlike newer rows. {_RESEND}"
-)
-UNWRAPPED: Final = (
-    "some records are plain rows instead of change events, so the table misses each TRUNCATE, and deletions "
-    "that the connector drops. Remove ExtractNewRecordState from the connector, and use a new topic"
-)
-SWITCHED: Final = (
-    "iceberg.debezium.enable was changed, and the older rows were not decoded again, so they have other "
-    "columns and may be outdated. `kraft iceberg drop` rebuilds the table from the topic's remaining records"
-)
 _NOT_OPENED: Final = (
-    "the columns `schema` and `payload` look like Kafka Connect's JSON. "
-    "If the records are from Debezium, set iceberg.debezium.enable=true on the topic"
-)
-SPREAD_KEYS: Final = (
-    "some keys occur in several partitions, for example because partitions were added. "
-    "Like compaction, the table keeps the latest row of such a key in each partition"
-)
-MISPLACED_KEYS: Final = (
-    "some keys are not in the partitions that the default partitioners choose. If partitions were added, a "
-    "key that was deleted in its new partition keeps its old row until the old partition gets a tombstone "
-    "too. Otherwise ignore this warning"
+    "the column `payload` has Debezium's change events. To get the source's rows, set "
+    "iceberg.debezium.enable=true on the topic"
 )
 
 
-def looks_like_connect_json(column_names: Container[str]) -> bool:
-    """Whether a table has the two fields in which Kafka Connect's JSON converter wraps a value."""
-    return "schema" in column_names and "payload" in column_names
+def _has_wrapped_events(schema: pa.Schema) -> bool:
+    """Whether a table has Debezium's events as Kafka Connect's JSON converter wraps them."""
+    payloads = (column.type for column in schema if column.name == "payload")
+    return any(pa.types.is_struct(kind) and {"op", "source"} <= {it.name for it in kind} for kind in payloads)
 
 
 class Layout(NamedTuple):
@@ -110,11 +135,19 @@ class Source(msgspec.Struct, frozen=True, omit_defaults=True):
     layouts: tuple[tuple[int, Layout], ...] = ()
     """Each layout that rows may still have, with the time of its last event. Oldest first."""
     doubts: Mapping[str, int] = {}
-    """Warnings, each with the time of the last event that it concerns."""
+    """The codes of `Doubt`, each with the time of the last event that it concerns."""
 
-    def with_doubt(self, warning: str, time: int) -> Source:
-        """The state with a warning about the rows up to a time."""
-        return replace(self, doubts={**self.doubts, warning: max(time, self.doubts.get(warning, time))})
+    def __post_init__(self) -> None:
+        codes: dict[str, int] = {}
+        for key, time in self.doubts.items():
+            mapped = (code for start, code in _OF_SENTENCES.items() if key.startswith(start))
+            if code := next(mapped, None) if " " in key else key:
+                codes[code] = max(time, codes.get(code, time))
+        force_setattr(self, "doubts", codes)
+
+    def with_doubt(self, doubt: Doubt, time: int) -> Source:
+        """The state with a doubt about the rows up to a time."""
+        return replace(self, doubts={**self.doubts, doubt: max(time, self.doubts.get(doubt, time))})
 
     def with_layout(self, layout: Layout, time: int) -> Source:
         """The state after an event with these columns. Of equal times, the later call counts as newer."""
@@ -142,15 +175,15 @@ class Source(msgspec.Struct, frozen=True, omit_defaults=True):
     def since(self, oldest_row: int) -> Source:
         """The state without whatever concerns only rows before this time."""
         earlier = [(time, layout) for time, layout in self.layouts[:-1] if time >= oldest_row]
-        doubts = {warning: time for warning, time in self.doubts.items() if time >= oldest_row}
+        doubts = {code: time for code, time in self.doubts.items() if time >= oldest_row}
         return replace(self, layouts=(*earlier, *self.layouts[-1:]), doubts=doubts)
 
-    def warnings(self, column_names: Container[str] = ()) -> list[str]:
-        """The known reasons why a table with these columns may differ from its source."""
-        found = [*self.doubts, *self._schema_changes()]
+    def warnings(self, schema: pa.Schema | None = None) -> list[str]:
+        """The known reasons why a table with this schema may differ from its source."""
+        found = [*(WARNINGS.get(code, code) for code in self.doubts), *self._schema_changes()]
         if self.lacks_values:
             found.append(LACKING)
-        if looks_like_connect_json(column_names) and not self.has_decoded_keys:
+        if schema is not None and _has_wrapped_events(schema) and not self.has_decoded_keys:
             found.append(_NOT_OPENED)
         return found
 

@@ -32,6 +32,7 @@ _IN_HSTORE: Final = json.dumps({PLACEHOLDER: PLACEHOLDER}, separators=(",", ":")
 _IN_UUIDS: Final = str(uuid.UUID(bytes=hashlib.md5(_BYTES, usedforsecurity=False).digest(), version=3))
 _FORMS: Final = pa.array([PLACEHOLDER, _IN_HSTORE, _IN_UUIDS], pa.binary())
 _LACKS: Final = "the update lacks an unchanged value (set REPLICA IDENTITY FULL): "
+"""A stored format: tables have this text in `_error`, and later commits find the incomplete cells by it."""
 _MOST_ROWS: Final = 20_000
 
 

@@ -44,7 +44,7 @@ from kraft.admin.operations.groups.listing import GroupList, list_groups
 from kraft.admin.operations.groups.members import SHARE, Roster, fetch_rosters
 from kraft.admin.operations.groups.observation import observe_groups
 from kraft.admin.operations.groups.stalls import StallTracker
-from kraft.admin.operations.iceberg.connector_settings import connector_mistakes
+from kraft.admin.operations.iceberg.connector_settings import check_connectors
 from kraft.admin.operations.iceberg.tables import visible_tables
 from kraft.admin.operations.mirrors.status import MirrorList, list_mirrors, with_late_changes
 from kraft.admin.operations.queues.depths import count_records, count_unopened
@@ -270,8 +270,10 @@ async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Covera
         backup=backup or BackupStatus(),
         mirrors=mirrors.mirrors,
         iceberg_tables=iceberg.tables if iceberg else (),
-        connector_mistakes=await connector_mistakes(
-            target, evidence.topics, iceberg.tables if iceberg else ()
+        connectors=await check_connectors(
+            target,
+            evidence.topics,
+            [each.topic for each in (iceberg.tables if iceberg else ()) if each.is_captured],
         ),
     )
 

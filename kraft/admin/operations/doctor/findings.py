@@ -18,6 +18,7 @@ from kraft.admin.operations.cluster.log_dirs import BrokerDirectory
 from kraft.admin.operations.cluster.overview import ClusterOverview
 from kraft.admin.operations.groups.listing import GroupDetails
 from kraft.admin.operations.groups.stalls import SHORTEST_WATCH_MS, STUCK_AFTER_MS
+from kraft.admin.operations.iceberg.connector_settings import ConnectorCheck
 from kraft.admin.operations.iceberg.tables import IcebergTable
 from kraft.admin.operations.mirrors.status import MirrorStatus
 from kraft.admin.operations.queues.figures import QueueDetails
@@ -98,7 +99,7 @@ class Evidence(msgspec.Struct, frozen=True):
     knows_moves: bool = True
     """Whether an empty `moves` means that nothing moves."""
     loads: Mapping[int, BrokerLoad] = {}
-    connector_mistakes: Sequence[str] = ()
+    connectors: ConnectorCheck = ConnectorCheck()
 
     @property
     def mirrored_topics(self) -> set[str]:

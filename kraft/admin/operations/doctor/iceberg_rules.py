@@ -39,12 +39,18 @@ def tables(evidence: Evidence) -> Iterator[Finding]:
         advice = "A backup may have the records. To let retention wait longer, raise iceberg.max.lag.ms."
         subjects = tuple(gap_line(table.topic, table.gaps) for table in incomplete)
         yield Finding("iceberg-gap", "warning" if is_new else "note", summary, subjects, advice, _STATUS)
-    if mistakes := tuple(evidence.connector_mistakes):
+    if mistakes := tuple(evidence.connectors.mistakes):
         summary = "The settings of a Debezium connector can make Iceberg tables differ from their sources."
         advice = "Correct the settings in Kafka Connect. Rows that are already wrong need a new topic."
         yield Finding("iceberg-connector", "warning", summary, mistakes, advice, _STATUS)
+    if unchecked := tuple(evidence.connectors.unchecked):
+        summary = (
+            f"Cannot check the settings of the Debezium connector of {counted(len(unchecked), 'table')}."
+        )
+        advice = "Allow READ on Kafka Connect's config topic, and set value.converter in the connector."
+        yield Finding("iceberg-connector-unchecked", "note", summary, unchecked, advice, _STATUS)
     if warned := [table for table in found if table.warnings]:
         summary = f"The rows of {counted(len(warned), 'Iceberg table')} may mislead their readers."
         subjects = tuple(f"{table.topic}: {line}" for table in warned for line in table.warnings)
-        advice = "Check any settings that are named, and the queries that other engines run on these tables."
+        advice = "Follow each line's advice, and check the queries that other engines run on these tables."
         yield Finding("iceberg-warning", "note", summary, subjects, advice, _STATUS)

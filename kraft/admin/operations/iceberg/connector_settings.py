@@ -1,7 +1,6 @@
 """Checks the settings that Kafka Connect has stored for the Debezium connectors of Iceberg tables.
 
-The stored settings include passwords, so no value leaves this module. For the doctor, a connector that is not
-found is no gap in the examination: the note on its table says in any case that the settings are unchecked.
+The stored settings include passwords, so no value leaves this module.
 """
 
 from __future__ import annotations
@@ -9,11 +8,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import aclosing, suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
-from kafkawire.private.iceberg import CONNECTOR_SETTINGS, TableStatus
 from kraft.admin.operations.errors import OperationError, translated
 from kraft.admin.operations.records.scanning.range_reader import RangeReader, ReadTrail, fetch_size
 from kraft.admin.operations.target import Target
@@ -26,38 +24,37 @@ _KEY_PREFIX: Final = b"connector-"
 _PLACEHOLDER: Final = "__debezium_unavailable_value"
 _REPLACES_NULL: Final = "value.converter.replace.null.with.default"
 _CHECKED: Final = ("skipped.operations", "unavailable.value.placeholder", "value.converter", _REPLACES_NULL)
-_UNCHECKED: Final = (
-    "cannot check the settings of its Debezium connector. The rows may differ from their source unless it "
-    f"has skipped.operations=none, {_REPLACES_NULL}=false and the default unavailable.value.placeholder"
-)
 
 
 class _Connector(msgspec.Struct):
     properties: dict[str, str | None]
 
 
-async def connector_mistakes(
-    target: Target, topics: Sequence[CachedTopic], tables: Sequence[TableStatus]
-) -> list[str]:
-    """A line for each wrong setting of the connectors that feed these tables."""
-    captured = [table.topic for table in tables if CONNECTOR_SETTINGS in table.warnings]
-    return _mistake_lines(await _connectors_of(target, topics, captured))
+class ConnectorCheck(NamedTuple):
+    """A line for each wrong setting, and the topics whose connectors' settings are not known."""
+
+    mistakes: Sequence[str] = ()
+    unchecked: Sequence[str] = ()
 
 
-async def capture_warnings(
+async def check_connectors(
     target: Target, topics: Sequence[CachedTopic], captured: Sequence[str]
-) -> list[str]:
-    """For a query of the `captured` topics, a line for each wrong setting and for each unchecked topic."""
+) -> ConnectorCheck:
+    """Check the connectors that feed the `captured` topics."""
     connectors = await _connectors_of(target, topics, captured)
 
     def is_checked(topic: str) -> bool:
         feeding = [settings for _, settings in connectors if _feeds(settings, topic)]
         return bool(feeding) and all(map(_shows_all_settings, feeding))
 
-    return [
-        *(f"the rows may differ from their source: {line}" for line in _mistake_lines(connectors)),
-        *(f"{topic}: {_UNCHECKED}" for topic in captured if not is_checked(topic)),
-    ]
+    return ConnectorCheck(
+        [
+            f"the connector {name} {mistake}"
+            for name, settings in connectors
+            for mistake in _mistakes(settings)
+        ],
+        [topic for topic in captured if not is_checked(topic)],
+    )
 
 
 async def _connectors_of(
@@ -87,12 +84,6 @@ def _feeds(settings: Mapping[str, str], topic: str) -> bool:
 def _shows_all_settings(settings: Mapping[str, str]) -> bool:
     """A value such as `${env:NAME}` is known only to the worker, and so is a converter that is not named."""
     return "value.converter" in settings and not any("${" in settings.get(key, "") for key in _CHECKED)
-
-
-def _mistake_lines(connectors: Sequence[tuple[str, Mapping[str, str]]]) -> list[str]:
-    return [
-        f"the connector {name} {mistake}" for name, settings in connectors for mistake in _mistakes(settings)
-    ]
 
 
 def _mistakes(settings: Mapping[str, str]) -> Iterator[str]:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.iceberg import NO_EXTRA
 from kraft.admin.operations.errors import FailureKind, OperationError, denial, invalid, translated
-from kraft.admin.operations.iceberg.connector_settings import capture_warnings
+from kraft.admin.operations.iceberg.connector_settings import check_connectors
 from kraft.admin.operations.iceberg.tables import gap_line
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import fetch_topics
@@ -83,7 +83,8 @@ async def _attempt(target: Target, text: str, wait: float, on_progress: OnProgre
             needed = {topic.name: topic for _, topic in named}.values()
             rows, warnings = await _read_topics(target, needed, scratch.path, wait, on_progress)
             captured = [name for name in rows if rows[name].settings.opens_envelopes]
-            warnings += await capture_warnings(target, topics, captured)
+            mistakes, _ = await check_connectors(target, topics, captured)
+            warnings += (f"the rows may differ from their source: {line}" for line in mistakes)
             for parts, topic in named:
                 await asyncio.to_thread(query.add, parts, rows[topic.name])
             if ALL_TABLES in names:
@@ -141,8 +142,6 @@ async def _read_topics(
         progress = rows[topic.name].draft.progress
         if progress.gaps:
             warnings.append(gap_line(topic.name, progress.gaps))
-        if rows[topic.name].settings.is_mirrored and progress.has_transactions and len(starts) > 1:
-            warnings.append(f"{topic.name}: its mirror may have copied only a part of a recent transaction")
     return rows, warnings
 
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import KafkaError
-from kafkawire.private.iceberg import DEBEZIUM_REMINDERS, TableGap, TableStatus
+from kafkawire.private.iceberg import TableGap, TableStatus
 from kraft.process.events import Events
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.bucket import Bucket
@@ -89,7 +89,8 @@ class IcebergService:
             gaps=tuple(TableGap(gap.partition, gap.start, gap.end) for gap in record.gaps),
             gap_ms=record.gap_ms if record.gaps else None,
             problem=problem,
-            warnings=(*record.warnings, *DEBEZIUM_REMINDERS) if settings.opens_envelopes else record.warnings,
+            warnings=record.warnings,
+            is_captured=settings.opens_envelopes,
             retention_ms=settings.retention_ms,
             awaits_copy=table.awaits_copy,
             is_restorable=self._is_restorable(name, record),

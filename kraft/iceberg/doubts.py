@@ -1,0 +1,111 @@
+"""The warnings that a view's fields may earn. A query's use of a field, and the field's values, decide."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple
+
+from kraft.iceberg.field_usage import Use
+
+_NUMBER: Final = r"\s*[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?\s*"
+_DURATION: Final = r"-?\d+:\d\d:\d\d(\.\d+)?"
+_SURVEY: Final = f"""
+    SELECT count(*) FILTER (is_number),
+           count(*) FILTER (NOT is_number AND trim(cell) <> ''),
+           min(cell) FILTER (NOT is_number),
+           bool_or(regexp_matches(cell, '^0\\d')) FILTER (is_number)
+               AND count(DISTINCT length(cell)) FILTER (is_number) = 1,
+           bool_and(regexp_full_match(cell, '{_DURATION}'))
+               AND bool_or(regexp_matches(cell, '^(-|\\d\\d\\d)'))
+    FROM (SELECT cell, regexp_full_match(cell, '{_NUMBER}') AS is_number FROM cells WHERE cell IS NOT NULL)
+"""
+
+FirstRow = Callable[[str], tuple[Any, ...] | None]
+"""Runs a query over the relation `stored`."""
+
+
+class _Survey(NamedTuple):
+    """The distinct values of a text field. `marker` is a value that is no number.
+
+    Codes, such as 01067 and 10115, have leading zeros and one length. Durations sort rightly as text, unless
+    one is negative or has 100 hours or more.
+    """
+
+    numbers: int
+    words: int
+    marker: str | None
+    are_codes: bool
+    are_long_durations: bool
+
+
+class _Doubt(NamedTuple):
+    field: str
+    uses: Use
+    warning: str
+    condition: str
+
+
+class FieldDoubts:
+    """Collects the doubts while a view is written. `aliases` has the further names of each field."""
+
+    def __init__(self) -> None:
+        self.aliases: dict[str, set[str]] = defaultdict(set)
+        self._doubts: list[_Doubt] = []
+        self._texts: list[tuple[str, str]] = []
+
+    def add(self, uses: Use, warning: str, field: str, *, condition: str = "") -> None:
+        """Warn a query that has any of the `uses` of a field, if some row meets the `condition`."""
+        self._doubts.append(_Doubt(field, uses, warning, condition))
+
+    def add_texts(self, field: str, cells: str) -> None:
+        """Check a field that the view shows as text. `cells` is the list of its texts in one row.
+
+        CSV files and decimals in JSON have numbers as text, and Iceberg has no type for durations or for very
+        long numbers. No table records this, so the values decide.
+        """
+        self._texts.append((field, cells))
+
+    def warnings(self, use_of: Callable[[str], Use], first_row: FirstRow) -> Iterator[str]:
+        """The warnings for one query."""
+
+        def is_used(field: str, uses: Use) -> bool:
+            return any(use_of(name) & uses for name in (field, *self.aliases[field]))
+
+        for field, uses, warning, condition in self._doubts:
+            is_relevant = is_used(field, uses)
+            if is_relevant and (
+                not condition or first_row(f"SELECT 1 FROM stored WHERE {condition} LIMIT 1")
+            ):
+                yield warning
+        for field, cells in self._texts:
+            is_ordered = is_used(field, Use.ORDERED)
+            if not is_ordered and not is_used(field, Use.TESTED_FOR_NULL):
+                continue
+            if (survey := _survey(cells, first_row)) is None:
+                continue
+            has_numbers = survey.numbers > survey.words and not survey.are_codes
+            if has_numbers and is_ordered:
+                yield f"{field} holds numbers as text, so it is sorted as text. Cast it, as in {_cast(field)}"
+            elif has_numbers and survey.marker is not None:
+                yield (
+                    f"{field} holds numbers as text, and {survey.marker[:20]!r} does not count as null. "
+                    f"Cast it, as in {_cast(field)}"
+                )
+            elif survey.are_long_durations and is_ordered:
+                cast = _cast(field, "interval")
+                yield f"{field} holds durations as text, so it is sorted as text. Cast it, as in {cast}"
+
+
+def _survey(cells: str, first_row: FirstRow) -> _Survey | None:
+    """None for a field in which no text begins like a number. That test needs no memory."""
+    texts = f"SELECT unnest({cells}) AS cell FROM stored"
+    if not first_row(rf"SELECT 1 FROM ({texts}) WHERE regexp_matches(cell, '^\s*[-+.]*\d') LIMIT 1"):
+        return None
+    row = first_row(f", cells AS (SELECT DISTINCT cell FROM ({texts})) {_SURVEY}")
+    return None if row is None else _Survey(*row)
+
+
+def _cast(field: str, kind: str = "double") -> str:
+    name = field if field.isidentifier() else '"' + field.replace('"', '""') + '"'
+    return f"try_cast({name} as {kind})"

@@ -1,0 +1,125 @@
+"""A query is warned exactly if it orders numbers that are stored as text, however it reaches them."""
+
+import duckdb
+import pytest
+
+from kraft.iceberg.field_usage import FieldUsage, Use
+from kraft.iceberg.statements import syntax_tree
+from tests.iceberg.test_whole_fields import AS_TEXT, committed
+
+ORDERING = """
+    select max(v) from t
+    select n from t order by V desc
+    select n from t where v > '100'
+    select n from t where '1' between v and '2'
+    select n from t where v < any (select w from t)
+    select n from t where '5' < (select first(v) from t)
+    select v as n from t order by n
+    select n, v from t order by 2
+    select v from t order by all
+    select * exclude (n) from t order by 1
+    select * rename (v as x) from t order by x
+    select max(#2) from t
+    select max(columns('^v')) from t
+    select min(columns(['v'])) from t
+    select arg_max(n, v) from t
+    select rank() over (order by v) from t
+    select list(n order by v) from t
+    select percentile_disc(0.5) within group (order by v) from t
+    select sum(v) from t
+    select max(coalesce(nullif(trim(v), ''), '0')) from t
+    select max(case when n > 1 then v end) from t
+    select n, first(v) as x from t group by n having x > '1'
+    select max(x) from (select v as x from t)
+    select max(y) from t as renamed(x, y)
+    with a(x) as (select v from t), b as (from a) select max(b.x) from b
+    with recursive r(x) as (select v from t union select x from r) select max(x) from r
+    select 'a' as x union all select v from t order by x
+    select 'a' as x, 'b' as y union by name select v as y from t order by y
+    select a.n from t a join t b on a.v < b.w
+    select n from t a where exists (select 1 from u where u.v > a.v)
+    select max(w.v) from t
+    select max(w[1]['v']) from t
+    select max(x) from t, unnest(v) as items(x)
+    select list_filter(v, lambda x: x > '1') from t
+    from t pivot (max(v) for n in (1, 2))
+    summarize t
+    copy (from t order by v) to 'sorted.csv'
+"""
+OTHERS = """
+    from t
+    from t order by 1
+    describe select max(v) from t
+    select v from t where n > 200
+    select v, count(*) as c from t group by v order by c desc
+    select max(n) from t where v = '1' or v in ('2', '3') or v <> '4' or v like '5%'
+    select max(v::double), sum(try_cast(v as int)), min(length(v)) from t
+    select v from t order by v::varchar
+    select v::int as v from t order by v
+    select * replace (v::int as v) from t order by v
+    with t as (select v::int as v from t) select max(v) from t
+    select max(v) from (select n as v from t)
+    select arg_max(v, n), lag(v) over (order by n) from t
+    select max(case when v = '1' then n end) from t
+    select max(columns('^n')), min(columns(* exclude (v, w))) from t
+    select t.v from t join u using (n) order by u.v
+    select n as "max(v)" from t where w = 'order by v' -- v > 1
+"""
+
+
+def queries(lines: str) -> list[str]:
+    return [line.strip() for line in lines.strip().splitlines()]
+
+
+def test_only_an_order_of_the_fields_own_values_counts() -> None:
+    database, tables = duckdb.connect(), {("t",): ["n", "v", "w"], ("u",): ["n", "v"]}
+    ordering = [
+        text
+        for text in queries(ORDERING) + queries(OTHERS)
+        if Use.ORDERED in FieldUsage(syntax_tree(database, text), tables).of(("t",), "v")
+    ]
+    assert ordering == queries(ORDERING)
+
+
+@pytest.mark.parametrize(
+    ("values", "is_warned"),
+    [
+        (["95", "350", "", "NA", "NA", "NA"], True),
+        ([95, "350", "?"], True),
+        (["-1.5", " 2e3", None], True),
+        (["01", "95", "350"], True),
+        (["01067", "10115", ""], False),
+        (["1941", "Alien", "Brazil"], False),
+        (["nan", "Infinity"], False),
+    ],
+)
+async def test_the_values_decide_and_a_cast_ends_the_warning(values, is_warned):
+    topic = await committed(*({"v": value, "p": [{"w": value}]} for value in values))
+    warnings = [AS_TEXT.format(name) for name in "vw"] * is_warned
+    assert topic.answer("max(v), max(p[1].w)")[1] == warnings
+    assert topic.answer("max(try_cast(v as double))")[1] == []
+
+
+@pytest.mark.parametrize("marker", ["", None])
+async def test_an_empty_text_among_numbers_is_reported_where_a_null_would_count(marker):
+    topic = await committed({"v": "95"}, {"v": "350"}, {"v": marker})
+    for aggregate in ("count(v)", "count(*) filter (v is null)"):
+        said = ["'' does not count as null" in line for line in topic.answer(aggregate)[1]]
+        assert said == [True] * (marker is not None)
+    assert topic.answer("count(nullif(v, '')), count(try_cast(v as double))") == (2, [])
+
+
+async def test_a_time_that_is_used_as_text_is_reported_only_if_it_is_also_compared():
+    topic = await committed({"v": "2026-01-02T01:00:00Z"})
+    assert topic.answer("count(*) filter (v like '2026%')") == (1, [])
+    (warning,) = topic.answer("max(v) filter (v like '2026%')")[1]
+    assert warning.endswith("Cast that time to VARCHAR")
+    assert topic.answer("max(v) filter (v::varchar like '2026%')")[1] == []
+
+
+@pytest.mark.parametrize(
+    ("payload", "is_warned"), [({"op": "c", "source": {"db": "a"}}, True), ({"n": 1}, False)]
+)
+async def test_only_debeziums_events_get_the_advice_to_open_them(payload, is_warned):
+    topic = await committed({"schema": {"type": "struct"}, "payload": payload})
+    assert ["debezium.enable" in line for line in topic.answer("count(*)")[1]] == [True] * is_warned
