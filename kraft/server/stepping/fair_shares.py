@@ -56,7 +56,7 @@ QUEUE_SHARES: Final = {
 MAX_CREDIT: Final = 0.2
 """Seconds of a class's time over which a queue may save its share."""
 OVERDUE: Final = 1.0
-"""Seconds of waiting after which a lane may go ahead of the fair order."""
+"""Seconds of waiting after which a lane may go ahead of the fair order, and its debt is paid."""
 
 
 class Account:
@@ -138,6 +138,8 @@ class ClassQueue(Generic[AccountT]):
         for tickets in self._queues.values():
             tickets.pop(ticket, None)
         account.went_ahead_in = ahead
+        if now - since > OVERDUE:
+            account.virtual_time = min(account.virtual_time, self._lane_time)
         self.turns += 1
         self.waited += now - since
         return account

@@ -112,6 +112,14 @@ def test_a_client_that_was_charged_for_a_stall_does_not_starve():
     assert unlucky in loop.run(OVERDUE + 0.01)
 
 
+def test_a_client_that_was_charged_for_a_stall_pays_only_once():
+    loop = Loop(*(Busy(0.002 + number / 1e6) for number in range(600)))
+    loop.run(3 * OVERDUE)
+    loop.shares.charge(unlucky := Busy(0.0001), 60)
+    loop.add(unlucky)
+    assert loop.run(5 * OVERDUE)[unlucky] > 10 * unlucky.cost
+
+
 def test_a_stream_of_new_connections_does_not_starve_an_old_one():
     loop, old, turns = Loop(*(Busy() for _ in range(9))), Busy(), 0
     loop.add(old)
