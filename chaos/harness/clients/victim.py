@@ -62,13 +62,17 @@ class Waits:
     def longest(self) -> float:
         return max(max(each, default=0.0) for each in self.seconds.values())
 
-    def starvation(self, patience: float) -> Iterator[str]:
-        """Describe each failure, and each kind of request that has once waited for longer than `patience`."""
+    def starvation(self, patience: float, write_patience: float | None = None) -> Iterator[str]:
+        """Describe each failure, and each kind of request that has once waited for longer than `patience`.
+
+        `write_patience` replaces those seconds for writes.
+        """
+        limits = dict.fromkeys((SMALL, LARGE), write_patience or patience)
         yield from self.failures
         for kind, seconds in self.seconds.items():
             if not seconds:
                 yield f"{kind} was never completed"
-            elif max(seconds) > patience:
+            elif max(seconds) > limits.get(kind, patience):
                 yield f"{kind} waited for {max(seconds):.1f} s"
 
 

@@ -85,7 +85,9 @@ class Overload(Nemesis):
         broker, victims_topic = self.rng.choice(stage.brokers), f"beside-{self._topic}"
         await create_topic_at(stage, broker, victims_topic)
         before = await until(self._leadership)
-        async with self._crowds(), judged_victim(stage, self.name, broker, victims_topic) as waits:
+        # A write gets only a fair share, so it may wait for some rounds of the crowd's turns.
+        victim = judged_victim(stage, self.name, broker, victims_topic, write_patience=DURATION)
+        async with self._crowds(), victim as waits:
             await asyncio.sleep(DURATION)
         after = await until(self._leadership)
         await delete_big_topic(stage, victims_topic)

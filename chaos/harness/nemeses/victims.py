@@ -50,11 +50,18 @@ async def create_topic_at(stage: Stage, broker: int, name: str, partitions: int 
 
 @contextlib.asynccontextmanager
 async def judged_victim(
-    stage: Stage, fault: str, broker: int, topic: str, partition: int = 0, patience: float = PATIENCE
+    stage: Stage,
+    fault: str,
+    broker: int,
+    topic: str,
+    partition: int = 0,
+    patience: float = PATIENCE,
+    write_patience: float | None = None,
 ) -> AsyncIterator[Waits]:
     """Let a victim use an empty partition of `broker` during the block. If it starves, the run fails."""
     port, logins = own_port(stage, broker), logins_of(stage)
     security = stored_login(logins, "admin", f"{HOST}:{port}").security() if logins else PLAINTEXT
     async with Victim(Place(port, topic, partition), security).watch() as waits:
         yield waits
-    stage.starved += (f"under {fault}, at broker {broker}, {each}" for each in waits.starvation(patience))
+    complaints = waits.starvation(patience, write_patience)
+    stage.starved += (f"under {fault}, at broker {broker}, {each}" for each in complaints)

@@ -24,6 +24,9 @@ def test_a_long_wait_a_failure_and_a_kind_without_requests_are_starvation() -> N
         "a write of 500 kB waited for 5.1 s",
         "a read was never completed",
     ]
+    assert list(Waits({LARGE: [9.0], METADATA: [9.0]}).starvation(5, write_patience=10)) == [
+        "a Metadata request waited for 9.0 s"
+    ]
 
 
 @pytest.mark.cluster
