@@ -224,6 +224,8 @@ class Controller:
             case AlterPartition():
                 brokers.check_epoch(view, command.broker_id, command.broker_epoch)
                 decision = yield from alter_partition(view, command)
+                if any(each.hands_over for each in command.partitions):
+                    self._balance.note_hand_over()
                 self._balance.note_isr_change(now)
                 return decision
             case RegisterBroker():

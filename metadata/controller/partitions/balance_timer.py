@@ -39,6 +39,13 @@ class BalanceTimer:
         """Note that partitions without a leader are getting one, which may not be the preferred leader."""
         self._recovers_until = now + RECOVERY_TIME
 
+    def note_hand_over(self) -> None:
+        """End a recovery, because a leader has given up a partition, as for a damaged log.
+
+        That replica may rejoin the ISR at once, and would then be elected and give up again without a pause.
+        """
+        self._recovers_until = -inf
+
     def note_isr_change(self, now: float) -> None:
         """Note that a preferred leader may have rejoined an ISR."""
         if self._interval < inf:

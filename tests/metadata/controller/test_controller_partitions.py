@@ -428,5 +428,14 @@ def test_an_outage_ends_alike_if_the_controller_changes_before_the_logs_are_comp
     assert cluster.partition().leader == 1
 
 
+def test_a_leader_that_hands_over_after_a_restart_of_all_brokers_is_not_elected_again_at_once(make_cluster):
+    cluster = make_cluster()
+    assert restart_all(cluster) == [1, 2, 3]
+    cluster.alter_isr(cluster.proposal((2, 3), hands_over=True))
+    cluster.alter_isr(cluster.proposal((2, 3, 1)))
+    cluster.pass_time(0.0)
+    assert (cluster.partition().leader, set(cluster.partition().isr)) == (2, {1, 2, 3})
+
+
 def test_without_balancing_the_leaders_stay_after_a_restart_of_all_brokers(make_cluster):
     assert restart_all(make_cluster(leader_balance_interval=None)) == [3, 3, 3]
