@@ -31,6 +31,7 @@ from kraft.server.system.stall_grace import grace_for
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
+from metadata.autopilot.census import Census
 from metadata.autopilot.memory import AutopilotMemory
 from metadata.autopilot.settings import is_engaged
 from metadata.calls import REPLICA_SIZES, SizeReport
@@ -59,6 +60,8 @@ class Autopilot:
         self._brokers: object = None
         self._engaged = asyncio.Event()
         self._describing = asyncio.Lock()
+        self._trial_census: Census | None = None
+        """Serves the status while no rounds run. A console asks for the status again and again."""
         self._events = Events("autopilot")
 
     def register(self, handlers: Handlers) -> None:
@@ -90,11 +93,13 @@ class Autopilot:
             self._memory = self._new_memory()
         else:
             self._remember(self._memory, is_new_term=is_new_term)
+        if not service.active or self._memory is not None:
+            self._trial_census = None
         if not service.active or self._memory is None:
             self.rounds = None
             self._engaged.clear()
         elif self.rounds is None or is_new_term:
-            self.rounds = self._new_rounds(self._memory)
+            self.rounds = self._new_rounds(self._memory, Census())
             self._engaged.set()
 
     def _remember(self, memory: AutopilotMemory, *, is_new_term: bool) -> None:
@@ -114,9 +119,8 @@ class Autopilot:
         self._remember(memory, is_new_term=True)
         return memory
 
-    def _new_rounds(self, memory: AutopilotMemory) -> Rounds:
-
-        return Rounds(self._service, self._voters, self._config, self._clock, self.begun, memory)
+    def _new_rounds(self, memory: AutopilotMemory, census: Census) -> Rounds:
+        return Rounds(self._service, self._voters, self._config, self._clock, self.begun, memory, census)
 
     def _sizes_reported(self, link: Link, value: Any) -> CallResult:
         if not self._service.active:
@@ -128,7 +132,10 @@ class Autopilot:
     async def describe(self, _: Nothing) -> AutopilotStatus:
         """The status. Callers take turns, since each status is a decision."""
         async with self._describing:
-            status = await (self.rounds or self._new_rounds(self._memory or self._new_memory())).describe()
+            if (rounds := self.rounds) is None:
+                self._trial_census = self._trial_census or Census()
+                rounds = self._new_rounds(self._memory or self._new_memory(), self._trial_census)
+            status = await rounds.describe()
         if not self._service.active:
             raise self._service.not_active()
         return status

@@ -58,6 +58,7 @@ class Rounds:
         clock: Clock,
         begun: Counter[str],
         memory: AutopilotMemory,
+        census: Census,
     ) -> None:
         self.sizes: dict[int, ReplicaSizes] = {}
         self.plan = Plan()
@@ -73,7 +74,7 @@ class Rounds:
         self._decided_on: object = None
         self._decided_at = -inf
         self._moved_at = -inf
-        self._census = Census()
+        self._census = census
         self._standstill = Standstill()
         self._deciding = asyncio.Lock()
         """Rounds and descriptions share the census, so they take turns."""
