@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 HOST = "127.0.0.1"
 FIRST_CONTROLLER_ID = 101
 MAX_NODES = 100
-STARTS_AT_ONCE = 8
-"""Brokers that start together. More would take the CPU from the controllers, and from running brokers."""
+BROKERS_AT_ONCE = 8
+"""Brokers that start or stop together. More would take the CPU from the controllers and the other brokers."""
 USERS_TIMEOUT = 60.0
 """Seconds for the users and ACLs after a start without a timeout. A wrong setting may prevent them."""
 
@@ -301,7 +301,7 @@ class LocalCluster:
         `timeout` is a `fair_timeout`. With None, each node has as long as it runs.
         """
         self.plan.directory.mkdir(parents=True, exist_ok=True)
-        turns = asyncio.Semaphore(STARTS_AT_ONCE)
+        turns = asyncio.Semaphore(BROKERS_AT_ONCE)
 
         async def start(node: NodePlan) -> NodeAddresses:
             async with contextlib.nullcontext() if node.votes else turns:  # a voter needs the other voters
@@ -314,13 +314,19 @@ class LocalCluster:
 
     async def stop(self, timeout: float = 15.0) -> None:
         """A controlled shutdown of the brokers, then of the controllers."""
+        turns = asyncio.Semaphore(BROKERS_AT_ONCE)
+
+        async def stop(node: NodePlan) -> None:
+            async with contextlib.nullcontext() if node.votes else turns:
+                await self.processes[node.node_id].terminate(timeout)
+
         for votes in (False, True):
             running = [
-                self.processes[node.node_id]
+                node
                 for node in self.plan.nodes
                 if node.votes == votes and self.processes[node.node_id].running
             ]
-            await asyncio.gather(*(process.terminate(timeout) for process in running))
+            await asyncio.gather(*map(stop, running))
 
 
 def _arguments(plan: ClusterPlan, node: NodePlan, listener: str, settings: Mapping[str, str]) -> list[str]:

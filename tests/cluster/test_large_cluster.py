@@ -5,11 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 
 from benchmarks.wide_cluster import PARTITIONS_PER_TOPIC, WideCluster
-from kraft.launch.local_cluster import STARTS_AT_ONCE, LocalCluster, plan_cluster
+from kraft.launch.local_cluster import BROKERS_AT_ONCE, LocalCluster, plan_cluster
 from kraft.server.broker.cluster.broker_links import FEW_BROKERS
 from tests.waiting import PATIENCE
 
-BROKERS = max(FEW_BROKERS, STARTS_AT_ONCE) + 1
+BROKERS = max(FEW_BROKERS, BROKERS_AT_ONCE) + 1
 
 
 async def test_every_partition_takes_writes_after_a_kill_and_gets_in_sync_again(tmp_path: Path) -> None:
