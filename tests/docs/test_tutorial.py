@@ -33,6 +33,7 @@ BLOCK = re.compile(r"(?P<prose>.*?)^```(?P<language>\w+)\n(?P<code>.*?)^```$", r
 def kraft(*arguments):
     out, err = io.StringIO(), io.StringIO()
     assert run(list(arguments), Terminal(out, err, io.StringIO())) == 0, (arguments, err.getvalue())
+    assert "warning" not in err.getvalue(), arguments
     return out.getvalue()
 
 
@@ -68,6 +69,7 @@ class Reader:
                 command = [sys.executable, program]
                 done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=PATIENCE)
                 assert done.returncode == 0, done.stderr
+                assert [line for line in done.stderr.splitlines() if "dropped the milk" not in line] == []
                 return done.stdout
             case _:
                 pytest.fail(f"unknown command: {line}")

@@ -106,10 +106,9 @@ def _waiting(session: Invocation, label: str, patience: float, total: int | None
     said: set[str] = set()
 
     def on_look(size: int, problems: Sequence[str]) -> None:
-        session.warn(*(problem for problem in problems if problem not in said))
-        if problems and not said and patience:
-            limit = format_duration(round(patience * 1000))
-            session.warn(f"this command continues, and waits up to {limit} if necessary (--wait)")
+        limit = format_duration(round(patience * 1000))
+        for problem in (each for each in problems if each not in said):
+            session.note(f"{label} for up to {limit} (--wait): {problem}")
         said.update(problems)
         bar.update(size)
 
@@ -386,7 +385,9 @@ async def restore(
         raise OperationError(
             FailureKind.UNSUPPORTED, "--id needs kraft-node 0.11.0", "Upgrade the nodes, or use --at."
         )
-    session.warn(*views.omissions(topic, plan), *views.restore_warnings(asked.name, plan))
+    session.warn(*views.omissions(topic, plan), *views.restore_warnings(plan))
+    if plan.grace_ms >= 0:
+        session.note(views.grace_note(asked.name, plan.grace_ms))
     is_done = session.proceeds(f"restore topic {asked.name}", Impact.ADDS)
     if is_done:
         plan = await ask(target, RESTORE_TOPIC, replace(asked, at_ms=None, number=plan.restore_point.number))

@@ -270,13 +270,16 @@ def omissions(topic: str, plan: RestoredTopic) -> Iterator[str]:
         yield f"the backup has {counted(unnamed, 'other topic')} named {topic}. See `kraft backups list`."
 
 
-def restore_warnings(name: str, plan: RestoredTopic) -> Iterator[str]:
+def grace_note(name: str, grace_ms: int) -> str:
+    """The time for which a restored topic keeps old records. The plan does not know whether it has any."""
+    return (
+        f"Records that are older than retention.ms expire {format_duration(grace_ms)} after the restore. "
+        f"To keep them, run `kraft configs set --topic {name} retention.ms=-1` before then."
+    )
+
+
+def restore_warnings(plan: RestoredTopic) -> Iterator[str]:
     """The ways in which the new topic may surprise."""
-    if plan.grace_ms >= 0:
-        yield (
-            f"records that are older than retention.ms expire {format_duration(plan.grace_ms)} after the "
-            f"restore. To keep them, run `kraft configs set --topic {name} retention.ms=-1` before then."
-        )
     if plan.was_mirrored:
         yield "the topic was a mirror's copy, so its last transactions may be split between partitions."
     if plan.has_tasks:

@@ -73,7 +73,7 @@ class AsyncTable(TableMapping[K, V]):
         """
         await self._read_to_end()
 
-    async def _read_to_end(self) -> EndOffsets[K, V]:
+    async def _read_to_end(self) -> None:
         self._check_following()
         ends = EndOffsets(self._runtime, self._feed)
 
@@ -92,7 +92,6 @@ class AsyncTable(TableMapping[K, V]):
             await ends.while_advancing(arrive)
         finally:
             self._waiting -= 1
-        return ends
 
     async def close(self) -> None:
         """Stop following the topic. Closing twice does nothing."""

@@ -9,6 +9,7 @@ import pydantic
 import pytest
 
 import kraft
+from kraft.sdk import outgoing
 
 
 @dataclass
@@ -169,3 +170,13 @@ def test_the_values_of_a_data_frame_are_sent_as_pythons() -> None:
     ):
         with pytest.raises(kraft.SerializationError, match=rf"{words}.* at `\$\.b`"):
             topic(kraft.JSON).encode_value({"a": np.int64(1), "b": value})
+
+
+def test_only_a_timestamp_in_seconds_gets_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+    outgoing._warn_of_seconds.cache_clear()
+    now = datetime.now(UTC)
+    for moment in (0, 1000, now, int(now.timestamp() * 1000)):
+        outgoing.epoch_ms(moment)
+    assert not caplog.text
+    outgoing.epoch_ms(int(now.timestamp()))
+    assert "January 1970" in caplog.text
