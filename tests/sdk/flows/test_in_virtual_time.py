@@ -368,7 +368,7 @@ async def test_a_job_does_not_wait_for_ever_for_a_refused_record(sim: Simulation
 async def test_a_slow_handler_is_named(sim: Simulation, way, timeout, is_named, level, caplog) -> None:
     async def bill(record) -> None:
         if record.offset == 0:
-            await asyncio.sleep(60)
+            await sim.elapse(60)
 
     caplog.set_level("INFO", "kraft.sdk.slow_calls")
     logging.getLogger("kraft.sdk.slow_calls").addHandler(caplog.handler)

@@ -321,8 +321,7 @@ async def test_an_unseen_ending_leaves_the_record_unfinished(numbers, way, takin
     async with opened(numbers, way) as source:
         items = items_of(source, way) if taking == "anext" else passed_on(items_of(source, way))
         with suppress(LookupError):
-            while offset_of(item := await anext(items)) < 2:
-                pass
+            item = [await anext(items) for _ in range(3)][-1]
             await (item if way == "process" else source).commit() if commits else fail()
     assert (await stored(numbers), "commit()" in caplog.text) == ((3, False) if commits else (2, True))
 
