@@ -5,9 +5,9 @@ So old images are cheap to keep, and `old is new` shows that a part is unchanged
 cluster are `SharedMap`s, so a change costs little however large they are; see docs/design/scale.md.
 """
 
+# ruff: noqa: PLC0414 - the parts of a topic are exported from here
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum
 from types import MappingProxyType
@@ -18,7 +18,6 @@ import msgspec
 
 from kafkawire.access.index import NO_ACLS, AclIndex
 from kafkawire.codec.primitives import TopicRef
-from kafkawire.private.mirrors import MirrorState
 from kafkawire.shared_map import EMPTY_MAP, Index, IndexWriter, MapWriter, SharedMap, entries_of
 from metadata.records import (
     CLUSTER_DEFAULT,
@@ -29,13 +28,11 @@ from metadata.records import (
     ControllerMarkRecord,
     DelegationTokenRecord,
     Endpoint,
-    FormerMember,
     FreshIdsRecord,
     IcebergTableRecord,
     JoinTokenRecord,
     KeptPointRecord,
     LastCleaningRecord,
-    LeaderRecoveryState,
     MirroredTopicRecord,
     MirrorRecord,
     PeerEndpoint,
@@ -45,19 +42,18 @@ from metadata.records import (
     ScramMechanism,
     SecuredListener,
     SupportedFeature,
-    TopicOrigin,
     UserScramCredentialRecord,
 )
+from metadata.topic_image import CONSUMER_OFFSETS as CONSUMER_OFFSETS
+from metadata.topic_image import INTERNAL_TOPICS as INTERNAL_TOPICS
+from metadata.topic_image import SCHEMAS as SCHEMAS
+from metadata.topic_image import SHARE_GROUP_STATE as SHARE_GROUP_STATE
+from metadata.topic_image import TRANSACTION_STATE as TRANSACTION_STATE
+from metadata.topic_image import PartitionImage as PartitionImage
+from metadata.topic_image import TopicImage as TopicImage
 from metadata.topic_index import EMPTY_INDEX, BrokerLoad, Label, TopicIndex, TopicIndexWriter, Trait
 
 D = TypeVar("D")
-
-CONSUMER_OFFSETS: Final = "__consumer_offsets"
-TRANSACTION_STATE: Final = "__transaction_state"
-SHARE_GROUP_STATE: Final = "__share_group_state"
-SCHEMAS: Final = "__kraft_schemas"
-INTERNAL_TOPICS: Final = frozenset({CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE, SCHEMAS})
-"""Kafka's `Topic.INTERNAL_TOPICS`, and the schema registry's topic."""
 
 NO_METADATA_ID: Final = UUID(int=0)
 """The id of metadata logs that predate metadata ids."""
@@ -143,107 +139,6 @@ class BrokerImage(msgspec.Struct, frozen=True):
     def security_protocol(self, listener: str) -> str:
         """The name of the protocol of one of the broker's endpoints."""
         return dict(self.secured_listeners).get(listener, "PLAINTEXT")
-
-
-class PartitionImage(msgspec.Struct, frozen=True, gc=False):
-    """A partition. `replicas[0]` is the preferred leader; `leader` is NO_LEADER (-1) when there is none.
-
-    `elr` are the eligible leader replicas (KIP-966): out of sync, yet known to hold every committed record.
-    The ISR may therefore be empty. `former_isr` are the replicas that have left the ISR and not come back,
-    the latest first. `unclean_elr` would be eligible if their brokers had stopped cleanly. The logs of the
-    `offline` replicas lie in failed log directories.
-    """
-
-    replicas: tuple[int, ...]
-    isr: tuple[int, ...]
-    leader: int
-    leader_epoch: int
-    partition_epoch: int
-    elr: tuple[int, ...] = ()
-    last_known_elr: tuple[int, ...] = ()
-    leader_recovery_state: LeaderRecoveryState = LeaderRecoveryState.RECOVERED
-    adding: tuple[int, ...] = ()
-    removing: tuple[int, ...] = ()
-    former_isr: tuple[FormerMember, ...] = ()
-    unclean_elr: tuple[int, ...] = ()
-    offline: tuple[int, ...] = ()
-
-    @property
-    def has_leader(self) -> bool:
-        return self.leader != NO_LEADER
-
-    @property
-    def recovering(self) -> bool:
-        """Whether the leader was elected uncleanly and has not reported recovery yet."""
-        return self.leader_recovery_state is LeaderRecoveryState.RECOVERING
-
-    @property
-    def preferred_leader(self) -> int:
-        return self.replicas[0]
-
-    def counts_on(self, broker_id: int) -> bool:
-        """Whether the broker has been in the ISR since it was last assigned this partition."""
-        former = (member.broker_id for member in self.former_isr)
-        return broker_id in (*self.isr, *self.elr, *self.last_known_elr, *former)
-
-
-class TopicImage(msgspec.Struct, frozen=True):
-    """A topic; `partitions[i]` is partition i. A user has chosen the replicas of the `placed` partitions."""
-
-    name: str
-    topic_id: UUID
-    partitions: tuple[PartitionImage, ...] = ()
-    origin: TopicOrigin = TopicOrigin.UNKNOWN
-    placed: frozenset[int] = frozenset()
-    mirrored: MirroredTopicRecord | None = None
-    restored: RestoredTopicRecord | None = None
-    wanted_replicas: int = 0
-    """See `WantedReplicasRecord`."""
-    restored_ms: int | None = None
-    """See `RestoreEndRecord`."""
-
-    @property
-    def is_restoring(self) -> bool:
-        """Whether some logs are still to be built from a backup."""
-        return self.restored is not None and self.restored.needs_logs
-
-    def is_newly_restored(self, now_ms: int, period_ms: int) -> bool:
-        """Whether the restore goes on, or has ended within the period. The end's date may be far ahead."""
-        ended_ms = now_ms if self.is_restoring else self.restored_ms
-        return ended_ms is not None and abs(now_ms - ended_ms) < period_ms
-
-    def awaits_log(self, index: int) -> bool:
-        """Whether a replica without this partition's log must build the log from a backup."""
-        if self.restored is None or not self.restored.needs_logs:
-            return False
-        at = bisect_left(self.restored.built, index)
-        return index not in self.restored.built[at : at + 1]
-
-    @property
-    def is_read_only(self) -> bool:
-        """Whether the topic belongs to a mirror, and is not promoted yet."""
-        return self.mirrored is not None and self.mirrored.state is not MirrorState.STOPPED
-
-    def is_source_epoch(self, leader_epoch: int) -> bool:
-        """Whether a consumer has this leader epoch from the source of the topic's mirror."""
-        return self.mirrored is not None and leader_epoch in range(*self.mirrored.source_epochs)
-
-    @property
-    def is_replicated(self) -> bool:
-        """Whether a partition has more than one replica."""
-        return any(len(each.replicas) > 1 for each in self.partitions)
-
-    @property
-    def internal(self) -> bool:
-        return self.name in INTERNAL_TOPICS
-
-    @property
-    def replication_factor(self) -> int:
-        """Replicas of partition 0, as Kafka reports it."""
-        return len(self.partitions[0].replicas) if self.partitions else 0
-
-    def partition(self, index: int) -> PartitionImage | None:
-        return self.partitions[index] if 0 <= index < len(self.partitions) else None
 
 
 class PartitionEntry(NamedTuple):

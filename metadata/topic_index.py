@@ -11,13 +11,11 @@ from enum import Enum, auto
 from functools import lru_cache
 from itertools import compress, count
 from operator import is_not
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from kafkawire.shared_map import Index, IndexWriter
 from metadata.records import NO_LEADER
-
-if TYPE_CHECKING:
-    from metadata.image import PartitionImage, TopicImage
+from metadata.topic_image import PartitionImage, TopicImage
 
 
 class Trait(Enum):

@@ -19,6 +19,7 @@ def wants_iceberg_table(overrides: Mapping[str, str]) -> bool:
 
 
 def topics_wanting_tables(image: MetadataImage) -> Iterator[TopicImage]:
+    """The topics with `iceberg.enable=true`."""
     return (topic for topic, overrides in image.topics_with(ICEBERG_ENABLE) if wants_iceberg_table(overrides))
 
 

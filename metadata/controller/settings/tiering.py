@@ -19,10 +19,12 @@ def is_tiered(overrides: Mapping[str, str]) -> bool:
 
 
 def tiered_topics(image: MetadataImage) -> Iterator[TopicImage]:
+    """The topics with `remote.storage.enable=true`."""
     return (topic for topic, overrides in image.topics_with(REMOTE_STORAGE) if is_tiered(overrides))
 
 
 def left_out_topics(image: MetadataImage) -> Iterator[TopicImage]:
+    """The topics with `backup.enable=false`."""
     return (topic for topic, overrides in image.topics_with(BACKUP_ENABLE) if is_left_out(overrides))
 
 
