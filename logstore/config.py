@@ -38,8 +38,8 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
     """Settings of one partition's log; sizes in bytes, times in milliseconds.
 
     Each field is the topic key of the same name with dots for underscores, except `keeps_manifest`,
-    `keeps_recovery_checkpoint`, `checksums_epochs` and the brokers' `producer_id_expiration_ms`,
-    `validate_all_records` and `restore_grace_ms`.
+    `keeps_recovery_checkpoint`, `checksums_epochs`, `shares_cleanings` and the brokers'
+    `producer_id_expiration_ms`, `validate_all_records` and `restore_grace_ms`.
     """
 
     segment_bytes: int = 1_073_741_824
@@ -86,6 +86,8 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
     """Whether the cluster's level allows a recovery checkpoint (see `logstore.recovery.checkpoint`)."""
     checksums_epochs: bool = False
     """Whether the cluster's level allows a checksum in the leader epoch checkpoint."""
+    shares_cleanings: bool = False
+    """Whether the cluster's level lets fetches and their replies tell of a log's last cleaning."""
 
     @property
     def deletes(self) -> bool:

@@ -1,8 +1,13 @@
-"""Decides what a leader does about replicas whose logs are damaged.
+"""Decides what a leader does about replicas that refuse reads, because their logs are damaged or uncleaned.
 
-Each fetch states the follower's health. A damaged replica still takes new records, so it may be in the ISR.
+Each fetch states the follower's health. Such a replica still takes new records, so it may be in the ISR.
 
-- A damaged leader leaves the ISR if an intact follower is in sync. The controller then elects another leader.
+- A leader that refuses reads leaves the ISR if an intact follower is in sync. The controller then elects
+  another leader.
+- An uncleaned follower may refuse reads for as long as its cleaner is busy. So it is out of the ISR while
+  another follower can take over, and does not join as a reassignment's new replica. It stays or joins if
+  `min.insync.replicas` needs it, or if it is the leader's only successor: a partition that refuses some reads
+  is better than one without a leader.
 - A follower whose repair has failed is copied anew. Its log may have the last good copy of some batch, so the
   leader first verifies its own whole log. The follower is emptied only once it cannot be elected, and leaves
   the ISR for that only while `min.insync.replicas` others remain.
@@ -32,7 +37,7 @@ def damaged_to_drop(leader: LeaderRole, log: Log, min_isr: int) -> frozenset[int
         fit = _fit_to_lead(leader)
         have_all_fetched = all(leader.followers[broker].end_offset >= 0 for broker in fit)
         return isr.members - fit if fit and have_all_fetched else frozenset()
-    waiting = sorted(broker for broker in isr.members if awaits_new_copy(leader, log, broker))
+    waiting = sorted(broker for broker in isr.members if should_stay_out(leader, log, broker))
     spare_members = max(0, len(isr.members) - min_isr)
     return frozenset(waiting[:spare_members])
 
@@ -72,6 +77,16 @@ def is_stuck_at_uncommitted(leader: LeaderRole, log: Log, follower_id: int) -> b
 def awaits_new_copy(leader: LeaderRole, log: Log, follower_id: int) -> bool:
     """Whether a follower is beyond repair, and the leader has found its own log intact since."""
     return leader.damaged.get(follower_id) == ReplicaHealth.BEYOND_REPAIR and not log.integrity.is_suspect
+
+
+def should_stay_out(leader: LeaderRole, log: Log, follower_id: int) -> bool:
+    """Whether a follower belongs outside the ISR, unless `min.insync.replicas` needs it."""
+    if leader.damaged.get(follower_id) == ReplicaHealth.UNCLEANED:
+        is_new_copy = follower_id in leader.adding and follower_id not in leader.maximal
+        has_other_follower = bool(leader.isr.committed.members - {leader.local_id, follower_id})
+        would_be_preferred = follower_id == leader.replicas[0] and has_other_follower
+        return is_new_copy or would_be_preferred or bool(_fit_to_lead(leader))
+    return awaits_new_copy(leader, log, follower_id)  # only a replica outside the ISR may be emptied
 
 
 def may_be_emptied(leader: LeaderRole, log: Log, follower_id: int) -> bool:

@@ -89,6 +89,7 @@ class LeaderRole:
 
     __slots__ = (
         "_isr",
+        "adding",
         "broker_epochs",
         "damaged",
         "eligible",
@@ -121,6 +122,8 @@ class LeaderRole:
         self.isr = isr
         self.broker_epochs = broker_epochs
         self.replicas: tuple[int, ...] = ()
+        self.adding: tuple[int, ...] = ()
+        """The replicas that a reassignment adds."""
         self.eligible: tuple[int, ...] = ()
         self.offline: tuple[int, ...] = ()
         """The followers whose log directory has failed. Their last fetch says nothing about them."""
@@ -132,7 +135,7 @@ class LeaderRole:
         self.reserve_taken = 0
         """Bytes of dead letters that were appended since the partition ran out of room."""
         self.damaged: dict[int, int] = {}
-        """The `ReplicaHealth` of the damaged replicas, the leader included; see `damaged_replicas`."""
+        """The `ReplicaHealth` of the replicas that refuse reads, the leader too; see `damaged_replicas`."""
 
     def __repr__(self) -> str:
         return f"Leader(epoch={self.epoch}, start_offset={self.start_offset}, isr={self.isr!r})"

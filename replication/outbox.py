@@ -56,6 +56,8 @@ class PendingWork(Generic[P]):
         """The holds on the commits of all replicas. Placing a hold here visits no replica."""
         self.moved: dict[P, FollowerRole] = {}
         """The followers whose fetch offsets have moved to tiered storage."""
+        self.has_adopted_cleanings = False
+        """Whether a follower has raised its `cleaned_to`, which a checkpoint must save."""
         self._wake = wake
         self.on_truncated = on_truncated
         self.set_aside = set_aside

@@ -25,11 +25,11 @@ from logstore.preparation import LongPreparation
 from metadata.image import PartitionImage
 from replication.activity import PartitionActivity
 from replication.damaged_replicas import (
-    awaits_new_copy,
     could_store_twice,
     damaged_to_drop,
     is_stuck_at_uncommitted,
     may_be_emptied,
+    should_stay_out,
 )
 from replication.fetches.fetch_messages import ReplicaHealth
 from replication.follower import FollowerRole, OfflineRole, agreed_end
@@ -117,6 +117,13 @@ class LocalReplica:
     def leader_epoch(self) -> int:
         return self.role.epoch
 
+    @property
+    def fitness(self) -> int:
+        """The `ReplicaHealth` to tell the leader. Each lasting reason to refuse reads must show here."""
+        if self.health or not self.log.compaction.is_behind or not self.log.config.shares_cleanings:
+            return self.health
+        return ReplicaHealth.UNCLEANED
+
     def leads(self) -> LeaderRole:
         """The leader role; raises KafkaError NOT_LEADER_OR_FOLLOWER."""
         if isinstance(self.role, LeaderRole):
@@ -189,6 +196,9 @@ class LocalReplica:
         self.is_electable = self.local_id in image.isr or self.local_id in image.elr
         was_in_isr = self.is_in_isr
         self.is_in_isr = self.local_id in image.isr
+        is_new_partition = image.leader_epoch == 0 and self.log.end_offset == 0
+        if is_new_partition and self.is_in_isr and isinstance(self.role, FollowerRole):
+            self.confirmed_start = 0  # nothing can diverge, so consumers need not await the leader's reply
         if was_in_isr and not self.is_in_isr:
             self.notify_watchers()
         self._follows_unclean_election = image.recovering
@@ -257,7 +267,7 @@ class LocalReplica:
             role.lacks_producers = self.log.producers.incomplete and self.log.config.keeps_manifest
             self._set_role(role)
             self.notify_watchers()
-        role.eligible, role.offline = image.elr, image.offline
+        role.eligible, role.offline, role.adding = image.elr, image.offline, image.adding
         role.assign(tuple(image.replicas), now)
         self._advance_high_watermark(role, now)
 
@@ -681,9 +691,9 @@ class LocalReplica:
 
     def _proposes_to_add(self, leader: LeaderRole, broker: int, now: float) -> bool:
         """As `LeaderRole.proposes_to_add`. A hold may demand more than the high watermark."""
-        is_to_be_emptied = bool(leader.damaged) and awaits_new_copy(leader, self.log, broker)
-        if is_to_be_emptied and not self._is_under_min_isr(leader):
-            return False  # only a replica outside the ISR may be emptied, and the writes do not need this one
+        is_unwanted = bool(leader.damaged) and should_stay_out(leader, self.log, broker)
+        if is_unwanted and not self._is_under_min_isr(leader):
+            return False
         joins_at = self.high_watermark
         for hold in self.holds.all:
             joins_at = max(joins_at, hold.offset_to_join(self, leader, broker))
@@ -758,6 +768,8 @@ class LocalReplica:
                     )
                 return appended
             self._note_growth()
+        if self.log.compaction.copied and self.log.compaction.adopt_cleaning():
+            self.outbox.has_adopted_cleanings = True
         committed = min(leader_high_watermark, self.log.end_offset)
         if committed > self.high_watermark:
             self._set_high_watermark(committed)
@@ -884,6 +896,10 @@ class LocalReplica:
         for hold in self.holds.all:
             hold.tick(self, now)
         leader = self.role
+        if isinstance(leader, LeaderRole) and (leader.damaged or self.fitness):
+            self.note_health(self.local_id, self.fitness, now)
+            if damaged_to_drop(leader, self.log, self.settings.min_insync_replicas):
+                leader.is_isr_settled = False  # proposals are backing off, so the checks must go on
         if not isinstance(leader, LeaderRole) or leader.is_at_rest(self.high_watermark, self.log.end_offset):
             if not self._syncs.has_deadline:
                 self.activity.note_idle_check(self, now)

@@ -258,8 +258,14 @@ class Replicas:
         if not allows(self._image, Level.BEST_COPY):
             return
         partition.health = health
-        partition.note_health(self.local_id, health, now)
-        self.fetch_again(partition)
+        self.report_fitness(partition, now)
+
+    def report_fitness(self, partition: LocalReplica, now: float) -> None:
+        """Tell the leader whether the replica can serve, after a change of its health or of its cleanings."""
+        if self._by_key.get(partition.key) is partition:
+            partition.note_health(self.local_id, partition.fitness, now)
+            self.outbox.awake[partition] = None
+            self.fetch_again(partition)
 
     def fetch_again(self, partition: LocalReplica) -> None:
         """Have a follower report its state to the leader at once."""
@@ -322,6 +328,7 @@ class Replicas:
         for key in keys_unlike(image.last_cleanings, old.last_cleanings):
             if key in self._by_key and old.last_cleanings.get(key) != image.last_cleanings[key]:
                 self._note_last_cleaning(self._by_key[key])
+                self._due.want(key, self._urgency(self._by_key[key])).configs = True  # reports the fitness
         if delta.brokers:
             self._to_reconsider = deque(self._by_key.values())
         counts = {
@@ -497,8 +504,11 @@ class Replicas:
             return
         if due.configs:
             # Configuration first: an ISR must be read with the min.insync.replicas under which it was made.
+            was_behind = partition.log.compaction.is_behind
             partition.log.config = self._settings.log_config(self._image, partition.topic)
             configure_replica(partition, self._settings.replication_settings(self._image, partition.topic))
+            if was_behind or partition.log.compaction.is_behind:
+                self.fetch_again(partition)
         if due.image is not None:
             self._give_role(partition, due.image, self._now)
 

@@ -60,12 +60,21 @@ class _MissedCleaning(NamedTuple):
 _NONE_MISSED = _MissedCleaning(0, 0, 0)
 
 
+class _CopiedCleaning(NamedTuple):
+    """All records so far come from logs that were clean up to `end`. A truncation may have changed that."""
+
+    end: int
+    truncations: int
+
+
 class Compaction:
     """Measures and cleans a log. Offsets below `cleaned_to` are clean."""
 
     def __init__(self, content: LogContent) -> None:
         self._content = content
         self._missed = _NONE_MISSED
+        self.copied: _CopiedCleaning | None = None
+        """Set while this log copies the compacted range of its leader."""
         self.undecodable: int | None = None
         """The offset of the first batch that the last cleaning kept because it cannot be decoded."""
 
@@ -104,6 +113,30 @@ class Compaction:
             content.note_purge(purged_to)
             names = DirectoryNames(content.storage, content.directory)
             content.changes.submit(iter([names]), ChangeKind.BARRIER)
+
+    def note_source(self, cleaned_to: int) -> None:
+        """Note the leader's `cleaned_to`, or 0, before its records are appended.
+
+        A log that copies the whole compacted range has nothing to erase, and must not refuse its readers as
+        `is_behind`. The lowest value counts, since the first records may have left before a later cleaning.
+        """
+        content, copied = self._content, self.copied
+        if not content.segments.size:
+            copied = _CopiedCleaning(cleaned_to, content.truncations)
+        elif copied is not None:
+            copied = copied._replace(end=min(cleaned_to, copied.end))
+        self.copied = copied if copied is not None and copied.end > content.end_offset else None
+
+    def adopt_cleaning(self) -> bool:
+        """Raise `cleaned_to` if the copy of the compacted range is complete. Returns whether it has."""
+        content, copied = self._content, self.copied
+        if copied is None or content.end_offset < copied.end:
+            return False
+        self.copied = None
+        if copied.truncations != content.truncations or content.config.compacts:
+            return False
+        content.cleaned_to = max(copied.end, content.cleaned_to)
+        return True
 
     def last_cleaning(self) -> tuple[int, int] | None:
         """`cleaned_to` and the epoch before it, if compaction is off and the log has compacted segments."""

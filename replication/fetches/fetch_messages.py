@@ -59,6 +59,8 @@ class ReplicaHealth:
     DAMAGED: Final = 4
     BEYOND_REPAIR: Final = 8
     """Damaged, and in need of a new copy."""
+    UNCLEANED: Final = 16
+    """Intact, but it refuses reads until it has repeated a cleaning (see `Compaction.is_behind`)."""
 
 
 class FetchFrom(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, gc=False):
@@ -121,6 +123,12 @@ class FetchedWithEpochs(FetchedPartition, frozen=True, gc=False):
     epoch_starts: Sequence[EpochStart] = ()
 
 
+class FetchedCompacted(FetchedWithEpochs, frozen=True, gc=False):
+    """An entry with records of a log whose compaction is off. Releases before 0.20.0 refuse it."""
+
+    cleaned_to: int = 0
+
+
 class ReplicaFetch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """A follower's incremental fetch request (KIP-227): `changed` and `dropped` amend the session.
 
@@ -163,7 +171,7 @@ class ReplicaFetchReply(msgspec.Struct, frozen=True, array_like=True, forbid_unk
 
 
 class _ReplyWithEpochs(ReplicaFetchReply, frozen=True):
-    partitions: Sequence[FetchedWithEpochs]
+    partitions: Sequence[FetchedCompacted]
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -193,6 +201,13 @@ def with_epoch_starts(entry: FetchedPartition, log: Log) -> FetchedPartition:
     if not starts or not log.config.keeps_manifest:
         return entry
     return FetchedWithEpochs(**asdict(entry), epoch_starts=starts)
+
+
+def with_cleaning(entry: FetchedPartition, log: Log) -> FetchedPartition:
+    """Add the end of the compacted range to an entry from that range, if the follower may adopt it."""
+    if not entry.size or log.config.compacts or not log.config.shares_cleanings:
+        return entry
+    return FetchedCompacted(**asdict(entry), cleaned_to=log.compaction.cleaned_to)
 
 
 def encode_reply(reply: ReplicaFetchReply) -> bytes:

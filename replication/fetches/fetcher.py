@@ -19,6 +19,7 @@ from logstore.steps import LogSteps
 from replication.fetches.fetch_messages import (
     MAX_REPLIES,
     NEW_SESSION,
+    FetchedCompacted,
     FetchedPartition,
     FetchedWithEpochs,
     FetchFrom,
@@ -341,7 +342,7 @@ class ReplicaFetcher:
                 role.epoch, end, since=self._session_epoch, is_streamed=mode == FetchMode.START
             )
         changed.append(
-            FetchFrom(*key, role.epoch, end, log.latest_epoch, log.start_offset, mode | partition.health)
+            FetchFrom(*key, role.epoch, end, log.latest_epoch, log.start_offset, mode | partition.fitness)
         )
         if full_disk is not None and full_disk.is_reported:
             self._full.append(key)
@@ -519,7 +520,10 @@ class ReplicaFetcher:
         log = partition.log
         start_before, end_before = log.start_offset, log.end_offset
         purged_to = fetched.adjust_to
-        epoch_starts = fetched.epoch_starts if type(fetched) is FetchedWithEpochs else ()
+        epoch_starts = fetched.epoch_starts if isinstance(fetched, FetchedWithEpochs) else ()
+        cleaned_to = fetched.cleaned_to if type(fetched) is FetchedCompacted else 0
+        if (cleaned_to or log.compaction.copied) and len(records):
+            log.compaction.note_source(cleaned_to)
         try:
             if purged_to > 0:
                 log.compaction.adopt_purges(purged_to)

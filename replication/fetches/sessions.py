@@ -36,6 +36,7 @@ from replication.fetches.fetch_messages import (
     ReplicaFetch,
     ReplicaFetchReply,
     StreamFetch,
+    with_cleaning,
     with_epoch_starts,
 )
 from replication.fetches.throttles import ByteBudget
@@ -482,6 +483,8 @@ class ReplicaSession:
         )
         if offset < leader.start_offset:  # the follower is in an earlier leader epoch
             entry = with_epoch_starts(entry, partition.log)
+        if offset < partition.log.compaction.cleaned_to and self._is_stream:
+            entry = with_cleaning(entry, partition.log)
         return entry, records
 
     def _has_urgent_offsets(self, read: list[tuple[_Fetching, FetchedPartition]], *, may_wait: bool) -> bool:

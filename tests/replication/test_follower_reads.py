@@ -53,6 +53,15 @@ def filled(bench: Any) -> Any:
     return bench
 
 
+def test_a_consumer_may_wait_at_a_follower_of_a_new_partition(bench: Any) -> None:
+    """Kafka's `testFollowerCompleteDelayedFetchesOnReplication`: the leader has not yet replied."""
+    assert read(bench, 2, 0).records.size == 0
+    wakes = Wakes(bench.partition(2))
+    bench.produce(1)
+    replicate(bench)
+    assert (wakes.count > 0, read(bench, 2, 0).records.next_offset) == (True, 1)
+
+
 def test_a_follower_serves_only_committed_records(filled: Any) -> None:
     filled.produce(1)
     filled.fetch(2, 1, times=2)

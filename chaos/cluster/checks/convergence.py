@@ -211,3 +211,17 @@ def problems(view: CheckedCluster, invariants: ReplicationInvariants) -> Iterato
                 yield f"{broker_id} is wrong about its role: {partition!r}"
             elif partition.log.first_undecided() is not None:
                 yield f"{broker_id} has an open transaction in {name}"
+            elif refusal := refusal_of(partition):
+                yield f"{broker_id} is in sync, but answers a consumer of {name} with {refusal.name}"
+
+
+def refusal_of(replica: LocalReplica) -> ErrorCode | None:
+    """The error that a replica's state gives a consumer at the log start. No file is read."""
+    start = replica.log.start_offset
+    try:
+        if not isinstance(replica.role, LeaderRole):
+            replica.check_readable(start, -1)
+        replica.log.compaction.check_not_erased(start)
+    except KafkaError as error:
+        return error.code
+    return None

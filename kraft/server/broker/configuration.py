@@ -79,6 +79,7 @@ class _Resolved(msgspec.Struct, frozen=True):
     log_with_manifest: LogConfig
     log_with_checkpoint: LogConfig
     log_with_checksum: LogConfig
+    log_with_cleanings: LogConfig
     replication: ReplicationSettings
     replication_with_bucket: ReplicationSettings
 
@@ -177,6 +178,8 @@ class BrokerConfiguration:
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
         """See `replication.replicas.TopicSettings`."""
         resolved = self._resolve(image, topic)
+        if allows(image, Level.SCALE):
+            return resolved.log_with_cleanings
         if allows(image, Level.RESTORABLE_TABLES):
             return resolved.log_with_checksum
         if allows(image, Level.RECORDED_DELETIONS):
@@ -251,8 +254,16 @@ class BrokerConfiguration:
         with_manifest = replace(log, keeps_manifest=True)
         with_checkpoint = replace(with_manifest, keeps_recovery_checkpoint=True)
         with_checksum = replace(with_checkpoint, checksums_epochs=True)
+        with_cleanings = replace(with_checksum, shares_cleanings=True)
         resolved = _Resolved(
-            sources, log, with_manifest, with_checkpoint, with_checksum, replication, with_bucket
+            sources,
+            log,
+            with_manifest,
+            with_checkpoint,
+            with_checksum,
+            with_cleanings,
+            replication,
+            with_bucket,
         )
         if len(self._by_overrides) > 2 * len(image.topics) + _MAX_STALE_SETTINGS:
             self._by_overrides.clear()
@@ -267,7 +278,12 @@ class BrokerConfiguration:
     def _log_config(values: Mapping[str, ConfigValue], layers: ConfigLayers) -> LogConfig:
         settings: dict[str, object] = {}
         for name in LogConfig.__struct_fields__:
-            if name in ("keeps_manifest", "keeps_recovery_checkpoint", "checksums_epochs"):
+            if name in (
+                "keeps_manifest",
+                "keeps_recovery_checkpoint",
+                "checksums_epochs",
+                "shares_cleanings",
+            ):
                 continue  # these follow the cluster's level
             if name in _BROKER_ONLY:
                 settings[name] = value_of(broker_key(_BROKER_ONLY[name]), layers)

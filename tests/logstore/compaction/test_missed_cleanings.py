@@ -58,3 +58,18 @@ def test_a_cleaning_of_another_history_is_not_repeated():
     log.compaction.catch_up_to(4, EPOCH)
     log.truncate_to(2)
     assert not log.compaction.is_behind
+
+
+@pytest.mark.parametrize(
+    ("sources", "adopted"),
+    [((4, 4), 4), ((4, 6), 4), ((6, 4), 4), ((6, 0), 0), ((0, 6), 0)],
+    ids=["same", "cleaned meanwhile", "other leader", "uncleaned leader", "uncleaned start"],
+)
+def test_a_copy_is_as_clean_as_the_least_clean_of_its_sources(sources, adopted):
+    leader, copy = filled(MemoryStorage(random.Random(0))), opened(MemoryStorage(random.Random(1)))
+    copy.compaction.catch_up_to(6, EPOCH)
+    for cleaned_to, end in zip(sources, (2, END), strict=True):
+        copy.compaction.note_source(cleaned_to)
+        copy.append_as_follower(leader.read(copy.end_offset, 10**6, up_to=end).bytes())
+        copy.compaction.adopt_cleaning()
+    assert (copy.compaction.cleaned_to, copy.compaction.is_behind) == (adopted, True)

@@ -2,7 +2,8 @@
 
 Each replica compacts on its own schedule, so a slower one would keep erased values for good, and serve them
 as a leader. It therefore repeats the cleaning: see `Compaction.catch_up_to`. Until then, it serves no
-consumer from that range.
+consumer from that range, and `replication.damaged_replicas` lets another replica lead. A replica that has
+copied the compacted range adopts its leader's cleaning instead.
 
 The metadata record the furthest cleaning, so a replica knows of it before it can lead. At level 14, a broker
 instead announces its cleanings to the other brokers, for as long as it has the compacted segments.
@@ -20,11 +21,13 @@ from uuid import UUID
 from kafkawire.errors import KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.disks.log_cleaner import save_cleaned_offsets
 from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.pace import in_turns
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
+from logstore.disk.storage import StorageError
 from metadata.controller.commands.all_commands import RecordCleanings
 from metadata.controller.partitions.last_cleanings import new_cleanings
 from metadata.delta import MetadataDelta
@@ -54,6 +57,7 @@ class LastCleanings(Part):
     def __init__(self, base: BrokerBase) -> None:
         self._base = base
         self._configured = asyncio.Event()
+        self._adopted = asyncio.Event()
         self._compacted: set[bytes] = set()
         """The ids of the topics that were compacted at the last look."""
         self._events = Events("log")
@@ -72,8 +76,31 @@ class LastCleanings(Part):
         if delta.new.configs is not delta.old.configs:
             self._configured.set()
 
+    def tick(self, now: float) -> None:  # noqa: ARG002 - see `Part`
+        """See `Part`."""
+        if self._base.replicas.outbox.has_adopted_cleanings:
+            self._adopted.set()
+
     async def run(self) -> None:
         """Run until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._save_adopted())
+            group.create_task(self._spread_cleanings())
+
+    async def _save_adopted(self) -> None:
+        """Keep a restart from making a copied log look uncleaned."""
+        base = self._base
+        while True:
+            await self._adopted.wait()
+            self._adopted.clear()
+            base.replicas.outbox.has_adopted_cleanings = False
+            try:
+                await save_cleaned_offsets(base.replicas, base.directories, base.clock)
+            except StorageError as failure:
+                base.on_failure(failure)
+            await asyncio.sleep(PAUSE)
+
+    async def _spread_cleanings(self) -> None:
         interval = self._base.configuration.seconds("log.retention.check.interval.ms")
         while True:
             self._configured.clear()

@@ -89,6 +89,12 @@ class CleanerSettings(msgspec.Struct, frozen=True):
         return current
 
 
+async def save_cleaned_offsets(replicas: Replicas, directories: LogDirectories, clock: Clock) -> None:
+    """Checkpoint the offsets up to which the logs are compacted. Raises StorageError."""
+    async with directories.saving_cleaned_offsets:
+        await spread(directories.checkpoints.cleaned_offset_steps(replicas), clock)
+
+
 class LogCleaner(Part):
     """Cleans one log at a time, in rounds. A round serves each due log once, the dirtiest first.
 
@@ -255,7 +261,9 @@ class LogCleaner(Part):
                 raise
             self._events.warning("log.cleaning_aborted", **_name(partition), reason=str(error))
             return False
-        await spread(self._directories.checkpoints.cleaned_offset_steps(self._replicas), self._clock)
+        if not log.config.compacts:  # the log has repeated a missed cleaning
+            self._replicas.report_fitness(partition, self._clock.monotonic())
+        await save_cleaned_offsets(self._replicas, self._directories, self._clock)
         seconds = round(self._clock.monotonic() - began, 3)
         cleaned_to = log.compaction.cleaned_to
         self._events.info(

@@ -15,6 +15,7 @@ Nothing changes before the first log is opened, so a rejected broker leaves its 
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
@@ -116,6 +117,7 @@ class LogDirectories:
         self.reserve = reserve or DiskReserve(storage, paths, clock)
         self.waits = DiskWaits()
         self.cleaner_waits = CleanerWaits()
+        self.saving_cleaned_offsets = asyncio.Lock()
         self._load_observers = load_observers
         self.dirty = {path: DirtyRanges(path, self.waits.behind) for path in paths}
         self._census = StrayCensus(storage)
