@@ -103,7 +103,9 @@ class Log:
         self.changes = content.changes
         """The queued changes of the log's files, for their runner and for changes that a shell adds."""
         self._recovered_end = loaded.recovered_end
-        self._is_moving = False
+        self.is_moving = False
+        """Whether the files are being copied to another directory. Compaction would undo that work."""
+        self._writes_at_once = False
         self._large_append_bytes = NEVER_LARGE
         self._queues_small_appends = False
         self.remote_damage: tuple[range, ...] = ()
@@ -280,11 +282,15 @@ class Log:
         self._queues_small_appends = are_queued
         self._choose_writer()
 
+    def write_at_once(self, is_needed: bool) -> None:
+        """Queue no append. A move ends at a moment with an empty queue, which steady appends never leave."""
+        self._writes_at_once = is_needed
+        self._choose_writer()
+
     def _choose_writer(self) -> None:
-        # A move ends at a moment without queued changes, which constant queued appends would never leave.
-        content = self._content
-        large = content.large_append_bytes = NEVER_LARGE if self._is_moving else self._large_append_bytes
-        content.queued_append_bytes = 0 if self._queues_small_appends and not self._is_moving else large
+        content, at_once = self._content, self._writes_at_once
+        large = content.large_append_bytes = NEVER_LARGE if at_once else self._large_append_bytes
+        content.queued_append_bytes = 0 if self._queues_small_appends and not at_once else large
 
     def busy(self) -> Busy | None:
         """The wait for all queued changes; None without any."""
@@ -293,16 +299,6 @@ class Log:
     def busy_for_appends(self) -> Busy | None:
         """The wait for the queued changes that block appends and new leader epochs; None without any."""
         return self.changes.busy(ChangeKind.APPEND) if self.changes.blocks_appends else None
-
-    @property
-    def is_moving(self) -> bool:
-        """Whether the files are being copied to another directory. Compaction would undo that work."""
-        return self._is_moving
-
-    @is_moving.setter
-    def is_moving(self, is_moving: bool) -> None:
-        self._is_moving = is_moving
-        self._choose_writer()
 
     # Appending.
 

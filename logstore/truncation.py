@@ -75,8 +75,10 @@ def _drop_batches(content: LogContent, offset: int) -> None:
 def _truncating_files(content: LogContent, has_dropped_segments: bool, has_dropped_epochs: bool) -> Change:
     if has_dropped_segments:  # if a power loss restored those segments, the log would have a hole
         yield DirectoryNames(content.storage, content.directory)
-    content.segments.active.truncate_file()
-    yield content.segments.active.file.for_write_back()  # so that no power loss mixes old and new bytes
+    active = content.segments.active
+    yield from content.changes.in_thread(active.file.truncating(active.size))
+    active.file.edits += 1  # a load that has begun meanwhile may have read the dropped bytes
+    yield active.file.for_write_back()  # so that no power loss mixes old and new bytes
     if has_dropped_epochs:  # not earlier: batches that a power loss restores would contradict the checkpoint
         yield from content.saving_epochs()
 

@@ -299,9 +299,17 @@ class SegmentFile:
         return held.file.size()
 
     def truncate(self, size: int) -> None:
+        self.truncating(size)()
+
+    def truncating(self, size: int) -> Callable[[], None]:
+        """`truncate` as work for another thread. The file stays open for that thread. Raises StorageError."""
         held = self.descriptor()
         self.edits += 1
-        held.file.truncate(size)
+
+        def truncate() -> None:
+            held.file.truncate(size)
+
+        return truncate
 
     def sync(self) -> None:
         held = self.descriptor()

@@ -29,10 +29,10 @@ class WatchedStorage(PowerLossStorage):
     named_on_loop: tuple[str, ...] = ()
     """The files that were created, renamed or removed."""
     written_on_loop: frozenset[str] = frozenset()
-    """The segments that were written."""
+    """The segments and metadata checkpoints that were written in place."""
 
     def write(self, path: str, inode: Any, position: int, data: bytes) -> None:
-        if path.endswith(".log") and _callers_on_loop():
+        if path.endswith((".log", "/metadata-checkpoint")) and _callers_on_loop():
             self.written_on_loop |= {path}
         super().write(path, inode, position, data)
 

@@ -170,10 +170,10 @@ def test_copied_batches_that_need_rolls_are_one_append(log: Log) -> None:
     assert [log.epoch_at(offset) for offset in (3, 4)] == [0, 1]
 
 
-def test_a_moving_log_writes_large_batches_at_once(log: Log) -> None:
-    log.is_moving = True
+def test_a_log_at_the_end_of_its_move_writes_large_batches_at_once(log: Log) -> None:
+    log.write_at_once(True)
     assert isinstance(log.append_as_leader(batch(), 0, 1), LogAppendInfo)
-    log.is_moving = False
+    log.write_at_once(False)
     append_large(log, "leader")
 
 

@@ -224,10 +224,11 @@ def _stall_detector(
     return StallDetector(threshold, STALL_COOLDOWN, stalled, thread_time, running_jobs, has_started)
 
 
-def _append_threads(base: BrokerBase) -> AppendThreads:
+def _append_threads(base: BrokerBase, syncs: LogSyncs) -> AppendThreads:
     setting = str(base.configuration.value("log.append.thread"))
     is_required = must_use_threads(len(base.directories.paths), setting)
-    return AppendThreads(base.replicas, base.stalls, is_required=is_required)
+    write = syncs.changes.write_before_appends
+    return AppendThreads(base.replicas, base.directories.memory, write, base.stalls, is_required=is_required)
 
 
 def _log_moves(base: BrokerBase) -> LogMoves:
@@ -564,7 +565,7 @@ class BrokerServer:
         return (
             Housekeeping(base, maintenance.durability, maintenance.moves),  # closes the logs last
             base.stalls,
-            _append_threads(base),
+            _append_threads(base, replication.syncs),
             self._directory_watch,
             base.broker_links,
             Job(Stage.STARTED, self.loop_watch.run),

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final
 
 from kraft.process.events import Events
+from kraft.server.broker.disks.cluster_memory import ClusterMemory
 from kraft.server.broker.disks.stalls import DiskWork, StallDetector
 from kraft.server.broker.part import Part
 from kraft.server.stepping.disk_threads import in_disk_thread
@@ -33,13 +34,32 @@ def must_use_threads(log_directories: int, setting: str) -> bool:
 
 
 class AppendThreads(Part):
-    """Tells each log whether to queue its small appends. `is_required` is from `must_use_threads`."""
+    """Tells each log whether to queue its small appends. `is_required` is from `must_use_threads`.
 
-    def __init__(self, replicas: Replicas, stalls: StallDetector, *, is_required: bool) -> None:
+    `memory` follows the same rule, and uses `write_before_appends` (see `ChangeRunner`).
+    """
+
+    def __init__(
+        self,
+        replicas: Replicas,
+        memory: ClusterMemory,
+        write_before_appends: Callable[[str, Callable[[], None]], None],
+        stalls: StallDetector,
+        *,
+        is_required: bool,
+    ) -> None:
         self._replicas = replicas
+        self._memory = memory
+        self._write_before_appends = write_before_appends
         self._stalls = stalls
         self._is_required = is_required
-        self.are_used = is_required
+        self._use(is_required)
+
+    def _use(self, are_used: bool) -> None:
+        self.are_used = are_used
+        self._memory.write_in_thread = self._write_before_appends if are_used else None
+        for replica in self._replicas:
+            self.replica_added(replica)
 
     def replica_added(self, replica: LocalReplica) -> None:
         replica.log.queue_small_appends(self.are_used)
@@ -47,10 +67,8 @@ class AppendThreads(Part):
     def tick(self, now: float) -> None:
         are_needed = self._is_required or now < self._stalls.slow_at + SLOW_FOR
         if are_needed != self.are_used:
-            self.are_used = are_needed
             Events("broker").info("disk.writer_changed", writer="thread" if are_needed else "event loop")
-            for replica in self._replicas:
-                self.replica_added(replica)
+            self._use(are_needed)
 
 
 class DirectoryWriter:

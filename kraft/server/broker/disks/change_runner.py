@@ -9,6 +9,7 @@ but its own task and one thread. Only small appends share a thread, that of thei
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final
@@ -22,6 +23,7 @@ from kraft.server.stepping.log_waits import until_ready
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from logstore.changes import ChangeKind, FileWork
 from logstore.disk.storage import StorageError, Syncable
+from logstore.steps import BlockingCall
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
@@ -60,6 +62,16 @@ class ChangeRunner:
     def serve(self, replica: LocalReplica) -> None:
         """Run all further changes of a replica's log."""
         replica.log.serve(partial(self._start, replica), LARGE_APPEND_BYTES)
+
+    def write_before_appends(self, path: str, work: Callable[[], None]) -> None:
+        """Have a log directory's writer do a short write. A StorageError counts as a failure of the disk."""
+        call = BlockingCall(work)
+        self._tasks.start(self._check_write(call, self._writers[path].write(call)))
+
+    async def _check_write(self, call: BlockingCall[None], written: Awaitable[None]) -> None:
+        await written
+        with self._directories.states.tolerating(), contextlib.suppress(FileNotFoundError):
+            return call.result
 
     async def until_idle(self) -> None:
         """Return at a moment at which no log has a queued change. Raises StorageError."""

@@ -4,15 +4,16 @@
 log, which lacks this broker's topics.
 
 `metadata-checkpoint` has upper bounds of all producer ids and of all leader epochs. Controllers restored from
-an older copy would otherwise reuse ids and epochs. The file changes with each election, on the event loop. So
-its numbers have a fixed width, and are overwritten in the page cache. A new file would wait for a hanging
-disk, just when the broker gives up its leaderships.
+an older copy would otherwise reuse ids and epochs. The file changes with each election, also when a broker
+gives up its leaderships because a disk hangs. So it is written like a small append: its numbers have a fixed
+width, and are overwritten in the page cache, by the directory's thread if that writes the appends.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from uuid import UUID
 
 from kraft.process.events import Events
@@ -45,6 +46,10 @@ class ClusterMemory:
         self._topics: TopicsImage | None = None
         self._stored: dict[str, str] = {}
         """The text that this process has last written to each directory's checkpoint."""
+        self._queued: set[str] = set()
+        """The directories whose thread has yet to look at `_stored`."""
+        self.write_in_thread: Callable[[str, Callable[[], None]], None] | None = None
+        """Runs work before the next small appends of a log directory. None while the loop writes those."""
         self._events = Events("metadata")
         self.metadata_id: UUID | None = NO_METADATA_ID if holds_logs else None
         self.next_producer_id = 0
@@ -120,13 +125,29 @@ class ClusterMemory:
         """Write `metadata-checkpoint`. A disk writes so few bytes whole or not at all."""
         if self._stored.get(path) == text:
             return
-        name, has_width = f"{path}/{METADATA_CHECKPOINT}", self._stored.pop(path, None) is not None
+        if path in self._stored and self.write_in_thread is not None:
+            self._stored[path] = text
+            if path not in self._queued:
+                self._queued.add(path)
+                self.write_in_thread(path, partial(self._write_queued, path))
+        else:
+            self._write(path, text, has_width=self._stored.pop(path, None) is not None)
+            self._stored[path] = text
+
+    def _write_queued(self, path: str) -> None:
+        """Runs in a thread. It writes the newest text, so a hanging disk collects no backlog."""
+        self._queued.discard(path)
+        if path in self._paths and (text := self._stored.get(path)) is not None:
+            with contextlib.suppress(StorageFullError):  # the next election tries again
+                self._write(path, text, has_width=True)
+
+    def _write(self, path: str, text: str, *, has_width: bool) -> None:
+        name = f"{path}/{METADATA_CHECKPOINT}"
         if has_width and self._storage.exists(name):
             with contextlib.closing(self._storage.open(name)) as file:
                 file.write_at(0, text.encode())
         else:
             self._storage.write_text_atomically(name, text, durable=False)
-        self._stored[path] = text
 
 
 _ADVICE = (

@@ -154,6 +154,7 @@ class LogMoves:
             steps = self._directories.futures.copy_steps(replica, copy)
             await self._take(steps, move, self._bytes_per_second)
         replica.log.is_moving = self._may_count_in(replica, move.target)
+        replica.log.write_at_once(replica.log.is_moving and copy.work_left <= MAX_LAST_ROUND_BYTES)
         if replica.log.is_moving and copy.can_be_exact:
             if copy.work_left > move.last_round_bytes:
                 move.last_round_bytes = min(2 * move.last_round_bytes, MAX_LAST_ROUND_BYTES)
@@ -223,6 +224,7 @@ class LogMoves:
     def _forget(self, move: _Move) -> None:
         del self._moves[move.replica.key]
         move.replica.log.is_moving = False
+        move.replica.log.write_at_once(False)
 
     def _check(self, move: _Move) -> None:
         if reason := self._why_impossible(move):
