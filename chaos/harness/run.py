@@ -26,6 +26,7 @@ from chaos.harness.nemeses.directories import FailedDirectory
 from chaos.harness.nemeses.disks import NoSpace
 from chaos.harness.nemeses.neighbours import SMALL_BUDGET, OverQuota, SlowUploads
 from chaos.harness.nemeses.power import PowerLoss
+from chaos.harness.nemeses.stalls import StalledDirectory, second_disks
 from chaos.harness.options import HarnessOptions, Workload
 from chaos.harness.picture import Scene, describe, failovers, picture, status_line
 from chaos.harness.power.disks import Disks
@@ -95,7 +96,10 @@ class Run:
             self.failure = f"no free ports: {error.strerror or error}"
             return
         try:
-            await self._on(replace(plan, has_second_disks=FailedDirectory.name in self.options.nemeses))
+            has_second_disks = not {FailedDirectory.name, StalledDirectory.name}.isdisjoint(
+                self.options.nemeses
+            )
+            await self._on(replace(plan, has_second_disks=has_second_disks))
         except FAILURES as error:
             self.failure = str(error) or type(error).__name__
         except asyncio.CancelledError:
@@ -195,13 +199,16 @@ class Run:
 
     @contextlib.asynccontextmanager
     async def _disks(self, plan: ClusterPlan) -> AsyncIterator[Disks | SmallDisks | None]:
-        """Provide disks that lose unsynced data or fill up, if a nemesis needs such disks."""
+        """Provide disks that lose unsynced data, fill up or freeze, if a nemesis needs such disks."""
         if PowerLoss.name in self.options.nemeses:
             async with Disks(plan, self.directory / "volume") as disks:
                 yield disks
         elif NoSpace.name in self.options.nemeses:
             with (small := SmallDisks(plan)).mounted():
                 yield small
+        elif StalledDirectory.name in self.options.nemeses:
+            with second_disks(plan):
+                yield None
         else:
             yield None
 

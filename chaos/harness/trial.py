@@ -16,6 +16,7 @@ from chaos.harness.clients.journal import events
 from chaos.harness.interruptions import InterruptedRun, Interruptions
 from chaos.harness.nemeses.disks import NoSpace
 from chaos.harness.nemeses.power import PowerLoss
+from chaos.harness.nemeses.stalls import StalledDirectory
 from chaos.harness.options import HarnessOptions, OptionError
 from chaos.harness.power.mounting import enter_private_mounts
 from chaos.harness.run import Run
@@ -49,7 +50,7 @@ def _tried(run: Run, interruptions: Interruptions) -> int:
     """Execute and judge the run, and write its report even after a failure. Returns the exit status."""
     options = run.options
     run.directory.mkdir(exist_ok=True)
-    if PowerLoss.name in options.nemeses or NoSpace.name in options.nemeses:
+    if not {PowerLoss.name, NoSpace.name, StalledDirectory.name}.isdisjoint(options.nemeses):
         enter_private_mounts()
     status = asyncio.run(_interruptible(run, interruptions))
     try:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -11,9 +13,9 @@ from chaos.harness.clients.journal import parse_line
 from chaos.harness.clients.tasks import ClientRole, Pace
 from chaos.harness.clients.workloads import LARGE_CONFIGS, LARGE_SIZE, cast
 from chaos.harness.command import RunText, parse_options
-from chaos.harness.nemeses.registry import NEMESES
+from chaos.harness.nemeses.registry import NEMESES, choose
 from chaos.harness.nemeses.replaced import empty
-from chaos.harness.options import HarnessOptions
+from chaos.harness.options import HarnessOptions, OptionError
 from chaos.harness.trial import HELD, run_chaos
 
 
@@ -45,6 +47,26 @@ def test_a_lost_disk_and_a_late_controller_need_two_others() -> None:
     assert NEMESES["replaced-disk"].refusal(3, 2) == "needs at least three brokers"
     assert NEMESES["controller-behind"].refusal(1, 3) == "needs at least three controllers"
     assert NEMESES["replaced-disk"].refusal(1, 3) is NEMESES["controller-behind"].refusal(3, 1) is None
+
+
+def test_a_stalled_directory_does_not_go_with_replaced_disks() -> None:
+    assert "stalled-directory" not in choose("all", 3, 3)
+    with pytest.raises(OptionError, match="cannot be combined with replaced-disk"):
+        choose("replaced-disk,stalled-directory", 3, 3)
+
+
+@pytest.mark.xdist_group("processes")
+@pytest.mark.long
+def test_a_stalled_directory_does_not_starve_the_other_one(tmp_path: Path) -> None:
+    if reason := NEMESES["stalled-directory"].refusal(1, 1):
+        pytest.skip(reason)
+    options = ["--nodes", "1+1", "--nemesis", "stalled-directory", "--for", "2s", "--every", "1s"]
+    command = [sys.executable, "-m", "kraft", "chaos", "run", *options, "--workload", "produce"]
+    done = subprocess.run(
+        [*command, "--out", str(tmp_path / "out")], capture_output=True, text=True, check=False
+    )
+    assert done.returncode == HELD, done.stdout + done.stderr
+    assert "stalled-directory" in done.stdout
 
 
 def test_large_records_come_one_at_a_time_to_a_topic_that_takes_them(tmp_path: Path) -> None:

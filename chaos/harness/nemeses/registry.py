@@ -24,6 +24,7 @@ from chaos.harness.nemeses.overload import Overload, OverloadKill
 from chaos.harness.nemeses.power import PowerLoss
 from chaos.harness.nemeses.processes import Kill, KillAll, PauseNode, RollingRestart
 from chaos.harness.nemeses.replaced import ReplacedDisk
+from chaos.harness.nemeses.stalls import StalledDirectory
 from chaos.harness.nemeses.stores import Restore, StoreAway, StoreLosesResponses, StoreSlow, StoreThrottles
 from chaos.harness.nemeses.swaps import PartKill, PauseKill
 from chaos.harness.nemeses.topics import BigTopics
@@ -56,6 +57,7 @@ ALL: tuple[type[Nemesis], ...] = (
     SlowUploads,
     ReplacedDisk,
     FailedDirectory,
+    StalledDirectory,
     LostMachine,
     ControllerBehind,
     ChangeVoters,
@@ -68,6 +70,8 @@ ALL: tuple[type[Nemesis], ...] = (
 )
 NEMESES = {nemesis.name: nemesis for nemesis in ALL}
 EVERY = "all"
+_REPLACE_DIRECTORIES = (FailedDirectory, ReplacedDisk, LostMachine, ChangeVoters, NoSpace, PowerLoss, Restore)
+"""The nemeses that cannot work with the mount points of `StalledDirectory`, which `EVERY` thus leaves out."""
 
 
 def choose(
@@ -87,8 +91,11 @@ def choose(
 
     if text is None or text.strip() == EVERY:
         wanted = [nemesis for nemesis in ALL if text is not None or nemesis.in_default]
-        return tuple(nemesis.name for nemesis in wanted if refusal_of(nemesis) is None)
+        return tuple(each.name for each in wanted if each is not StalledDirectory and not refusal_of(each))
     names = parse_nemeses(text, [*NEMESES])
+    for nemesis in _REPLACE_DIRECTORIES:
+        if nemesis.name in names and StalledDirectory.name in names:
+            raise OptionError(f"--nemesis {StalledDirectory.name} cannot be combined with {nemesis.name}")
     for name in names:
         refusal = refusal_of(NEMESES[name])
         if refusal is not None:

@@ -48,6 +48,13 @@ async def create_topic_at(stage: Stage, broker: int, name: str, partitions: int 
     await stage.until_recovered()
 
 
+def victim_at(stage: Stage, broker: int, topic: str, partition: int) -> Victim:
+    """A victim for an empty partition of `broker`."""
+    port, logins = own_port(stage, broker), logins_of(stage)
+    security = stored_login(logins, "admin", f"{HOST}:{port}").security() if logins else PLAINTEXT
+    return Victim(Place(port, topic, partition), security)
+
+
 @contextlib.asynccontextmanager
 async def judged_victim(
     stage: Stage,
@@ -59,9 +66,7 @@ async def judged_victim(
     write_patience: float | None = None,
 ) -> AsyncIterator[Waits]:
     """Let a victim use an empty partition of `broker` during the block. If it starves, the run fails."""
-    port, logins = own_port(stage, broker), logins_of(stage)
-    security = stored_login(logins, "admin", f"{HOST}:{port}").security() if logins else PLAINTEXT
-    async with Victim(Place(port, topic, partition), security).watch() as waits:
+    async with victim_at(stage, broker, topic, partition).watch() as waits:
         yield waits
     complaints = waits.starvation(patience, write_patience)
     stage.starved += (f"under {fault}, at broker {broker}, {each}" for each in complaints)
