@@ -31,3 +31,20 @@ def test_a_refused_large_batch_is_not_fetched_again_at_once(bench: Bench, cause:
     assert not bench.ask(2, 1).request.changed
     bench.now += FIRST_RETRY_AFTER
     assert [asked.offset for asked in bench.ask(2, 1).request.changed] == [0]
+
+
+def test_a_stalled_disk_holds_up_a_reply_once_and_spares_the_other_logs(make_bench) -> None:
+    bench = make_bench(2)
+    bench.create(*[(1, 2)] * 4)
+    *stalled, healthy = followers = [bench.partition(2, index) for index in range(4)]
+    for follower in followers:
+        serve(follower.log, LARGE).queue_small_appends(True)
+        bench.produce(1, index=follower.index)
+    exchange, waits = bench.ask(2, 1), 0
+    fetcher = bench.brokers[2].replicas.fetchers[1]
+    for step in fetcher.apply_steps(exchange.reply, memoryview(exchange.content), bench.now):
+        if isinstance(step, Busy):
+            waits += 1
+            finish_changes(healthy.log)
+    assert (waits, [each.log.end_offset for each in stalled]) == (1, [0, 0, 0])
+    assert [(asked.partition, asked.offset) for asked in bench.ask(2, 1).request.changed] == [(3, 1)]
