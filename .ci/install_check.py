@@ -103,7 +103,8 @@ def try_git(files: Path, work: Path) -> None:
     git = ("git", "-C", repository, "-c", "user.name=Test", "-c", "user.email=test@example.org")
     for arguments in (["init"], ["add", "."], ["commit", "--no-gpg-sign", "--message", "Add everything"]):
         user.run(*git, *arguments)
-    user.install(f"{PROJECT['name']}[iceberg] @ git+{repository.as_uri()}", has_kernels=True)
+    url = repository.as_uri().replace("file://", "git+file://localhost")  # pip 23 demands a host
+    user.install(f"{PROJECT['name']}[iceberg] @ {url}", has_kernels=True)
     user.use("iceberg")
 
 
