@@ -57,7 +57,7 @@ def loop_load(samples: Sequence[LoopSample]) -> LoopLoad | None:
 
 
 def _mean_wait(first: ClassUsage, last: ClassUsage) -> float:
-    return (last.waited - first.waited) / max(1, last.queued_turns - first.queued_turns)
+    return max(0.0, last.waited - first.waited) / max(1, last.queued_turns - first.queued_turns)
 
 
 def _is_congested(before: LoopSample, after: LoopSample) -> bool:

@@ -17,6 +17,8 @@ import { table } from "../../parts/table.js";
 const UNFOLDED_NAMES = 3;
 const FOLDED_NAMES = 100;
 const SHOWN_VARIANTS = 20;
+/** Of a key in which all brokers are meant to differ, a few values are enough. */
+const SHOWN_IDENTITIES = 5;
 
 const TABS = [
   { name: "", title: "Brokers", view: () => comparisonTab("broker") },
@@ -103,9 +105,10 @@ function isUnequal({ variants, is_identity }) {
 }
 
 /** @type {(difference: Api.ConfigDifference, comparison: Api.ConfigComparison) => Content} */
-function variantsView({ key, variants, sensitive }, comparison) {
+function variantsView({ key, variants, sensitive, is_identity }, comparison) {
+  const shown = is_identity && variants.length > SHOWN_VARIANTS ? SHOWN_IDENTITIES : SHOWN_VARIANTS;
   const lines = variants
-    .slice(0, SHOWN_VARIANTS)
+    .slice(0, shown)
     .map(({ value, names, is_default }) =>
       h(
         "div.variant",
@@ -119,11 +122,7 @@ function variantsView({ key, variants, sensitive }, comparison) {
         h("div", {}, owners(names, comparison)),
       ),
     );
-  return [
-    lines,
-    variants.length > SHOWN_VARIANTS &&
-      muted(`and ${plural(variants.length - SHOWN_VARIANTS, "other value")}`),
-  ];
+  return [lines, variants.length > shown && muted(`and ${plural(variants.length - shown, "other value")}`)];
 }
 
 /**
