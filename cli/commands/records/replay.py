@@ -138,14 +138,22 @@ async def _preview_or_apply(session: Invocation, plan: ReplayPlan, rate: float |
     elif session.proceeds(f"replay {counted(plan.count, 'record')} to {plan.destination}"):
         await _apply(session, plan, rate)
         return
-    session.show(plan, lambda: _preview(plan), [plan.destination])
+    session.show(plan, lambda: () if _is_all_replayed(plan) else _preview(plan), [plan.destination])
+
+
+def _is_all_replayed(plan: ReplayPlan) -> bool:
+    """Whether all matches are left out. No dead letter then names a destination that could be shown."""
+    return plan.letters is not None and not plan.count
 
 
 async def _apply(session: Invocation, plan: ReplayPlan, rate: float | None) -> None:
     with counted_when_interrupted(session), session.progress("replaying", plan.count) as bar:
         report = await apply_replay(session.target, plan, rate=rate, on_progress=bar.update)
     session.warn(*(each for each in report.notes if each not in plan.notes))
-    show_written(session, report)
+    if _is_all_replayed(plan):
+        session.show(report, lambda: ["0 records written"], [report.topic])
+    else:
+        show_written(session, report)
 
 
 def _preview(plan: ReplayPlan) -> Iterator[Block]:

@@ -49,6 +49,8 @@ async def test_each_way_leaves_out_what_another_way_has_replayed(cli, target, na
     output = await cli.run(replay)
     assert "6 dead letters replayed before" in output.stderr
     assert "warning" not in output.stderr
+    for each in (output, await cli.run(f"replay {failed.name}")):
+        assert failed.name not in each.stdout, "the topic of the dead letters is no destination"
     assert await numbers(target, name) == [3, 0, 1, 2, 4, 5]
 
     await cli.run(f"{replay} --again --last 1 --rate 1000")
