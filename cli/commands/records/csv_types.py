@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from contextlib import suppress
+from datetime import datetime
 from typing import Final, NamedTuple
 
 import msgspec
@@ -11,10 +13,13 @@ import msgspec
 from cli.commands.records.csv_cells import Cell
 
 _JSON_NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
+_YEAR_LAST: Final = re.compile(
+    r"([0-9]{1,2}[./-]){2}[0-9]{4}(?P<time> [0-9]{1,2}:[0-9]{2}(?P<seconds>:[0-9]{2})?(?P<half> [AP]M)?)?"
+)
 
 
 class _Type(NamedTuple):
-    pattern: re.Pattern[str]
+    fits: Callable[[str], object]
     value_of: Callable[[str], object]
 
 
@@ -27,45 +32,79 @@ def _number(cell: str) -> object:
 
 
 _NUMBER: Final = _Type(
-    re.compile(r" *(-?((0|[1-9][0-9]*)(\.[0-9]*)?|\.[0-9]+)(e[-+]?[0-9]{1,2})?|nan) *", re.IGNORECASE),
+    re.compile(
+        r" *(-?((0|[1-9][0-9]*)(\.[0-9]*)?|\.[0-9]+)(e[-+]?[0-9]{1,2})?|nan) *", re.IGNORECASE
+    ).fullmatch,
     _number,
 )
 """A cell with a leading zero, such as a postal code, is no number."""
 _BOOLEAN: Final = _Type(
-    re.compile("true|false|t|f|yes|no", re.IGNORECASE | re.ASCII), lambda cell: cell[0] in "tTyY"
+    re.compile("true|false|t|f|yes|no", re.IGNORECASE | re.ASCII).fullmatch, lambda cell: cell[0] in "tTyY"
 )
 _DATE_WITH_SLASHES: Final = _Type(
-    re.compile(r"[0-9]{4}/(0[1-9]|1[0-2])/(0[1-9]|[12][0-9]|3[01])( [0-9]{2}(:[0-9]{2}){1,2})?"),
+    re.compile(r"[0-9]{4}/(0[1-9]|1[0-2])/(0[1-9]|[12][0-9]|3[01])( [0-9]{2}(:[0-9]{2}){1,2})?").fullmatch,
     lambda cell: cell.replace("/", "-"),
 )
-"""Such a date becomes ISO 8601, which SQL reads as a date. The order of any other date would be a guess."""
+"""Such a date becomes ISO 8601, which SQL reads as a date."""
+
+
+def _date_with_year_last(*formats: str) -> _Type:
+    """Dates as a spreadsheet saves them, with or without a time. They become ISO 8601."""
+
+    def iso_text(cell: str) -> str | None:
+        if not (found := _YEAR_LAST.fullmatch(cell)):
+            return None
+        time = " %I:%M" if found["half"] else " %H:%M" if found["time"] else ""
+        time += (":%S" if found["seconds"] else "") + (" %p" if found["half"] else "")
+        for each in formats:
+            with suppress(ValueError):
+                moment = datetime.strptime(cell, each + time)  # noqa: DTZ007
+                return str(moment if time else moment.date())
+        return None
+
+    return _Type(iso_text, iso_text)
+
+
+_DAY_FIRST: Final = _date_with_year_last("%d.%m.%Y", "%d/%m/%Y", "%d-%m-%Y")
+_MONTH_FIRST: Final = _date_with_year_last("%m/%d/%Y", "%m-%d-%Y")
+_FORMATTED_NUMBER: Final = _Type(
+    re.compile(r"-?[$€£]?(0|[1-9][0-9]*|[1-9][0-9]{0,2}([,.' ][0-9]{3})+)([.,][0-9]+)?\s?[%€]?").fullmatch,
+    str,
+)
+"""Such a cell stays text: the value of 1,234 would be a guess, and a number has no unit."""
+_TYPES: Final = (_NUMBER, _BOOLEAN, _DATE_WITH_SLASHES, _DAY_FIRST, _MONTH_FIRST, _FORMATTED_NUMBER)
+"""If several types fit a column, the first one is chosen."""
+_EITHER_ORDER: Final = [_DAY_FIRST, _MONTH_FIRST]
 
 
 class ColumnSurvey:
     """Finds the type that fits each column. An empty cell fits every type."""
 
     def __init__(self) -> None:
-        self._types: dict[str, _Type | None] = {}
-        """None stands for text. A column with only empty cells is missing."""
+        self._fitting: dict[str, list[_Type]] = {}
+        """The types that fit all cells so far. A column with only empty cells is missing."""
 
     def see(self, column: str, cell: Cell) -> None:
         """Take note of a cell."""
-        if not cell:
-            return
-        if column not in self._types:
-            fitting = (
-                each for each in (_NUMBER, _BOOLEAN, _DATE_WITH_SLASHES) if each.pattern.fullmatch(cell)
-            )
-            self._types[column] = next(fitting, None)
-        elif (known := self._types[column]) and not known.pattern.fullmatch(cell):
-            self._types[column] = None
+        if cell and (candidates := self._fitting.get(column, _TYPES)):
+            self._fitting[column] = [each for each in candidates if each.fits(cell)]
 
     @property
     def numeric_columns(self) -> list[str]:
         """The columns that have only numbers so far."""
-        return [column for column, found in self._types.items() if found is _NUMBER]
+        return [column for column, types in self._fitting.items() if _NUMBER in types]
+
+    @property
+    def formatted_columns(self) -> list[str]:
+        """The columns of numbers that stay text, such as 12,5 or $3."""
+        return [column for column, types in self._fitting.items() if types == [_FORMATTED_NUMBER]]
+
+    @property
+    def ambiguous_date_columns(self) -> list[str]:
+        """The columns of dates that stay text, because no cell shows whether the day comes first."""
+        return [column for column, types in self._fitting.items() if types == _EITHER_ORDER]
 
     def value(self, column: str, cell: Cell) -> object:
         """The JSON value of a cell that the survey has seen."""
-        found = self._types.get(column)
-        return found.value_of(cell) if found and cell else cell or None
+        types = self._fitting.get(column)
+        return types[0].value_of(cell) if cell and types and types != _EITHER_ORDER else cell or None

@@ -217,7 +217,7 @@ async def produce(
     if is_csv and not tombstone:
         csv = _csv_options(sink, form, flags, delimiter, key_field, infers_types)
         await _write(session, sink, [], csv, file)
-        _note_numbers_as_text(session, csv)
+        _note_text_columns(session, csv)
         return
     repartition |= bool(partitioner)
     maker = DraftMaker(form, flags, split_at, key_path, repartition, sink.warn, sink.encoded)
@@ -355,10 +355,20 @@ def _csv_options(
     )
 
 
-def _note_numbers_as_text(session: Invocation, csv: CsvOptions) -> None:
-    if csv.survey is not None and not csv.infers_types and (columns := csv.survey.numeric_columns):
-        listed = shortened(", ".join(columns), 100)
-        session.note(f"Numbers are stored as text in: {listed}. --infer-types stores them as numbers.")
+def _note_text_columns(session: Invocation, csv: CsvOptions) -> None:
+    """Name the columns of numbers or dates that SQL will sort as text."""
+
+    def note(kind: str, columns: list[str], remedy: str) -> None:
+        if columns:
+            session.note(f"{kind} are stored as text in: {shortened(', '.join(columns), 100)}. {remedy}")
+
+    if (survey := csv.survey) is None:
+        return
+    if csv.infers_types:
+        note("Formatted numbers", survey.formatted_columns, "To store numbers, save them like 1234.5.")
+        note("Ambiguous dates", survey.ambiguous_date_columns, "To store dates, save them like 2025-01-31.")
+    else:
+        note("Numbers", survey.numeric_columns, "--infer-types stores them as numbers.")
 
 
 def _delimiter(text: str | None) -> str | None:

@@ -262,6 +262,8 @@ def test_two_rows_of_a_tsv_without_quoting_are_not_taken_for_one():
     [
         *("95|350||-0", '""|"1"| 2 ', "1|2.5|.5|5.|1E+3", "01067|10115", "00.5|1", "+1|2", "1|NA", "1_000|1"),
         *("True|f|YES|no|", "y|n", "1|true", "|", 'a|""', "2025/01/31|", "2025/13/31|", "1| "),
+        *("31.01.2025|01.02.2025", "1/2/2025|1/31/2025|", "1/2/2025|31/1/2025"),
+        *("30.02.2025", "31.01.2025 14:30:05", '"12,5"|9', "5%"),
     ],
 )
 def test_inferred_values_are_those_of_duckdb(cells: str, tmp_path) -> None:
@@ -286,3 +288,27 @@ async def test_the_default_names_the_flag_that_infers_types(cli, target, name):
         '{"knots":null,"zip":"01067","late":"x"}',
     ]
     await cli.run(f"produce {name} --input json --infer-types", input="1", status=2)
+
+
+async def test_numbers_and_dates_that_stay_text_are_named(cli, target, name):
+    await fill(target, name)
+    text = (
+        "price;total;share;day;at;host;zip\n"
+        "12,5;$1,234.50;5%;1/2/2025;1/31/2025 9:05;10.0.0.1;01067\n"
+        "9;$9.00;10%;3/4/2025;2/1/2025 2:30 PM;10.0.0.2;10115\n"
+    )
+    output = await cli.run(f"produce {name} --input csv --infer-types", input=text)
+    numbers, dates = output.stderr.splitlines()
+    assert "stored as text in: price, total, share. " in numbers
+    assert "stored as text in: day. " in dates
+    rows = [json.loads(each) for each in (await cli.run(f"consume {name} --exit")).stdout.splitlines()]
+    assert [(row["price"], row["day"], row["at"]) for row in rows] == [
+        ("12,5", "1/2/2025", "2025-01-31 09:05:00"),
+        ("9", "3/4/2025", "2025-02-01 14:30:00"),
+    ]
+
+
+def test_dates_in_both_orders_stay_text() -> None:
+    survey = ColumnSurvey()
+    _, rows = (rows_of("day\n31/1/2025\n1/31/2025\n", survey=survey, infers_types=True) for _ in range(2))
+    assert [row["day"] for row in rows] == ["31/1/2025", "1/31/2025"]
