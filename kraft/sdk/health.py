@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Literal
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 import msgspec
 
@@ -15,7 +15,9 @@ from kraft.sdk.flows.durations import Duration, seconds
 
 if TYPE_CHECKING:
     from kraft.client.cluster import ClusterClient
-    from kraft.sdk.reading.feed import RecordFeed
+    from kraft.client.consuming.offset_lookup import TopicPartition
+    from kraft.client.consuming.topic_consumer import TopicConsumer
+    from kraft.client.group_consumer import GroupConsumer
     from kraft.sdk.runtime import ClientRuntime
 
 ReaderState = Literal["reading", "joining", "stalled", "failed"]
@@ -73,11 +75,21 @@ class Health(msgspec.Struct, frozen=True):
         return fields
 
 
+class OpenReader(Protocol):
+    """What `check_health` needs of a reader's feed."""
+
+    consumer: GroupConsumer | TopicConsumer
+    progress: Callable[[], dict[TopicPartition, int]]
+
+    @property
+    def settings(self) -> Mapping[str, Any]: ...
+
+
 class Vitals:
     """The parts of one client that `check_health` reports. Each part adds and removes itself."""
 
     def __init__(self, _: ClientRuntime) -> None:
-        self.feeds: dict[RecordFeed[Any, Any], None] = {}
+        self.feeds: dict[OpenReader, None] = {}
         """The open readers."""
         self.queues: dict[object, Callable[[], tuple[ReaderHealth, str | None]]] = {}
         """The open queues, each with a function that gives its health and its problem."""
@@ -132,7 +144,7 @@ def _brokers(cluster: ClusterClient) -> tuple[BrokerHealth, ...]:
     return tuple(brokers)
 
 
-def _reader(feed: RecordFeed[Any, Any]) -> tuple[ReaderHealth, str | None]:
+def _reader(feed: OpenReader) -> tuple[ReaderHealth, str | None]:
     """A reader's health, and its problem."""
     from kraft.client.consuming.membership import Fenced, Member
     from kraft.client.group_consumer import GroupConsumer
