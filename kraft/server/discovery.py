@@ -40,7 +40,11 @@ async def first_voters(config: NodeConfig, storage: Storage, make_peer: MakePeer
     voters = await _choose_voters(config, make_peer, is_new=is_new)
     can_grow = bool(config.settings[_STANDALONE] or config.cluster.bootstrap_servers)
     if is_new and can_grow and voters.keys() == {config.node_id} and not config.is_member:
-        Events("quorum").info("quorum.created", reason="this controller creates a new, empty quorum")
+        Events("quorum").info(
+            "quorum.created",
+            reason="this controller creates a new, empty quorum",
+            advice=f"To join another quorum instead, start with empty directories, without {_STANDALONE}.",
+        )
     return voters
 
 
