@@ -8,6 +8,7 @@ changes the files in an order that is recoverable after a crash at any point (do
 from __future__ import annotations
 
 import contextlib
+import weakref
 from collections.abc import Callable, Generator, Iterator, Sequence
 from functools import partial
 from typing import Final
@@ -110,7 +111,8 @@ class LogContent:
         """The size from which an append is worth a thread of its own."""
         self.queued_append_bytes = NEVER_LARGE
         """The size from which a thread writes an append."""
-        self.idle_waiters = 0
+        self.idle_waiters: weakref.ref[set[None]] | None = None
+        """A token that all callers of `until_idle` hold. It also ends when their steps are abandoned."""
         self.roll_failure: StorageError | None = None
         """The error of a queued roll, until a caller of `roll` gets that error."""
         self.snapshots = SnapshotFiles(storage, directory, self.changes.sync_soon)
@@ -227,12 +229,16 @@ class LogContent:
 
     def until_idle(self) -> LogSteps[None]:
         """Wait until no change is queued, as long work must before it replaces files."""
-        self.idle_waiters += 1
-        try:
-            while (busy := self.changes.busy()) is not None:
-                yield busy
-        finally:
-            self.idle_waiters -= 1
+        token = self._waiters_token()
+        if token is None:
+            token = set()
+            self.idle_waiters = weakref.ref(token)
+        while (busy := self.changes.busy()) is not None:
+            yield busy
+        del token
+
+    def _waiters_token(self) -> set[None] | None:
+        return None if self.idle_waiters is None else self.idle_waiters()
 
     def queues_append(self, size: int) -> bool:
         """Whether a thread writes an append of `size` bytes.
@@ -240,7 +246,9 @@ class LogContent:
         A caller of `until_idle` goes on one pass after the queue has become empty. Steady appends would
         always have filled the queue again by then. So in that one pass the owner's thread writes them.
         """
-        return size >= self.queued_append_bytes and not (self.idle_waiters and self.changes.busy() is None)
+        if size < self.queued_append_bytes:
+            return False
+        return self._waiters_token() is None or self.changes.busy() is not None
 
     @contextlib.contextmanager
     def all_or_failed(self) -> Iterator[None]:
