@@ -47,6 +47,7 @@ class Connection:
     def __init__(self) -> None:
         self.response: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
         self.released = self.closed = False
+        self.session = SimpleNamespace(principal="User:ANONYMOUS")
         self.shared = SharedByConnections(float, RequestMemory())
 
     def defer(self, *, hold: bool) -> Connection:
