@@ -31,6 +31,8 @@ from metadata.pieces import is_long
 from metadata.records import CommandId, CommandOutcome, MetadataRecord, NoOpRecord
 from metadata.serde import decode_record, encode_record, from_wire, load_cbor, to_wire
 
+KEPT_FOR = 600.0
+"""Seconds for which a controller keeps an outcome. A sender repeats a command only while its client waits."""
 MAX_COMMANDS: Final = 10_000
 MAX_BYTES: Final = 8 * 1024 * 1024
 """Limits of the outcomes that a controller keeps. The oldest commands are forgotten."""
@@ -47,18 +49,24 @@ class Outcomes:
 
     def __init__(self) -> None:
         self._by_command: OrderedDict[CommandId, list[CommandOutcome]] = OrderedDict()
+        self._first_seen: dict[CommandId, float] = {}
         self._bytes = 0
 
-    def on_committed(self, records: Iterable[bytes]) -> None:
-        """Keep the outcomes among these encoded records."""
+    def on_committed(self, records: Iterable[bytes], now: float) -> None:
+        """Keep the outcomes among these encoded records. `now` is monotonic seconds."""
         for data in records:
             record = decode_record(data) if data.startswith(_NO_OP_PREFIX) else None
             if isinstance(record, NoOpRecord) and (outcome := record.outcome) is not None:
                 self._by_command.setdefault(outcome.command, []).append(outcome)
+                self._first_seen.setdefault(outcome.command, now)
                 self._bytes += len(outcome.reply)
-        while len(self._by_command) > MAX_COMMANDS or self._bytes > MAX_BYTES:
-            _, forgotten = self._by_command.popitem(last=False)
-            self._bytes -= sum(len(each.reply) for each in forgotten)
+        while self._by_command:
+            oldest = next(iter(self._by_command))
+            is_full = len(self._by_command) > MAX_COMMANDS or self._bytes > MAX_BYTES
+            if not is_full and now < self._first_seen[oldest] + KEPT_FOR:
+                break
+            del self._first_seen[oldest]
+            self._bytes -= sum(len(each.reply) for each in self._by_command.pop(oldest))
 
     def attempt(self, command_id: CommandId, command: Command) -> Attempt:
         """Begin an attempt. No other attempt of the command may have uncommitted records."""

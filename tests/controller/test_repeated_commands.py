@@ -22,7 +22,8 @@ from metadata.controller.commands.all_commands import (
     UnregisterBroker,
 )
 from metadata.controller.decision import ITEMS_PER_STEP
-from metadata.records import CommandId
+from metadata.records import CommandId, CommandOutcome, NoOpRecord
+from metadata.serde import encode_record
 from tests.controller.test_controller_service import (
     ControllerNode,
     Quorum,
@@ -123,3 +124,13 @@ async def test_a_command_survives_the_loss_of_its_link(command: CreateTopics) ->
     finally:
         await peer.close()
         await server.close()
+
+
+def test_an_outcome_is_forgotten_when_no_sender_repeats_it_any_more() -> None:
+    outcomes, command_id = repeats.Outcomes(), CommandId(1, "incarnation", 0)
+    outcomes.on_committed([encode_record(NoOpRecord(CommandOutcome(command_id, b"reply")))], now=0.0)
+    kept = []
+    for now in (repeats.KEPT_FOR - 1, repeats.KEPT_FOR):
+        outcomes.on_committed([], now)
+        kept.append(command_id in outcomes._by_command)
+    assert kept == [True, False]

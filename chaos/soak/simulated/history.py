@@ -37,6 +37,7 @@ from kraft.server.controller import service
 from kraft.server.quorum.storage import entry_offsets, stored
 from logstore.producers import producers
 from metadata import replay
+from metadata.controller import repeats
 from metadata.image import MetadataImage
 from metadata.quotas import buckets
 
@@ -79,6 +80,7 @@ SETTINGS: Final = short_expiries(EXPIRY, RETENTION) | {
 QUORUM: Final = ClusterShape.quorum() | {"snapshot_interval_records": 6}
 """The metadata log stays so short that its length at a census cannot pass for growth."""
 SHORTER_LIMITS: Final = (
+    (repeats, "KEPT_FOR", 3 * EXPIRY),
     (replay, "REMEMBERED_DELETIONS", 2),
     (producers, "SPARED_PRODUCERS", 2),
     (buckets, "IDLE_EXPIRY", EXPIRY),

@@ -187,7 +187,7 @@ class ControllerService:
         if self.leadership == Leadership(batch.term, self.node_id):
             self._log_changes(MetadataDelta(before, self.image))
         self._keep(batch)
-        self._outcomes.on_committed(batch.records)
+        self._outcomes.on_committed(batch.records, self._clock.monotonic())
         self._notify_of_change()
 
     def _keep(self, batch: CommittedBatch) -> None:
