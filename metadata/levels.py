@@ -57,8 +57,8 @@ class Level(IntEnum):
     """Deletions that need a recorded decision, durable erasures, and bucket moves that can be cancelled."""
     RESTORABLE_TABLES = 15
     """Iceberg tables that restore points keep and verify."""
-    SCALE = 16
-    """Records and messages for clusters with many partitions."""
+    READABLE_REPLICAS = 16
+    """Followers that adopt the cleaning of their leader, or report that they cannot serve reads yet."""
 
 
 NEWEST_LEVEL: Final = max(Level).value
@@ -79,7 +79,7 @@ FIRST_RELEASES: Final[Mapping[int, str]] = MappingProxyType(
         Level.ICEBERG: "0.12.0",
         Level.RECORDED_DELETIONS: "0.13.0",
         Level.RESTORABLE_TABLES: "0.14.0",
-        Level.SCALE: "0.20.0",
+        Level.READABLE_REPLICAS: "0.20.0",
     }
 )
 """The first release of kraft-node for each level."""

@@ -178,7 +178,7 @@ class BrokerConfiguration:
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
         """See `replication.replicas.TopicSettings`."""
         resolved = self._resolve(image, topic)
-        if allows(image, Level.SCALE):
+        if allows(image, Level.READABLE_REPLICAS):
             return resolved.log_with_cleanings
         if allows(image, Level.RESTORABLE_TABLES):
             return resolved.log_with_checksum
