@@ -68,7 +68,7 @@ def _date_with_year_last(*formats: str) -> _Type:
 _DAY_FIRST: Final = _date_with_year_last("%d.%m.%Y", "%d/%m/%Y", "%d-%m-%Y")
 _MONTH_FIRST: Final = _date_with_year_last("%m/%d/%Y", "%m-%d-%Y")
 _FORMATTED_NUMBER: Final = _Type(
-    re.compile(r"-?[$€£]?(0|[1-9][0-9]*|[1-9][0-9]{0,2}([,.' ][0-9]{3})+)([.,][0-9]+)?\s?[%€]?").fullmatch,
+    re.compile(r"-?[$€£]?(0|[1-9][0-9]*|[1-9][0-9]{0,2}([,.'\s][0-9]{3})+)([.,][0-9]+)?\s?[%€]?").fullmatch,
     str,
 )
 """Such a cell stays text: the value of 1,234 would be a guess, and a number has no unit."""

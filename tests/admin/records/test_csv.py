@@ -312,3 +312,10 @@ def test_dates_in_both_orders_stay_text() -> None:
     survey = ColumnSurvey()
     _, rows = (rows_of("day\n31/1/2025\n1/31/2025\n", survey=survey, infers_types=True) for _ in range(2))
     assert [row["day"] for row in rows] == ["31/1/2025", "1/31/2025"]
+
+
+@pytest.mark.parametrize("space", [" ", "\xa0", "\u202f"])
+def test_any_space_can_separate_thousands(space: str) -> None:
+    survey = ColumnSurvey()
+    survey.see("price", f"1{space}234,5")
+    assert survey.formatted_columns == ["price"]
