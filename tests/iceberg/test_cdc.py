@@ -64,6 +64,7 @@ class Captured:
         self.settings = TableSettings(has_upserts=True, opens_envelopes=True)
         self.files, self.table, self.time = MemoryFiles(), new_table("folder"), 10**15
         self.waiting = [[] for _ in range(partitions)]
+        self.sent = [[] for _ in range(partitions)]
         self.schemas = []
         self.removed = 0
         """Records that compaction has removed from the end of each partition."""
@@ -82,6 +83,12 @@ class Captured:
         """The record's timestamp is later than the capture of the next events, as in Kafka Connect."""
         key, value = (json.dumps(part).encode() if isinstance(part, dict) else part for part in (key, value))
         self.waiting[to].append((self.time // 1000 + 500, key, value, headers))
+        self.sent[to].append(self.waiting[to][-1])
+
+    def drop(self):
+        """Begin a new table, which reads all records again, as after `kraft iceberg drop`."""
+        self.files, self.table = MemoryFiles(), new_table("folder")
+        self.waiting = [list(records) for records in self.sent]
 
     def change(self, op, to=0, old_id=None, **row):
         self.time += 10
@@ -290,6 +297,8 @@ async def test_a_value_that_was_taken_from_an_outdated_row_is_reported():
     await table.commit(1)
     await table.commit(0)
     assert table.warnings == [WARNINGS[Doubt.UNORDERED]]
+    table.drop()
+    assert (await table.rows("body"), table.warnings) == ([("second",)], [])
 
 
 async def test_a_row_that_is_older_than_a_forgotten_deletion_is_reported(monkeypatch):
@@ -305,13 +314,14 @@ async def test_a_row_that_is_older_than_a_forgotten_deletion_is_reported(monkeyp
 
 
 @pytest.mark.parametrize("op", ["t", "u"])
-async def test_changes_at_one_time_in_two_partitions_are_reported(op):
-    table = Captured(2)
+@pytest.mark.parametrize(("partitions", "warnings"), [(2, [WARNINGS[Doubt.UNORDERED]]), (1, [])])
+async def test_changes_at_one_time_in_two_partitions_are_reported(op, partitions, warnings):
+    table = Captured(partitions)
     table.change("c", 0, id=1)
     table.time -= 10
-    table.change(op, 1, **({} if op == "t" else {"id": 1}))
+    table.change(op, partitions - 1, **({} if op == "t" else {"id": 1}))
     await table.commit()
-    assert table.warnings == [WARNINGS[Doubt.UNORDERED]]
+    assert table.warnings == warnings
 
 
 async def test_changes_without_events_are_reported_until_all_rows_are_replaced():
@@ -333,6 +343,10 @@ async def test_changes_without_events_are_reported_until_all_rows_are_replaced()
     table.change("u", id=2, new=5)
     await table.commit()
     assert "key has changed" in table.warnings[0]
+    anew = Captured(**table.columns)
+    anew.key = table.key
+    anew.change("r", id=2, new=5)
+    assert (await anew.rows("id"), anew.warnings) == ([(2,)], [])
 
 
 async def test_settings_that_cannot_work_are_reported():
@@ -345,6 +359,32 @@ async def test_settings_that_cannot_work_are_reported():
     assert table.table.warnings() == [WARNINGS[Doubt.NO_KEY], WARNINGS[Doubt.NO_SCHEMA]]
 
 
+async def test_a_snapshot_with_schemas_ends_the_warning_of_events_without():
+    table = Captured()
+    table.send({"id": 1}, {"op": "c", "after": {"id": 1}, "ts_us": table.time})
+    assert (await table.rows("id"), table.warnings) == ([(1,)], [WARNINGS[Doubt.NO_SCHEMA]])
+    table.change("r", id=1)
+    assert (await table.rows("id"), table.warnings) == ([(1,)], [])
+
+
+async def test_a_snapshot_ends_the_warning_of_a_placeholder():
+    table = Captured(body="string")
+    table.change("u", id=1, body=PLACEHOLDER)
+    assert (await table.rows("body"), table.warnings) == ([(PLACEHOLDER,)], [source.LACKING])
+    table.change("r", id=1, body="text")
+    assert (await table.rows("body"), table.warnings) == ([("text",)], [])
+
+
+@pytest.mark.parametrize(("key", "warnings"), [([], [WARNINGS[Doubt.NO_KEY]]), (["id"], [])])
+async def test_only_an_update_without_a_key_is_reported(key, warnings):
+    table = Captured()
+    table.key = key
+    table.change("c", id=1)
+    table.change("u", id=1)
+    await table.commit()
+    assert table.warnings == warnings
+
+
 async def test_unwrapped_records_are_rows():
     table, schema = Captured(), struct({"price": decimal(5, 2), "__deleted": "string"})
     for key, deleted in ((1, "false"), (2, "false"), (3, "false"), (2, "true")):
@@ -352,6 +392,9 @@ async def test_unwrapped_records_are_rows():
     table.send({"id": 3}, None)
     assert await table.rows("price") == [(Decimal("0.01"),)]
     assert ["TRUNCATE" in line for line in table.warnings] == [True]
+    anew = Captured(price=decimal(5, 2))
+    anew.change("r", id=1, price=encoded(1))
+    assert (await anew.rows("price"), anew.warnings) == ([(Decimal("0.01"),)], [])
 
 
 @pytest.mark.parametrize(("before", "after"), [(False, True), (True, False), (True, True), (False, False)])
@@ -363,6 +406,22 @@ async def test_a_table_says_that_it_mixes_events_with_rows(before, after):
     draft = Draft(table.files, table.table)
     await QueriedTopic().reader.align(draft, replace(table.settings, opens_envelopes=after), [0])
     assert ["was changed" in line for line in draft.source.warnings()] == [True] * (before != after)
+    table.settings = replace(table.settings, opens_envelopes=after)
+    table.drop()
+    await table.commit()
+    assert table.warnings == []
+
+
+async def test_a_table_that_opens_the_events_no_longer_advises_to():
+    table = Captured()
+    table.settings = TableSettings(has_upserts=True)
+    event = {"op": "c", "after": {"id": 1}, "source": {"db": "shop"}}
+    table.send({"id": 1}, {"schema": struct({"after": struct(table.columns)}), "payload": event})
+    await table.commit()
+    assert ["debezium.enable=true" in line for line in table.table.warnings()] == [True]
+    table.settings = replace(table.settings, opens_envelopes=True)
+    table.drop()
+    assert (await table.rows("id"), table.table.warnings()) == ([(1,)], [])
 
 
 async def test_a_producers_own_choice_of_partitions_is_no_reason_for_a_warning():

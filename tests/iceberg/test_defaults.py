@@ -65,6 +65,8 @@ async def test_a_default_that_no_subject_confirms_is_reported():
     """Older releases kept a column's first default when a later schema changed it."""
     topic = await evolved((with_default("int", 7), 1))
     assert topic.answer("sum(v)") == (8, [UNCONFIRMED])
+    topic.register("AVRO", with_default("int", 7), "t-value")
+    assert topic.answer("sum(v)") == (8, [])
 
 
 async def test_the_latest_default_of_a_renamed_field_in_a_list():
@@ -130,6 +132,8 @@ async def test_a_registry_that_fails_is_reported():
     total, (warning,) = topic.answer("sum(v)")
     assert total == 8
     assert warning.startswith("t: defaults may be missing or outdated")
+    topic.register("AVRO", with_default("int", 7), "t-value")
+    assert topic.answer("sum(v)") == (8, [])
 
 
 async def test_the_status_tells_other_engines_of_a_default():

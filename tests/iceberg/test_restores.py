@@ -182,17 +182,16 @@ def test_the_preview_of_a_default_names_the_tables_that_inherit_it(lake):
     assert "pinned" not in preview
 
 
-def test_the_commands_name_the_settings_that_debezium_needs(lake):
+def test_no_command_warns_of_a_connector_without_evidence(lake):
     topic, setting = lake.topic(), "iceberg.debezium.enable=true"
     for command in (
         f"topics create captured --dry-run -c {setting}",
         f"topics alter {topic} --dry-run -c {setting}",
         f"configs set --topic {topic} {setting}",
+        f"iceberg flush {topic}",
+        "iceberg status",
+        f"sql 'from {topic}'",
     ):
-        output = said(lake.kraft(command, status=None))
-        assert "skipped.operations=none" in output, command
-        assert "interval.handling.mode=string" in output, command
-    for command in (f"iceberg flush {topic}", "iceberg status", f"sql 'from {topic}'"):
         assert "skipped.operations" not in said(lake.kraft(command)), command
 
 
@@ -213,6 +212,10 @@ def test_the_doctor_and_a_query_check_the_stored_settings_of_connectors(lake):
     output = said(lake.kraft("sql 'select count(*) from shop.public.orders'"))
     assert output.count("the connector ") == output.count("the connector wrong ") == 3
     assert "hunter2" not in output
+    mended = plain | {"value.converter": "JsonConverter", "skipped.operations": "none"}
+    mended["value.converter.replace.null.with.default"] = "false"
+    lake.produce("connect-configs", (b"connector-wrong", {"properties": mended}))
+    assert "the connector " not in said(lake.kraft("sql 'select count(*) from shop.public.orders'"))
 
 
 def test_the_doctor_says_that_it_cannot_check_a_connector(lake):

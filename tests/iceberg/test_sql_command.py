@@ -118,6 +118,14 @@ def test_incomplete_rows_are_reported(lake):
         query(f"select absent from {topic}", lake.bootstrap)
 
 
+def test_a_flush_warns_only_of_records_that_cannot_be_decoded(lake):
+    flush = f"iceberg flush --wait {PATIENCE}s"
+    lake.produce(topic := lake.topic(), {"n": 1})
+    assert lake.kraft(flush, topic).stderr == ""
+    lake.produce(topic, b"no json")
+    assert "1 record could not be decoded" in lake.kraft(flush, topic).stderr
+
+
 async def test_progress_reaches_the_total(lake):
     steps = []
     async with Target(lake.bootstrap) as target:
@@ -165,6 +173,7 @@ def test_a_query_names_the_records_behind_an_open_transaction(lake):
     assert f"last 2 offsets of {topic}-0" in lake.kraft("sql --wait 0s", f"from {topic}").stderr
     producer.abort_transaction(PATIENCE)
     assert query(f"select n from {topic}", lake.bootstrap, wait=PATIENCE).to_pylist() == [{"n": 1}]
+    assert lake.kraft(f"sql --wait {PATIENCE}s", f"from {topic}").stderr == ""
 
 
 def test_the_prompt_goes_on_after_an_error_and_recalls_whole_queries(lake):

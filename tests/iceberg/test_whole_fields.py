@@ -57,6 +57,8 @@ async def test_a_field_is_one_column_in_any_order(values, expected, step):
     warnings += [TIMES_AS_TEXT] if "2026-01-02" in values else []
     assert (topic.select("v")[::step], topic.warnings) == (expected, [])
     assert topic.answer("max(v)")[1] == warnings
+    if TIMES_AS_TEXT in warnings:
+        assert topic.answer("max(try_cast(v as date))::varchar") == ("2026-01-02", [])
 
 
 async def test_a_first_fraction_is_a_plain_append_and_other_readers_get_advice():
@@ -79,6 +81,8 @@ async def test_a_query_says_that_it_rounds():
     topic = await committed({"v": [2**53 + 1]}, {"v": [0.5]})
     assert topic.select("v") == [[2**53], [0.5]]
     assert "rounded" in topic.warnings[0]
+    small = await committed({"v": [2**53]}, {"v": [0.5]})
+    assert (small.select("v"), small.warnings) == ([[2**53], [0.5]], [])
 
 
 @pytest.mark.parametrize("step", [1, -1])
@@ -91,6 +95,7 @@ async def test_a_query_says_that_a_name_stands_for_two_fields():
     topic = await committed({"v": 1, "V": 2})
     assert topic.select("V") == [1]
     assert "V_long" in topic.warnings[0]
+    assert (topic.select("V_long"), topic.warnings) == ([2], [])
 
 
 @pytest.mark.parametrize(

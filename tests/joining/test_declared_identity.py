@@ -107,6 +107,10 @@ def test_a_volume_of_another_cluster_is_first_offered_to_be_kept(caplog: pytest.
             enter("--init", **variables)
         assert enter("--init --set cluster.id=cluster", **variables).node_id == MEMBER.node_id
     assert caplog.messages == ["join.token_ignored"]
+    caplog.clear()
+    own = replace(founding_token([Address("a", 9093)], is_secure=False), cluster_id=MEMBER.cluster_id)
+    enter("--init --set cluster.id=cluster", KRAFT_JOIN=own.text)
+    assert caplog.messages == []
 
 
 @pytest.mark.parametrize("consent", ["", "--set node.moved.from=other", "--set node.copied.from=other"])
@@ -140,6 +144,7 @@ def test_a_member_that_is_no_copy_keeps_its_secret(stored, line: str) -> None:
         (replace(NAMED, others=()), named("b"), ["join.host_changed", "join.alone"]),
         (NAMED, named("b") + " --set node.moved.from=kraft-2.shop", []),
         (NAMED, named("KRAFT-2.shop"), []),
+        (replace(NAMED, host="10.0.0.4"), named("b") + " --set node.copied.from=10.0.0.4", ["join.copied"]),
     ],
 )
 def test_a_member_that_may_be_a_copy_warns(
@@ -150,10 +155,15 @@ def test_a_member_that_may_be_a_copy_warns(
     assert caplog.messages == events
 
 
-def test_a_copy_under_the_name_of_its_original_warns() -> None:
+def test_a_copy_under_the_name_of_its_original_warns(caplog: pytest.LogCaptureFixture) -> None:
     write_membership("data", NAMED)
     *_, warning = enter(named("kraft-2.shop") + " --set node.copied.from=kraft-2.shop").warnings
     assert warning.startswith("node.copied.from has no effect")
+    line = named("kraft-2.drill") + " --set node.copied.from=kraft-2.shop"
+    assert not any("node.copied.from" in each for each in enter(line).warnings)
+    write_membership("data", replace(NAMED, host="kraft-2.drill"))  # as the running copy does
+    enter(line)
+    assert caplog.messages == ["join.copied"]
 
 
 def test_a_copy_that_chooses_its_own_address_stays_out_of_the_original_cluster() -> None:
@@ -195,6 +205,7 @@ def test_credentials_that_the_volume_overrules_are_named() -> None:
     password, authority = enter("--init", **later).warnings
     assert "was created with a different password" in password
     assert "has a different certificate authority" in authority
+    assert enter("--init").warnings == enter("--init", **first).warnings == ()
 
 
 @pytest.mark.linux
@@ -203,6 +214,8 @@ def test_secrets_that_the_group_can_read_are_named() -> None:
     Path("data/certificates/ca.key").chmod(0o660)
     (warning,) = enter("--init").warnings
     assert "ca.key should have mode 600" in warning
+    Path("data/certificates/ca.key").chmod(0o600)
+    assert enter("--init").warnings == ()
 
 
 def test_the_client_files_quote_a_declared_password() -> None:

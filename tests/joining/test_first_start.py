@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import shutil
 import socket
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -111,6 +112,7 @@ def test_a_member_that_has_lost_its_address_waits_for_the_network(
     write_membership("data", replace(MEMBER, host="192.0.2.4", others=(), has_served=True))
     assert entry.stored_config(start_of("")).network.advertised_node_listener.host == "192.0.2.4"
     assert entry.enter(start_of("--host b")).network.advertised_node_listener.host == "b"
+    assert "join.waits_for_address" not in caplog.messages
     caplog.clear()
     config = entry.enter(start_of("--set controller.quorum.standalone=true"))
     assert config.network.advertised_node_listener.host == "127.0.0.1"
@@ -119,6 +121,10 @@ def test_a_member_that_has_lost_its_address_waits_for_the_network(
     assert "join.waits_for_address" in waits
     assert "--host" in waits
     assert "join.host_changed" in changed
+    caplog.clear()
+    write_membership("data", replace(read_membership("data"), host="127.0.0.1"))  # as the running node does
+    entry.enter(start_of("--set controller.quorum.standalone=true"))
+    assert caplog.messages == []
 
 
 def test_a_first_node_without_a_default_route_says_that_it_guesses(
@@ -127,8 +133,14 @@ def test_a_first_node_without_a_default_route_says_that_it_guesses(
     caplog.set_level("INFO")
     Path("routes").write_text("Iface")
     monkeypatch.setattr(own_host, "_ROUTES", Path("routes"))
-    entry.enter(start_of(f"--init --listeners CLIENTS://127.0.0.1:0 --node-listener :{reserve_port()}"))
+    line = f"--init --listeners CLIENTS://127.0.0.1:0 --node-listener :{reserve_port()}"
+    entry.enter(start_of(line))
     assert caplog.messages == ["join.host_guessed", "join.founded"]
+    caplog.clear()
+    entry.enter(start_of(f"{line} --host 127.0.0.1"))
+    shutil.rmtree("data")
+    entry.enter(start_of(f"{line} --host 127.0.0.1"))
+    assert warnings_in(caplog) == []
 
 
 def warnings_in(caplog: pytest.LogCaptureFixture) -> list[str]:
@@ -200,6 +212,7 @@ def test_a_cluster_of_an_earlier_release_keeps_its_admin_until_told_otherwise() 
     assert kept.static["super.users"] == "User:admin;User:ops"
     assert set(kept.static["sasl.enabled.mechanisms"].split(",")) == {"SCRAM-SHA-256", "SCRAM-SHA-512"}
     assert ["secure.defaults.keep=false" in each for each in kept.warnings] == [True, True]
+    assert enter("--init --set super.users=User:ops;User:admin").warnings == ()
     dropped = enter(f"{line} --set secure.defaults.keep=false").static
     assert (dropped["super.users"], dropped["sasl.enabled.mechanisms"]) == ("User:ops", "SCRAM-SHA-512")
 

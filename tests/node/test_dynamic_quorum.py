@@ -297,6 +297,12 @@ async def test_an_only_voter_reports_a_bootstrap_server_of_another_quorum(
     assert len(await nodes.until_logged("quorum.created", 2)) == 2
     assert split["peer"] == 101
 
+    await nodes.stop(102)
+    shutil.rmtree(nodes.home(102))
+    await asyncio.gather(nodes.start(102), nodes.start(BROKER))
+    await nodes.until_shown({101: "voter", 102: "learner"})
+    assert await nodes.until_logged("quorum.split") == [split]
+
 
 async def test_a_broker_looks_past_a_controller_that_knows_no_quorum(nodes: Nodes) -> None:
     await nodes.start(102)

@@ -25,7 +25,6 @@ from kraft.admin.operations.configs.changes import (
 from kraft.admin.operations.configs.comparison import compare_configs
 from kraft.admin.operations.configs.reading import ConfigScope, DescribedConfig, describe_configs
 from kraft.admin.operations.errors import invalid
-from kraft.admin.operations.iceberg.connectors import connector_warnings
 from kraft.admin.operations.topics.mirrored import undone_configs
 
 _Cluster = Annotated[bool, typer.Option("--cluster", help="The defaults of all brokers")]
@@ -250,7 +249,6 @@ async def _change(session: Invocation, plan: ConfigPlan) -> None:
     resources = ", ".join(dict.fromkeys(plan.scope.label(each.name) for each in plan.changes))
     session.warn(*plan.warnings)
     if plan.scope is ConfigScope.TOPIC:
-        session.warn(*connector_warnings({each.key: each.after for each in plan.changes}))
         changes = [(each.name, each.key, each.after) for each in plan.changes]
         session.warn(*await undone_configs(session.target, changes))
     for change in plan.changes:

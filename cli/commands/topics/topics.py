@@ -190,7 +190,6 @@ async def create(
 ) -> None:
     """Create a topic, or several topics with the same settings."""
     from kraft.admin.operations.configs.retention import tiny_values
-    from kraft.admin.operations.iceberg.connectors import connector_warnings
     from kraft.admin.operations.topics import changes
 
     configs, names = assignments(config, "--config"), list(dict.fromkeys(name))
@@ -213,7 +212,7 @@ async def create(
         if not part.is_preview:
             part.done(f"created {name}")
         part.show(topic, lambda: [f"{'would create' if part.is_preview else 'created'} {name}"], [name])
-        part.warn(*tiny_values(configs), *connector_warnings(configs))
+        part.warn(*tiny_values(configs))
 
     await session.connect(retry=True)
     await (for_each(session, names, create_one) if names[1:] else create_one(session, names[0]))

@@ -13,6 +13,7 @@ from kraft.admin.operations.records.producing import RecordDraft, produce_record
 from kraft.admin.operations.records.replay.letter_sending import read_marks
 from kraft.admin.operations.target import Target
 from kraft.sdk.flows.replay import sending
+from tests.admin.queues.test_queue_commands import dead_letter as letter_of_queue
 from tests.admin.records.stored import dead_letter, fill, fill_with_dead_letters, stored
 from tests.admin.support import CommandRunner
 from tests.waiting import until
@@ -56,6 +57,21 @@ async def test_each_way_leaves_out_what_another_way_has_replayed(cli, target, na
     await cli.run(f"{replay} --again --last 1 --rate 1000")
     assert await failed.replay(again=True) == 6
     assert (await numbers(target, name))[6:] == [5, *range(6)]
+
+
+async def test_a_replay_says_that_its_limit_leaves_records_out(cli, target, name):
+    await fill(target, name, [RecordDraft(b"%d" % number) for number in range(3)])
+    assert "the rest is not replayed" in (await cli.run(f"replay {name} --limit 1")).stderr
+    assert "warning" not in (await cli.run(f"replay {name}")).stderr
+
+
+async def test_a_replay_warns_only_of_a_dead_letter_whose_task_is_gone(cli, target, name):
+    await fill(target, name, [RecordDraft(b"task")])
+    await fill(target, f"dlq.{name}")
+    for offset, is_gone in ((0, False), (99, True)):
+        await produce_records(target, f"dlq.{name}", [letter_of_queue(name, name, offset)])
+        output = await cli.run(f"replay dlq.{name} --to {name} --execute")
+        assert ("the task is gone" in output.stderr) == is_gone
 
 
 async def test_dead_letters_are_never_written_back_among_the_dead_letters_unasked(cli, target, name):
@@ -115,7 +131,9 @@ async def test_with_acls_a_header_alone_chooses_no_topic_and_marks_need_their_ri
         for topic in (name, other):
             await fill(admin, topic)
         await fill_with_dead_letters(admin, name, 1)
-        await grant(["read", "write", "describe-configs"], ("topic", name), ("topic", failed))
+        await grant(["read", "write"], ("topic", name), ("topic", failed))
+        assert "cannot be read" in (await cli.run(f"replay {failed}", *secured.flags(name))).stderr
+        await grant(["describe-configs"], ("topic", name), ("topic", failed))
         replay = (f"replay {failed} --execute", *secured.flags(name))
         assert "remembering them needs READ on the group" in (await cli.run(*replay)).stderr
         await grant(["read"], ("group", f"kraft-replay.{failed}"))

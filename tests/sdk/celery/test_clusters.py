@@ -18,6 +18,7 @@ from kraft.admin.operations.target import Target
 from kraft.celery import DeadLetterError
 from kraft.testing import Cluster
 from tests.sdk.celery.sites import Site
+from tests.sdk.celery.test_sending import config_of
 from tests.waiting import PATIENCE, eventually
 
 OPTIONS = {"attempts": 2, "max_message_bytes": 3_000_000}
@@ -76,6 +77,31 @@ def test_on_three_brokers_with_the_documented_acls(kafka: Cluster, tmp_path: Pat
         with Connection(site.url.replace("shop:", "sender:"), transport_options=options) as sender:
             site.app.send_task("note", ["narrow"], connection=sender, ignore_result=True)
         assert site.depth() == 1
+
+
+@pytest.mark.cluster
+@pytest.mark.kafka(brokers=1, secure=True)
+def test_the_warnings_of_a_sender_end_with_its_missing_rights(
+    kafka: Cluster, caplog: pytest.LogCaptureFixture, name: str
+) -> None:
+    left_out = ("bootstrap_servers", "sasl_username", "sasl_password")
+    options = {key: str(value) for key, value in kafka.settings().items() if key not in left_out}
+    with kraft.sync.connect(kafka.settings()) as k:
+        k.topic(f"{name}.jobs").create()
+    texts = ("are not notified of queue", "cannot raise max.message.bytes")
+    for user, topics, operation, warnings in (("narrow", ".jobs", "write", texts), ("wide", "*", "all", ())):
+        asyncio.run(grant(kafka, user, [("topic", name + topics)], operation))
+        eventually(lambda user=user: knows_user(kafka.bootstrap_servers, kafka, user))
+        caplog.clear()
+        url = f"kraft://{user}:secret@{kafka.bootstrap_servers}/{name}"
+        with Connection(url, transport_options=options | {"max_message_bytes": 3_000_000}) as sender:
+            queue = Queue(user, Exchange("work"), user)  # each text is logged only once
+            queue(sender.default_channel).declare()
+            if warnings:
+                eventually(lambda: all(text in caplog.text for text in texts))
+            else:
+                eventually(lambda: int(config_of(sender, f"{name}.jobs", "max.message.bytes")) > 3_000_000)
+        assert tuple(text for text in texts if text in caplog.text) == warnings
 
 
 def knows_user(address: str, kafka: Cluster, user: str) -> bool:

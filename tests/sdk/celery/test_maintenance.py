@@ -62,6 +62,22 @@ def test_a_running_task_is_cancelled_with_its_lock_on_request(kafka: Cluster, tm
         os.kill(worker.pid, signal.SIGCONT)
         assert site.send("note", "in the only slot").get(PATIENCE)
         assert "is cancelled, because it has lost its lock" in site.log(worker)
+        assert "cannot cancel tasks" not in site.log(worker)
+
+
+@pytest.mark.long
+@pytest.mark.kafka(brokers=1)
+def test_a_pool_of_threads_says_that_it_cannot_cancel_a_task(kafka: Cluster, tmp_path: Path) -> None:
+    with Site(kafka.bootstrap_servers, tmp_path, lock=3) as site, site.closed_gate():
+        site.settings["worker_cancel_long_running_tasks_on_connection_loss"] = True
+        site.send("hold", "long")
+        worker = site.worker("-Pthreads", "-c1")
+        site.await_journal("long began")
+        os.kill(worker.pid, signal.SIGSTOP)
+        site.take("celery", "hold")
+        os.kill(worker.pid, signal.SIGCONT)
+        eventually(lambda: "this pool cannot cancel tasks" in site.log(worker))
+        assert "have lost their locks" in site.log(worker)
 
 
 def test_a_stop_gives_back_waiting_tasks_at_once_and_for_free(kraft_bootstrap: str, tmp_path: Path) -> None:

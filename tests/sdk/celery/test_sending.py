@@ -233,6 +233,8 @@ def test_an_argument_without_effect_warns(space: Namespace, caplog: pytest.LogCa
     connection = space.connect()
     for protocol in (1, 2):
         space.app(task_protocol=protocol).send_task("t", expires=60)
+    connection.Producer().publish("m", "plain")
+    Queue(f"{space.name}-own", exclusive=True)(space.connect().default_channel).declare()
     with space.app().events.Receiver(connection).consumer_context(wakeup=False):
         assert not messages_of(caplog, "has no effect")
     for _ in range(2):
@@ -253,6 +255,9 @@ def test_a_mandatory_message_that_only_private_queues_may_want_warns(
     queue.delete()
     space.connect().Producer().publish("m", "video", exchange="media", mandatory=True)
     assert len(messages_of(caplog, "may be lost")) == 1
+    Queue("videos", Exchange("media"), "video")(connection.default_channel).declare()
+    space.connect().Producer().publish("m", "video", exchange="media", mandatory=True)
+    assert len(messages_of(caplog, "may be lost")) == len(space.stored("videos")) == 1
 
 
 def test_no_message_misses_all_queues_in_silence(space: Namespace, caplog: pytest.LogCaptureFixture) -> None:
@@ -265,7 +270,7 @@ def test_no_message_misses_all_queues_in_silence(space: Namespace, caplog: pytes
         producer.publish("m", "video", exchange="media")
     assert len(messages_of(caplog, "may be lost")) == 1
     space.connect(deadletter_queue="unrouted").Producer().publish("m", "video", exchange="media")
-    assert len(space.stored("unrouted")) == 1
+    assert len(space.stored("unrouted")) == len(messages_of(caplog, "go to queue 'unrouted'")) == 1
 
     channel = space.connect().default_channel
     videos = Queue("videos", Exchange("media"), "video", max_length=5, max_priority=9)(channel)
@@ -273,6 +278,9 @@ def test_no_message_misses_all_queues_in_silence(space: Namespace, caplog: pytes
     assert len(messages_of(caplog, "has no effect")) == 1
     app.send_task("t", exchange="media", routing_key="video")
     assert len(space.stored("videos")) == 1
+    for options in ({}, {"deadletter_queue": "unrouted"}):  # each client warns only once
+        space.connect(**options).Producer().publish("m", "video", exchange="media")
+    assert (len(space.stored("videos")), len(messages_of(caplog, "No queue is bound"))) == (3, 2)
     with pytest.raises(kraft.UsageError, match="No queue is bound"):
         app.send_task("t", exchange="media", routing_key="audio")
 
@@ -367,6 +375,60 @@ def test_an_unused_queue_expires(space: Namespace, caplog: pytest.LogCaptureFixt
         assert later(55).qsize() == 1  # a queue with a consumer is in use
         message.ack()
     assert len(space.delayed("jobs")) == 1
+    assert len(messages_of(caplog, "have expired")) == 1
+
+
+@pytest.mark.parametrize(("options", "warnings"), [({"dead_letter": None}, 1), ({}, 0)])
+def test_a_last_attempt_warns_only_without_a_dead_letter_topic(
+    space: Namespace, caplog: pytest.LogCaptureFixture, options: dict[str, object], warnings: int
+) -> None:
+    with space.connect(attempts=2, backoff=0, **options).SimpleQueue("jobs") as jobs:
+        jobs.put("only")
+        jobs.get(timeout=PATIENCE).requeue()
+        jobs.get(timeout=PATIENCE).ack()
+    assert len(messages_of(caplog, "has its last attempt")) == warnings
+
+
+def test_a_private_queue_warns_only_if_it_is_not_read(
+    space: Namespace, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(mailboxes, "MOST_MESSAGES", 1)
+    with space.connect().SimpleBuffer("buffer") as queue:
+        for number in range(2):
+            queue.put(number)
+            assert queue.get(timeout=PATIENCE).payload == number
+        assert not messages_of(caplog, "drops some")
+        for number in range(2):
+            queue.put(number)
+        eventually(lambda: messages_of(caplog, "drops some"))
+
+
+def test_unused_private_queues_warn_only_if_they_are_not_deleted(
+    space: Namespace, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(mailboxes, "MOST_UNUSED", 1)
+    channel = space.connect().default_channel
+    deleted, forgotten, last = (Queue(name, exclusive=True)(channel) for name in "abc")
+    deleted.declare()
+    deleted.delete()
+    forgotten.declare()
+    assert not messages_of(caplog, "have no consumer")
+    last.declare()
+    assert messages_of(caplog, "private queue 'b' is deleted: 1 have no consumer")
+
+
+def test_only_a_foreign_record_for_a_private_queue_is_skipped(
+    space: Namespace, caplog: pytest.LogCaptureFixture
+) -> None:
+    queue = Queue("mine", Exchange("all", "fanout"), auto_delete=True)(space.connect().default_channel)
+    queue.declare()
+    producer = space.connect().Producer()
+    for skipped in (0, 1):
+        if skipped:
+            space.k.topic(f"{space.name}-exchange.all").send(b"foreign", key="any")
+        producer.publish("own", exchange="all")
+        assert eventually(queue.get).payload == "own"
+        assert len(messages_of(caplog, "is skipped")) == skipped
 
 
 # -- sizes ----------------------------------------------------------------------------------------
@@ -470,8 +532,10 @@ def test_a_worker_that_reads_no_priority_topic_gets_each_task(
 
     with space.connect().SimpleQueue("celery") as upgraded:
         upgraded.consumer.consume()
+    caplog.clear()
     space.app().send_task("t", priority=9)
     assert len(space.stored("celery.priority-minus-9")) == 1
+    assert not messages_of(caplog, "lose their priority")
 
 
 def test_a_sender_does_not_wait_until_a_worker_finds_a_priority(

@@ -35,6 +35,8 @@ def test_a_worker_runs_earlier_tasks_and_obeys_the_remote_control(site: Site) ->
     site.app.control.shutdown()
     assert worker.wait(PATIENCE) == 0
     assert site.journal == {"early": 1, "from a forked child": 1}
+    for trouble in ("lost its lock", "lost their locks", "runs alone", "loses an attempt", "marks no dead"):
+        assert trouble not in site.log(worker)
 
 
 @pytest.mark.long

@@ -52,6 +52,12 @@ def records_of(k: kraft.sync.Client, topic: str, result: Any) -> list[Any]:
         return [each for each in records if each.raw_key == result.id.encode()]
 
 
+def warned_tasks(project: Project, worker: Worker, text: str, *results: Any) -> list[Any]:
+    """The results that a line with this text names in the worker's log."""
+    lines = [line for line in project.log(worker).splitlines() if text in line]
+    return [result for result in results if any(result.id in line for line in lines)]
+
+
 def test_a_task_has_a_result_and_three_signals(project: Project) -> None:
     result = project.tasks.divide.enqueue(6, by=4)
     assert (result.status, result.args, result.kwargs) == ("READY", [6], {"by": 4})
@@ -127,11 +133,19 @@ def test_a_tasks_child_has_neither_the_workers_signals_nor_its_connection(
     ("how", "errors"),
     [("raise", [ValueError]), ("return", [TransactionManagementError]), ("begin", [])],
 )
-def test_a_transaction_ends_with_its_task(project: Project, how: str, errors: list[type]) -> None:
+def test_a_transaction_ends_with_its_task(
+    project: Project, worker: Worker, how: str, errors: list[type]
+) -> None:
+    def warnings() -> int:
+        return project.log(worker).count("has left a transaction open")
+
+    earlier = warnings()
     witness = project.reach(project.tasks.divide.enqueue(1, by=1))
+    assert warnings() == earlier
     result = project.reach(project.tasks.leave_a_transaction.enqueue(how, witness.id))
     assert ([each.exception_class for each in result.errors], result.attempts) == (errors, 1)
     assert project.rows.filter(pk=witness.id).exists()
+    assert warnings() == earlier + (how != "raise")  # the generator's end rolls its transaction back
 
 
 def test_the_result_of_a_renamed_task_does_not_exist(project: Project, framework: Any) -> None:
@@ -169,6 +183,7 @@ def test_a_worker_sends_the_task_of_a_sender_without_a_cluster(
     for result in results:
         assert f"{result.id} is stored but not sent" in caplog.text
         assert project.reach(result).status == "SUCCESSFUL"
+    assert f"{project.reach(project.tasks.divide.enqueue(1, by=1)).id} is stored" not in caplog.text
 
 
 def test_a_second_record_runs_neither_a_running_nor_a_finished_task(
@@ -197,7 +212,9 @@ def await_a_check(project: Project) -> None:
     assert [each.exception_class for each in project.reach(result).errors] == [TaskLostError]
 
 
-def test_a_delayed_task_waits_and_a_cancelled_task_fails(project: Project, k: kraft.sync.Client) -> None:
+def test_a_delayed_task_waits_and_a_cancelled_task_fails(
+    project: Project, k: kraft.sync.Client, worker: Worker
+) -> None:
     now, divide, delay_topic = timezone.now(), project.tasks.divide, f"kraft-delayed.{TOPIC}"
     soon = divide.using(run_after=now + timedelta(seconds=0.5)).enqueue(1, by=1)
     late, cancelled = (divide.using(run_after=now + timedelta(days=7)).enqueue(1, by=1) for _ in range(2))
@@ -210,6 +227,7 @@ def test_a_delayed_task_waits_and_a_cancelled_task_fails(project: Project, k: kr
     assert [each.exception_class for each in project.reach(cancelled).errors] == [TaskLostError]
     eventually(lambda: project.signals(cancelled)[-1].startswith("FAILED KraftBackend TaskLostError"))
     assert divide.get_result(late.id).status == "READY"
+    assert warned_tasks(project, worker, "without an outcome", soon, late, cancelled) == [cancelled]
     project.rows.filter(pk=late.id).delete()
 
 
@@ -231,7 +249,7 @@ def test_the_backend_cancels_only_a_ready_task(project: Project, k: kraft.sync.C
     assert project.reach(running).status == "SUCCESSFUL"
 
 
-def test_a_task_outlasts_a_deployment(project: Project, k: kraft.sync.Client) -> None:
+def test_a_task_outlasts_a_deployment(project: Project, k: kraft.sync.Client, worker: Worker) -> None:
     with transaction.atomic():
         result = project.tasks.divide.enqueue(1, by=1)
         row = project.rows.filter(pk=result.id)
@@ -239,6 +257,8 @@ def test_a_task_outlasts_a_deployment(project: Project, k: kraft.sync.Client) ->
     eventually(lambda: len(records_of(k, TOPIC, result)) > 3 or row.get().status == "FAILED")
     row.update(task_path=project.tasks.divide.module_path)
     assert (project.reach(result).status, result.attempts, result.errors) == ("SUCCESSFUL", 1, [])
+    deployed = project.reach(project.tasks.divide.enqueue(1, by=1))
+    assert warned_tasks(project, worker, "cannot import task", result, deployed) == [result]
 
 
 def test_a_slow_sender_leaves_a_postponement_alone(project: Project) -> None:
@@ -274,12 +294,15 @@ def test_a_dead_letter_fails_and_its_replay_runs(project: Project, k: kraft.sync
     assert [each.exception_class for each in project.reach(result, "SUCCESSFUL").errors] == [TaskLostError]
 
 
-def test_a_record_without_a_row_becomes_a_dead_letter(project: Project, k: kraft.sync.Client) -> None:
-    project.reach(project.tasks.divide.enqueue(1, by=1))  # the dead letter topic exists
+def test_a_record_without_a_row_becomes_a_dead_letter(
+    project: Project, k: kraft.sync.Client, worker: Worker
+) -> None:
+    stored = project.reach(project.tasks.divide.enqueue(1, by=1))  # the dead letter topic exists
     with transaction.atomic():
         result = project.tasks.divide.enqueue(1, by=1)
         project.rows.filter(pk=result.id).delete()
     eventually(lambda: records_of(k, f"dlq.{NAMESPACE}", result))
+    assert warned_tasks(project, worker, "is not in the database", stored, result) == [result]
 
 
 def test_an_outage_of_the_database_costs_no_attempt(project: Project, worker: Worker) -> None:

@@ -6,9 +6,11 @@ import fcntl
 import os
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Iterator
 from datetime import timedelta
+from importlib import import_module
 from itertools import count
 from pathlib import Path
 
@@ -42,6 +44,17 @@ def test_the_time_limit_kills_a_task_with_its_children(project: Project) -> None
     assert " in await_for_ever\n" in project.reach(awaiting).errors[0].traceback
     with open(project.folder / "held", "a") as held:
         fcntl.flock(held, fcntl.LOCK_EX)  # waits for the end of the task's child
+
+
+def test_a_timeout_needs_a_temporary_folder_for_its_stacks(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    processes = import_module("kraft.django.processes")
+    for folder, is_warned in ((tmp_path / "missing", True), (tmp_path, False)):
+        monkeypatch.setattr(tempfile, "tempdir", str(folder))
+        caplog.clear()
+        processes._StacksFile().close()
+        assert ("will not show where its task hung" in caplog.text) == is_warned
 
 
 def test_a_killed_worker_takes_the_programs_of_its_tasks_along(project: Project) -> None:
@@ -93,6 +106,7 @@ def test_a_worker_outlives_the_processes_of_its_tasks(project: Project) -> None:
     assert crashing.attempts == 2
     assert "The task's process has ended with status 3" in project.log(worker)
     assert "may still commit" not in project.log(worker) + crashing.errors[0].traceback  # SQLite
+    assert "has failed in a task's process" not in project.log(worker)
     forking = project.reach(project.tasks.fork_children.using(queue_name="limited").enqueue())
     assert forking.return_value == {"terminated": -15, "exited": 7}
     worker.terminate()
@@ -108,6 +122,8 @@ def test_a_worker_starts_exactly_max_tasks_and_logs_each_line_once(project: Proj
     assert sorted(row.status for row in rows) == ["READY"] * 2 + ["SUCCESSFUL"] * 3
     log = project.log(worker)
     assert (log.count("of Django's logger"), log.count("of the project's logger")) == (3, 3)
+    for trouble in ("is a new topic", "outcome is dropped", "is not marked", "leaves task", "task hung"):
+        assert trouble not in log
 
 
 @in_both_modes
@@ -120,8 +136,9 @@ def test_a_worker_sends_the_tasks_of_a_former_topic_or_cluster_again(
     project.rows.filter(pk=running.id).update(status="RUNNING")  # its worker has died
     project.rows.filter(pk=old.id).update(status="SUCCESSFUL", finished_at=timezone.now() - timedelta(days=3))
     k.topic(topic).delete()  # with its delay topic
-    project.worker("--queue=renewed", "--prune-days=2")
+    worker = project.worker("--queue=renewed", "--prune-days=2")
     assert [project.reach(result).status for result in (waiting, running)] == ["SUCCESSFUL"] * 2
+    eventually(lambda: "is a new topic" in project.log(worker))
     eventually(lambda: not project.rows.filter(pk=old.id).exists())
 
     row = project.rows.filter(pk=scheduled.id)
@@ -167,6 +184,7 @@ def test_a_worker_reloads_changed_code_and_outlasts_a_mistake(project: Project) 
     save(source.format(1))
     worker = project.worker("--queue=reloaded", "--reload", INSTALLED_APPS=["kraft.django", "loader"])
     assert version() == 1
+    assert "does not load" not in project.log(worker)
     eventually(lambda: save("def (") or "does not load" in project.log(worker))
     assert version() == 1
     save(source.format(2))
@@ -189,5 +207,5 @@ def test_a_projects_tests_run_tasks_and_the_admin_without_the_cluster(
         check=False,
     )
     assert run.returncode == 0, run.stderr
-    assert "Ran 6 tests" in run.stderr
+    assert "Ran 7 tests" in run.stderr
     assert [name for name in k.topics() if "django-shop" in name] == []

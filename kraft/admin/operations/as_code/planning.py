@@ -31,7 +31,6 @@ from kraft.admin.operations.configs.changes import plan_config_change, send_conf
 from kraft.admin.operations.configs.reading import ConfigScope, topic_values
 from kraft.admin.operations.configs.retention import CLEANUP_DEFAULTS, record_losses, tiny_values
 from kraft.admin.operations.errors import FailureKind, OperationError, suggestion
-from kraft.admin.operations.iceberg.connectors import connector_warnings
 from kraft.admin.operations.reassignment.placement import PlacementGoal
 from kraft.admin.operations.reassignment.plans import ReassignmentPlan, plan_reassignment
 from kraft.admin.operations.target import Target
@@ -251,7 +250,7 @@ def _doubts(plan: ClusterPlan, work: TopicWork) -> Iterator[str]:
     for step in plan.of(Kind.TOPIC, Action.CREATE, Action.ALTER):
         for key, value in step.new_configs.items():
             config = {key: value and format_config_value(key, value)}
-            for doubt in (*tiny_values(config), *connector_warnings(config)):
+            for doubt in tiny_values(config):
                 yield f"{step.resource.places[key]}: {doubt}"
     if work.partitions:
         yield "with more partitions, new records of a key may go to another partition"

@@ -17,7 +17,6 @@ from kraft.admin.operations.configs.changes import (
 )
 from kraft.admin.operations.configs.reading import ConfigScope, topic_values
 from kraft.admin.operations.errors import OperationError, check, invalid
-from kraft.admin.operations.iceberg.connectors import connector_warnings
 from kraft.admin.operations.requests import retry_while_unavailable
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.batches import NewTopic, add_partitions, new_topic, request_topics
@@ -145,7 +144,7 @@ async def plan_topic_change(
             "For fewer partitions, create a new topic and fill it with `kraft replay`.",
         )
     planned = await _plan_configs(target, name, configs or {}, set(unset))
-    warnings = [*planned.warnings, *connector_warnings(configs or {})]
+    warnings = list(planned.warnings)
     warnings += await undone_configs(target, [(name, each.key, each.after) for each in planned.changes])
     if after > before:
         refuse_internal(topic)

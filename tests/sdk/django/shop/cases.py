@@ -79,6 +79,14 @@ class Admin(TestCase):
         self.assertContains(self.act("cancel"), "Tasks cancelled: 1 of 2.")
         assert [result.task.name for result in run_tasks()] == ["sign_up"]
 
+    def test_an_action_on_fitting_tasks_leaves_nothing_out(self):
+        for action, result, verb in (
+            ("enqueue_again", self.failed, "enqueued again"),
+            ("cancel", self.waiting, "cancelled"),
+        ):
+            page = self.client.post(PAGE, {"action": action, "_selected_action": [result.id]}, follow=True)
+            self.assertContains(page, f'<li class="success">Tasks {verb}: 1.</li>', html=True)
+
     def test_a_viewer_cannot_act(self):
         User.objects.update(is_superuser=False)
         self.user.user_permissions.add(Permission.objects.get(codename="view_listedtask"))
