@@ -202,7 +202,7 @@ class AsyncProcessor(Generic[K, V]):
         has_output = bool(current._end())
         if is_orderly or (has_output and (error is None or isinstance(error, GeneratorExit))):
             advice = "to finish the last record, call tx.commit() first"
-            if isinstance(self._holder, FailedLoop):
+            if isinstance(self._holder, FailedLoop) and not self._holder.was_cancelled:
                 advice = "to keep the output after an exception, call tx.commit() in the except clause"
             elif error is None and not is_orderly:
                 advice = "to finish the record at a shutdown, call stop() and wait for the loop"

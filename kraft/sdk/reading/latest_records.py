@@ -59,7 +59,8 @@ class LatestRecords(Generic[K, V]):
         if previous is not None:
             partition, timestamp = previous
             if partition != record.partition:  # the key has moved, as after partitions were added
-                self._warn_once(_MOVED_KEY, record)
+                if old is not None or record.raw_value is not None:  # tombstones alone bring nothing back
+                    self._warn_once(_MOVED_KEY, record)
                 if timestamp > record.timestamp:
                     return
             self._deletions.pop(key, None)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Iterable
 from dataclasses import dataclass
 
@@ -90,6 +91,19 @@ async def test_a_deleted_key_does_not_return_from_another_partition(
     assert caplog.text.count(f"{name} has a key in several partitions") == 1
 
 
+async def test_tombstones_in_each_partition_end_the_warning(k: kraft.Client, name: str, caplog) -> None:
+    topic = k.topic(name, key=str, value=int | None)
+    await topic.create(partitions=2)
+    await topic.send(1, key="tea", partition=0)
+    await topic.send(None, key="tea", partition=1)
+    async with topic.table():
+        assert caplog.text.count("has a key in several partitions") == 1
+    await topic.send(None, key="tea", partition=0)
+    await delete_before(topic, 1)  # as compaction does
+    async with topic.table() as table:
+        assert (len(table), caplog.text.count("has a key in several partitions")) == (0, 1)
+
+
 async def test_a_table_of_keys_in_chosen_partitions_is_silent(k: kraft.Client, name: str, caplog) -> None:
     topic = k.topic(name, value=int)
     await topic.create(partitions=3)
@@ -109,6 +123,11 @@ async def test_a_table_warns_once_of_records_without_a_key(
     async with topic.table() as table:
         assert not table
     assert caplog.text.count(f"{name} leaves out records without a key") == 1
+
+    await topic.send(3, key="a")
+    await delete_before(topic, 2)
+    async with topic.table() as table:
+        assert (len(table), caplog.text.count("without a key")) == (1, 1)
 
 
 def test_a_synchronous_table_takes_the_keys_that_send_takes(bootstrap: str, name: str) -> None:
@@ -170,7 +189,8 @@ class WithRegistry(kraft.Serializer[str]):
 
 @pytest.mark.cluster
 @simulated(histories=1, brokers=1, faults=(), timeout=600)
-async def test_a_loaded_table_outlasts_its_registry(sim: Simulation) -> None:
+async def test_a_loaded_table_outlasts_its_registry(sim: Simulation, caplog) -> None:
+    logging.getLogger("kraft").addHandler(caplog.handler)
     text = WithRegistry(str.encode, bytes.decode)
     async with kraft.connect("localhost:9092") as k:
         topic = k.topic("names", key=str, value=text)
@@ -184,6 +204,11 @@ async def test_a_loaded_table_outlasts_its_registry(sim: Simulation) -> None:
             await topic.send("new", key="a")
             await table.catch_up()
             assert (table["a"], text.outages) == ("new", 0)
+            assert "waits for its schema registry" in caplog.text
+            caplog.clear()
+            await topic.send("newer", key="a")
+            await table.catch_up()
+            assert (table["a"], "schema registry" in caplog.text) == ("newer", False)
 
 
 @pytest.mark.long
