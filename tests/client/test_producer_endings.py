@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import dial_tcp
 from kraft.client.errors import OutcomeUnknownError, SecurityError
@@ -42,6 +42,17 @@ async def test_whoever_waits_hears_that_the_producer_is_closed(
         for waiting in (late, flushing):
             with pytest.raises(KafkaError, match="closed"):
                 await waiting
+
+
+async def test_closing_warns_only_after_a_record_has_failed(fake: Any, caplog: Any) -> None:
+    fake.failures.append(ErrorCode.INVALID_RECORD)
+    async with ClusterClient(fake.bootstrap) as cluster:
+        for _ in range(2):
+            producer = IdempotentProducer(cluster, AT_ONCE)
+            await asyncio.gather(await producer.send(TOPIC, b"0", partition=0), return_exceptions=True)
+            await producer.close(wait=False)
+            assert caplog.text.count("closing the producer") == 1
+    assert "after records have failed: INVALID_RECORD" in caplog.text
 
 
 @pytest.mark.parametrize("partition", [0, 1])

@@ -61,6 +61,8 @@ async def test_the_sdk_shows_refusals_and_warnings(kafka, caplog):
     k = kraft.connect(kafka.settings(), lazy=True)
     await prepare(money(2))
     await k.close()
+    await prepare(money(2).replace("{", '{"doc": "Another version with the same scale", ', 1))
+    assert "alters values" not in caplog.text
     await prepare(money(3))
     assert "alters values" in caplog.text
     with pytest.raises(kraft.IncompatibleSchemaError, match=r"Money\.total"):

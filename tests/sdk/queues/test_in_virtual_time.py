@@ -188,7 +188,8 @@ async def test_a_stop_lets_running_tasks_finish_within_a_bound(ending: str, sim:
 
 
 @healthy
-async def test_a_lost_lock_is_reported_and_the_task_returns(sim: Simulation) -> None:
+async def test_a_lost_lock_is_reported_and_the_task_returns(sim: Simulation, caplog) -> None:
+    logging.getLogger("kraft").addHandler(caplog.handler)
     recorded = Recorded()
     async with connect(telemetry=recorded.telemetry) as k, (await filled(k, 1)).queue("q", lock=3) as queue:
         task = await anext(queue)
@@ -198,9 +199,12 @@ async def test_a_lost_lock_is_reported_and_the_task_returns(sim: Simulation) -> 
         task.accept()
         with pytest.raises(kraft.CommitFailedError, match="outcome of 1 of its tasks"):
             await queue.flush()
+        assert "queue q has lost the task of jobs-0 at offset 0" in caplog.text
+        caplog.clear()
         with await anext(queue) as again:
             assert (again.offset, again.delivery_count) == (0, 2)
         await queue.flush()
+        assert "has lost the task" not in caplog.text
     assert recorded.total("kraft.client.lost_locks") == 1
 
 

@@ -477,6 +477,11 @@ def test_offsets_finish_the_records_that_a_thread_pool_has_polled(blocking, capl
         records.commit({last.topic_partition: last.offset + 1})
     assert next_offset(blocking) == 3
 
+    with ThreadPoolExecutor(1) as threads, blocking.read(group=blocking.name) as records:
+        last = threads.submit(records.poll, PATIENCE, 3).result()[-1]
+        records.commit({last.topic_partition: last.offset + 1})
+    assert (next_offset(blocking), caplog.text.count("pass their offsets")) == (last.offset + 1, 1)
+
 
 @each_loop
 @pytest.mark.parametrize(("ending", "committed"), [("break", 3), ("raise", 2), ("skip", 3), ("finally", 2)])
