@@ -51,7 +51,7 @@ class Clock:
 class Refusing:
     """A broker that rejects every request and records the request times."""
 
-    connected = True
+    is_down = False
 
     def __init__(self, clock: Clock, enough: int) -> None:
         self._clock = clock

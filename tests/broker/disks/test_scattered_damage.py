@@ -32,7 +32,7 @@ LOWEST_OF_OFFSET, MAGIC, RECORDS = 7, 16, 70
 class Broker:
     """One broker's replicas and metadata, and the link to that broker."""
 
-    connected = True
+    is_down = False
 
     def __init__(self, broker_id: int, replica: Replica, ids: tuple[int, ...]) -> None:
         self.log = log = replica.log
