@@ -86,6 +86,7 @@ class LogContent:
         "replacements",
         "reported_bytes",
         "restored_checksum",
+        "restored_end",
         "rewrites",
         "rewriting",
         "roll_failure",
@@ -149,8 +150,9 @@ class LogContent:
         """The number of finished and abandoned replacements, which may have rewritten transaction indexes."""
         self.prepared: tuple[int, ...] | None = None
         """The `version` for which the files are ready for a summary (see `logstore.recovery.summary`)."""
-        self.restored_checksum: tuple[int, int] | None = None
-        """The end offset and the checksum of the last batch, from the log's summary or its recovery."""
+        self.restored_checksum: int | None = None
+        """The checksum of the batch before `restored_end`, from the log's summary or its recovery."""
+        self.restored_end = 0
         self.last_written: BatchHeader | None = None
         """The header of the last batch if this process has appended that batch; its offsets may be stale."""
         self.manifest = Manifest(storage, loaded.listing)
@@ -160,8 +162,7 @@ class LogContent:
         """The checksum of the uncompacted batch before `next_offset`, if it is known without a read."""
         if self.restored_checksum is None or self.truncations or self.replacements:
             return None
-        end, checksum = self.restored_checksum
-        return checksum if end == next_offset else None
+        return self.restored_checksum if self.restored_end == next_offset else None
 
     @property
     def version(self) -> tuple[int, ...]:

@@ -148,7 +148,7 @@ class Log:
         last = loaded.verified_last
         checksum = None if last is None else comparable_checksum(last)
         if last is not None and last.next_offset == content.end_offset and checksum is not None:
-            content.restored_checksum = last.next_offset, checksum
+            content.restored_end, content.restored_checksum = last.next_offset, checksum
         content.resume_starts(log_start, loaded.listing)
         content.changes.submit(content.recording_present_parts(), ChangeKind.BACKGROUND)
         return cls(directory, content, loaded)
@@ -181,7 +181,7 @@ class Log:
         content.prepared = content.version
         content.find_manifest()
         if summary.checksum is not None:
-            content.restored_checksum = end, summary.checksum
+            content.restored_end, content.restored_checksum = end, summary.checksum
         if end:  # an empty log was not synced
             content.durability.names_changed = False
             content.durability.epochs_changed = summary.epochs_unsaved
