@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 FULL_BACKLOG_AFTER: Final = 10.0
 """Seconds of waiting for turns after which a background job has its largest share."""
-MAX_ITEMS_PER_TURN: Final = 200
+MAX_ITEMS_PER_TURN: Final = 50
 """Ends a turn where the clock cannot: it stands still in a simulated callback, and is coarse on Windows."""
 
 
