@@ -9,8 +9,7 @@ from uuid import UUID
 
 import pytest
 
-from kraft.server.broker.cluster.broker_links import BrokerLinks
-from kraft.server.broker.cluster.isolation import PING
+from kraft.server.broker.cluster.broker_links import PING, BrokerLinks
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.metadata.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.network.session import ClientSession
@@ -126,9 +125,10 @@ async def test_a_response_waits_for_the_successor(cluster: Cluster, client: tupl
     await in_time(asked)
 
 
-async def test_a_request_calls_no_other_broker(cluster: Cluster) -> None:
-    await in_time(cluster.asks(None))
-    assert cluster.pings == 0
+@pytest.mark.parametrize(("leaders", "pings"), [({2}, 1), ({2, 3}, 0)])
+async def test_a_request_calls_at_most_one_broker(cluster: Cluster, leaders: set[int], pings: int) -> None:
+    await in_time(asyncio.ensure_future(cluster.suspected.replaced(lambda: leaders)))
+    assert cluster.pings == pings
 
 
 async def test_a_link_that_has_just_ended_counts_before_it_is_cleaned_up(cluster: Cluster) -> None:

@@ -23,12 +23,16 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.part import Part
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.transport.client.client import MakePeer, Peer
+from kraft.server.transport.errors import PeerTimeout, PeerUnavailable
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import CallHandler
 from kraft.server.transport.server.link import Link
 from metadata.image import EMPTY_IMAGE, BrokerImage, MetadataImage
 from replication.partition import LocalReplica
 
+PING = "broker.ping"
+PING_TIMEOUT = 0.1
+"""Seconds to wait for a ping. A broker with an open link is slow or paused, and is not suspected."""
 FEW_BROKERS = 6
 """The most brokers of a small cluster."""
 DIALS_AT_ONCE = 4
@@ -51,8 +55,6 @@ class BrokerLinks(Part):
         self._monotonic = monotonic
         self._peers: dict[int, Peer] = {}
         self._image = EMPTY_IMAGE
-        self._registered: dict[int, str] = {}
-        """The incarnation of each broker."""
         self._unlinked: set[int] = set()
         """The brokers in `_peers` without an open link."""
         self._lost_at: dict[int, float] = {}
@@ -90,7 +92,6 @@ class BrokerLinks(Part):
         before, self._image = self._image, image
         if image.brokers is before.brokers:
             return
-        self._registered = {each: broker.incarnation.hex for each, broker in image.brokers.items()}
         for broker_id in sorted(self._peers.keys() - image.brokers.keys()):
             self._close_link(broker_id)
         for broker_id, peer in self._peers.items():
@@ -125,8 +126,8 @@ class BrokerLinks(Part):
         addresses. Its fetches would count as acknowledgements of the original's brokers. A restarted broker
         is also rejected until its registration arrives here, and retries.
         """
-        known = self._registered.get(link.peer_id)
-        if known is not None and link.peer_incarnation not in ("", known):
+        known = self._image.brokers.get(link.peer_id)
+        if known is not None and link.peer_incarnation not in ("", known.incarnation.hex):
             raise KafkaError(
                 ErrorCode.STALE_BROKER_EPOCH, f"another process is registered as broker {link.peer_id}"
             )
@@ -157,6 +158,18 @@ class BrokerLinks(Part):
             peer = self.peer(broker_id)
             if peer is not None and peer.connected and peer.is_down:
                 self._lost(broker_id)
+
+    async def ping(self, broker_id: int) -> None:
+        """Bring `lost_at` up to date, even if the end of the link is still on its way here."""
+        peer = self.peer(broker_id)
+        if peer is None or not peer.connected:
+            return
+        try:
+            await peer.call(PING, None, timeout=PING_TIMEOUT)
+        except PeerUnavailable:
+            self._lost(broker_id)
+        except (PeerTimeout, KafkaError):
+            return  # the broker is slow, or has not seen our registration yet
 
     def unreachable(self) -> Iterator[int]:
         """The brokers whose links are down."""

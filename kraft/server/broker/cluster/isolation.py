@@ -17,7 +17,7 @@ from math import inf
 from typing import Any, Final
 
 from kafkawire.errors import KafkaError
-from kraft.server.broker.cluster.broker_links import is_large
+from kraft.server.broker.cluster.broker_links import PING, is_large
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.metadata.cache import MetadataCache
@@ -29,8 +29,6 @@ from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from metadata.machines import machine_of
-
-PING: Final = "broker.ping"
 
 # Shares of the timeout. Heartbeats are at most half a timeout apart.
 _ASK_AFTER: Final = 1 / 2

@@ -3,6 +3,10 @@
 A client that gets a dead leader tries to connect to it. A client that gets no leader retries after a second
 or more. The election takes a fraction of that time.
 
+A request can overtake the end of the dead leader's link. A client that asks about a single leader, such as
+its coordinator, has no other broker to work with, so that leader is pinged first. A request about several
+leaders is answered from the state of the links: pinging them all would cost more with each broker.
+
 librdkafka first gets one immediate response without a leader; its retry after 100 ms then waits. When a
 broker vanishes from the metadata, librdkafka's thread for that broker detaches its partitions (2.16:
 `Reverting from preferred replica`). If the same response names the new leader, the detaching can undo the
@@ -41,6 +45,8 @@ class SuspectedLeaders:
         """
         await asyncio.sleep(0)  # the end of a link may be read in the same pass as the request
         asked = leaders()
+        if len(asked) == 1:
+            await self._broker_links.ping(*asked)
         self._broker_links.watch(sorted(asked))
         lost = self._lost(asked)
         if lost and not (client is not None and self._needs_notice(client, lost)):
