@@ -87,6 +87,8 @@ async def test_a_lock_outlives_the_broker_that_handed_the_task_out(scene: Scene)
 async def test_a_clean_stop_keeps_the_lock_of_a_task_with_a_priority(scene: Scene) -> None:
     cluster, callers = scene
     holder, (first, _, at_holder) = list(callers)[-1], callers.values()
+    await command(cluster.plan.bootstrap, "topics create q.priority-plus-1 --replication-factor 3")
+    await applied_everywhere(cluster.plan.nodes)
     await first.produce("q.priority-plus-1", "a")
     (task,) = await at_holder.take("q")
     assert await cluster.processes[holder].terminate() == 0
