@@ -108,7 +108,7 @@ def test_without_settings_a_client_of_the_host_gets_localhost(image: Image) -> N
     assert image.run("unshare", "-rn", "sh", "-c", script).stdout.startswith("localhost:9092 (id: 1 ")
     assert (image.root / "var/lib/kraft/join-token").exists()
     assert "cluster.founded" in log.read_text()
-    assert "this is a second cluster" in log.read_text()
+    assert "join.founded" in log.read_text()
 
 
 def test_the_volume_of_apache_kafka_stops_the_node_with_one_line_and_stays_unchanged(image: Image) -> None:
