@@ -6,12 +6,14 @@ import asyncio
 import gc
 import weakref
 from collections.abc import Iterator
+from itertools import chain, repeat
 
 import pytest
 
 from kraft.server.system import frozen_cycles, long_lived
 from kraft.server.system.frozen_cycles import OBJECTS_PER_STEP
-from kraft.server.system.long_lived import LARGE_HEAP, LONG_COLLECTION, LongLived
+from kraft.server.system.long_lived import LONG_COLLECTION, LongLived
+from tests.waiting import until
 
 
 @pytest.fixture(autouse=True)
@@ -83,12 +85,12 @@ def test_a_running_node_frees_a_frozen_cycle_and_leaves_the_others_frozen(
         list(steps)
 
     async def run() -> None:
-        task = asyncio.create_task(LongLived(heap_size=lambda: LARGE_HEAP - 1).run(take_steps))
+        heaps = chain([100], repeat(150))
+        task = asyncio.create_task(LongLived(heap_size=lambda: next(heaps)).run(take_steps))
         await asyncio.sleep(0)
         gc.collect()
         assert seen() is not None
-        for _ in range(5):
-            await asyncio.sleep(0)
+        await until(lambda: seen() is None)
         task.cancel()
 
     asyncio.run(run())
@@ -96,7 +98,8 @@ def test_a_running_node_frees_a_frozen_cycle_and_leaves_the_others_frozen(
     assert not any(each is alive for each in gc.get_objects())
 
 
-def test_a_large_heap_is_searched_whenever_it_has_grown() -> None:
-    heaps = (LARGE_HEAP * size for size in [100, 149, 150, 160, 80, 120])
+@pytest.mark.parametrize("blocks", [100, 100_000])
+def test_a_heap_is_searched_only_after_it_has_grown(blocks: int) -> None:
+    heaps = (blocks * size for size in [100, 149, 150, 160, 80, 120])
     spared = LongLived(heap_size=lambda: next(heaps))
     assert [spared.is_search_worth_its_cost() for _ in range(6)] == [False, False, True, False, False, True]

@@ -2,8 +2,9 @@
 
 A full collection visits every container. With thousands of partitions, it blocks the event loop for a quarter
 of a second. So the survivors of a long collection are frozen (`gc.freeze`). Reference counting still frees
-frozen objects, except for cycles. So that cycles do not accumulate, a background job searches for them every
-two minutes (see `frozen_cycles`). A large heap is searched only after it has grown by half.
+frozen objects, except for cycles. So that cycles do not accumulate, a background job searches for them
+whenever the heap has grown by half (see `frozen_cycles`). A search takes a second of CPU time or more. At
+fixed intervals it would cost more than all else that a quiet broker does.
 
 The heap's size counts Python's objects, and no buffers. Large buffers must therefore stay out of cycles: see
 `kraft.process.lost_transport`.
@@ -31,10 +32,8 @@ THAW_INTERVAL: Final = 120.0
 """Least seconds between two searches for frozen cycles."""
 SETTLING_TIME: Final = 1.0
 """Seconds for which an object must have existed before a search lists it."""
-LARGE_HEAP: Final = 1_000_000
-"""Python's memory blocks from which a search costs too much CPU time to repeat it without a reason."""
 GROWTH: Final = 1.5
-"""A large heap's growth before it is searched again. The cost is then a share of the work."""
+"""The heap's growth before it is searched again. The cost is then a share of the work."""
 MIDDLE: Final = 1
 FULL: Final = 2
 FULL_COLLECTION_AFTER: Final = 0
@@ -76,7 +75,6 @@ class LongLived:
         self._smallest_heap = math.inf
         self._began = 0.0
         self._partial_collections = 0
-        self._was_active = False
         self._loop: asyncio.AbstractEventLoop | None = None
 
     async def run(self, take_steps: StepRunner) -> None:
@@ -88,9 +86,8 @@ class LongLived:
         try:
             while True:
                 await asyncio.sleep(THAW_INTERVAL)
-                if self._was_active and self.is_search_worth_its_cost():
+                if self.is_search_worth_its_cost():
                     await _free_frozen_cycles(take_steps)
-                    self._was_active = False
                     self._smallest_heap = self._heap_size()
                 await asyncio.to_thread(release_free_heap)
         finally:
@@ -101,7 +98,7 @@ class LongLived:
         if info["generation"] == FULL and phase == "start":
             self._began = self._processor_time()
         elif info["generation"] == FULL:
-            self._partial_collections, self._was_active = 0, True
+            self._partial_collections = 0
             if self._processor_time() - self._began >= LONG_COLLECTION:
                 gc.freeze()
         elif info["generation"] == MIDDLE and phase == "stop":
@@ -111,9 +108,9 @@ class LongLived:
                 self._loop.call_soon_threadsafe(_collect_unless_suspended)
 
     def is_search_worth_its_cost(self) -> bool:
-        """Whether the heap is small, or exceeds by GROWTH its smallest size since the last search."""
+        """Whether the heap exceeds by GROWTH its smallest size since the last search."""
         size = self._heap_size()
-        is_worth = size < LARGE_HEAP or size >= GROWTH * self._smallest_heap
+        is_worth = size >= GROWTH * self._smallest_heap
         self._smallest_heap = size if is_worth else min(size, self._smallest_heap)
         return is_worth
 
