@@ -6,6 +6,7 @@ from collections import Counter
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -17,7 +18,7 @@ from kraft.admin.operations.reassignment.placement import (
     PlacementGoal,
     place_replicas,
 )
-from kraft.server.broker.cluster.isolation import Isolation
+from kraft.server.broker.cluster.isolation import WITNESSES, Isolation, witnesses
 from kraft.server.broker.coordination.internal_topic_growth import next_command
 from kraft.server.broker.coordination.internal_topics import TopicShape
 from kraft.server.broker.metadata.cache import MetadataCache
@@ -194,6 +195,20 @@ def test_a_machine_is_no_majority_by_itself() -> None:
     isolation = Isolation(1, 3.0, contacts, contacts, metadata, lambda _: None, float)
     assert isolation.is_isolated(10.0)
     contacts.fetched_at[2] = 10.0
+    assert not isolation.is_isolated(10.0)
+
+
+@pytest.mark.parametrize("size", [20, 100])
+def test_a_few_witnesses_stand_for_the_brokers_of_a_large_cluster(size: int) -> None:
+    metadata = MetadataCache()
+    metadata.publish(Machines(*range(1, size + 1)).image)
+    asked = [each.broker_id for each in witnesses(metadata.image.brokers)]
+    assert len(asked) == WITNESSES
+    others = metadata.image.brokers.keys() - asked
+    contacts: Any = SimpleNamespace(replied_at=0.0, fetched_at=dict.fromkeys([*others, *asked[:4]], 10.0))
+    isolation = Isolation(min(others), 3.0, contacts, contacts, metadata, lambda _: None, float)
+    assert isolation.is_isolated(10.0)
+    contacts.fetched_at = dict.fromkeys(asked[:5], 10.0)
     assert not isolation.is_isolated(10.0)
 
 

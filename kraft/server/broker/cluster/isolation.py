@@ -5,6 +5,10 @@ brokers. It goes on serving if a majority of the brokers are in contact, and non
 the controllers are down, and nobody has replaced it. Otherwise other brokers probably lead its partitions,
 and it cannot learn of that. It then sends clients away.
 
+In a large cluster a few witnesses stand for all brokers. If each broker asked each other, a slow controller
+would set off more work than the controller's return could end. All brokers choose the same witnesses, so only
+one side of a network partition has a majority of them.
+
 A coordinator stops earlier, when its lease ends (`coordinator_lease`). If it kept confirming heartbeats, its
 successor would expire the members and give their partitions to other members.
 """
@@ -28,7 +32,11 @@ from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
-from metadata.machines import machine_of
+from metadata.image import BrokerImage
+from metadata.machines import Registered, machine_of
+
+WITNESSES: Final = 9
+"""The most machines that are asked."""
 
 # Shares of the timeout. Heartbeats are at most half a timeout apart.
 _ASK_AFTER: Final = 1 / 2
@@ -41,6 +49,16 @@ _ASK_MANY_AGAIN_AFTER: Final = 1 / 3
 def isolation_timeout(configuration: BrokerConfiguration) -> float:
     """Seconds without contact after which a broker counts as isolated."""
     return configuration.seconds("broker.session.timeout.ms")
+
+
+def witnesses(brokers: Registered) -> list[BrokerImage]:
+    """The brokers of up to WITNESSES machines, to which each rack contributes in proportion to its size."""
+    active = {(broker.rack or "", broker.machine) for broker in brokers.values() if broker.active}
+    if len(active) <= WITNESSES:
+        return list(brokers.values())
+    machines = [machine for _rack, machine in sorted(active)]
+    chosen = {machines[number * len(machines) // WITNESSES] for number in range(WITNESSES)}
+    return [broker for broker in brokers.values() if broker.active and broker.machine in chosen]
 
 
 class Isolation(Part):
@@ -63,6 +81,8 @@ class Isolation(Part):
         self._fetches = fetches
         self._metadata = metadata
         self._peer_of = peer_of
+        self._witnesses: tuple[Registered, list[BrokerImage]] = {}, []
+        """The witnesses, after the brokers from which they were chosen."""
         self._answered_at: dict[int, float] = {}
         self._replaced_at = -inf
         """When a broker last knew this broker as fenced."""
@@ -105,14 +125,23 @@ class Isolation(Part):
         return self._majority_at(now, self._answered_at)
 
     def _majority_at(self, now: float, *contacts: Mapping[int, float]) -> float:
-        image = self._metadata.image
-        latest = {machine_of(image.brokers, self._local_id): now}  # the brokers of a machine count once
-        for each, broker in image.brokers.items():
+        brokers = self._metadata.image.brokers
+        asked, own = self._asked(), machine_of(brokers, self._local_id)
+        latest: dict[int, float] = {}  # the brokers of a machine count once
+        for broker in asked:
             if broker.active:
-                heard_at = max(times.get(each, -inf) for times in contacts)
+                heard_at = max(times.get(broker.broker_id, -inf) for times in contacts)
                 latest[broker.machine] = max(latest.get(broker.machine, -inf), heard_at)
+        if own in latest or len(asked) == len(brokers):
+            latest[own] = now
         latest_first = sorted(latest.values(), reverse=True)
         return latest_first[len(latest_first) // 2]
+
+    def _asked(self) -> list[BrokerImage]:
+        brokers = self._metadata.image.brokers
+        if self._witnesses[0] is not brokers:
+            self._witnesses = brokers, witnesses(brokers)
+        return self._witnesses[1]
 
     def register(self, handlers: Handlers) -> None:
         """See `Part`."""
@@ -122,9 +151,7 @@ class Isolation(Part):
         """Ask the other brokers while no controller replies, until cancelled."""
         while True:
             await self._in_doubt.wait()
-            await asyncio.gather(
-                *(self._ask(each, self._monotonic()) for each in self._metadata.image.brokers)
-            )
+            await asyncio.gather(*(self._ask(each.broker_id, self._monotonic()) for each in self._asked()))
             pause = _ASK_MANY_AGAIN_AFTER if is_large(self._metadata.image) else _ASK_AGAIN_AFTER
             await asyncio.sleep(self._timeout * pause)
             self._in_doubt.clear()
