@@ -75,16 +75,20 @@ class Run:
         await self._cluster.start(TIMEOUT)
         self.started_in = time.perf_counter() - began
         self._lower_priority(self._brokers)
-        created, written = await self.wide.create(), await self.wide.write()
+        filled = await self.wide.fill()
         settled = await self.wide.settle()
         self._bench.say(
-            f"{len(self._brokers)} brokers: started in {self.started_in:.1f} s, created in {created:.1f} s, "
-            f"written in {written:.1f} s, in sync after {settled:.1f} s"
+            f"{len(self._brokers)} brokers: started in {self.started_in:.1f} s, "
+            f"filled in {filled:.1f} s, in sync after {settled:.1f} s"
         )
 
     def _lower_priority(self, brokers: Collection[int]) -> None:
         for each in brokers if self._niceness else ():
-            os.setpriority(os.PRIO_PROCESS, self._cluster.processes[each].pid, self._niceness)
+            pid = self._cluster.processes[each].pid
+            os.setpriority(os.PRIO_PROCESS, pid, self._niceness)
+            # Each node leads a session, and Linux may share the cores out among the sessions first.
+            with contextlib.suppress(FileNotFoundError):
+                Path(f"/proc/{pid}/autogroup").write_text(str(self._niceness))
 
     async def idle(self) -> Idle:
         """Measure for one period of the resting fetches."""

@@ -39,36 +39,43 @@ class WideTopics:
     def __init__(self, ports: Mapping[int, int], partitions: int) -> None:
         self._ports = ports
         self._topics = [f"wide-{number}" for number in range(partitions // PARTITIONS_PER_TOPIC)]
-        self._all = [(topic, index) for topic in self._topics for index in range(PARTITIONS_PER_TOPIC)]
 
     async def create(self) -> float:
         """Create the topics."""
-        return await asyncio.to_thread(self._create)
+        return await asyncio.to_thread(self._create, self._topics)
+
+    async def fill(self) -> float:
+        """Create and write one topic after the other, so that brokers that share a core keep up."""
+        began = time.perf_counter()
+        for topic in self._topics:
+            await asyncio.to_thread(self._create, [topic])
+            await asyncio.to_thread(self._write, [topic])
+        return time.perf_counter() - began
 
     async def write(self) -> float:
         """Write a record to every partition, with `acks=all`."""
-        return await asyncio.to_thread(self._write)
+        return await asyncio.to_thread(self._write, self._topics)
 
     async def settle(self) -> float:
         """Wait until every partition has all its replicas in sync."""
         return await asyncio.to_thread(self._settle)
 
-    def _create(self) -> float:
+    def _create(self, names: Sequence[str]) -> float:
         began = time.perf_counter()
-        for first in range(0, len(self._topics), TOPICS_PER_CREATION):
+        for first in range(0, len(names), TOPICS_PER_CREATION):
             topics = [
                 CreateTopicsRequest.CreatableTopic(
                     name=name, num_partitions=PARTITIONS_PER_TOPIC, replication_factor=NODES
                 )
-                for name in self._topics[first : first + TOPICS_PER_CREATION]
+                for name in names[first : first + TOPICS_PER_CREATION]
             ]
             with Wire(HOST, self._ports[1]) as wire:
                 request = CreateTopicsRequest(topics=topics, timeout_ms=50_000)
                 wire.call(ApiKey.CREATE_TOPICS, CREATE_VERSION, request)  # `write` notices a missing topic
         return time.perf_counter() - began
 
-    def _write(self) -> float:
-        began, left = time.perf_counter(), set(self._all)
+    def _write(self, topics: Sequence[str]) -> float:
+        began, left = time.perf_counter(), _partitions_of(topics)
         with ThreadPoolExecutor(NODES) as threads:
             while True:
                 by_port: dict[int, list[PartitionName]] = defaultdict(list)
@@ -81,7 +88,7 @@ class WideTopics:
                 _pause(began, f"{len(left)} partitions take no record", PAUSE)
 
     def _settle(self) -> float:
-        began, left = time.perf_counter(), set(self._all)
+        began, left = time.perf_counter(), _partitions_of(self._topics)
         while True:
             known = self._partitions({topic for topic, _ in left})
             left -= {name for name, partition in known if len(partition.isr_nodes) == NODES}
@@ -123,6 +130,10 @@ class WideCluster(WideTopics):
         began = time.perf_counter()
         await asyncio.gather(*(self.cluster.processes[each].start(TIMEOUT) for each in node_ids))
         return time.perf_counter() - began
+
+
+def _partitions_of(topics: Sequence[str]) -> set[PartitionName]:
+    return {(topic, index) for topic in topics for index in range(PARTITIONS_PER_TOPIC)}
 
 
 def _acknowledged(port: int, partitions: Sequence[PartitionName]) -> list[PartitionName]:
