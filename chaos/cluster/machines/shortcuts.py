@@ -37,7 +37,7 @@ PAUSES: tuple[tuple[ModuleType, str, float], ...] = (
 @contextmanager
 def longer_pauses() -> Iterator[None]:
     """Use the longer polling intervals inside the block. Computation takes no virtual time."""
-    with replaced([*PAUSES, (broker, "thread_time", float)]):
+    with replaced([*PAUSES, (broker, "runnable_time", float)]):
         yield
 
 

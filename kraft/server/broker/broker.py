@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from time import thread_time
 from typing import TYPE_CHECKING, Protocol
 
 import msgspec
@@ -93,6 +92,7 @@ from kraft.server.stepping.loading import start_load
 from kraft.server.stepping.turns import Turns
 from kraft.server.system.long_lived import building_long_lived
 from kraft.server.system.loop_watch import LoopWatch
+from kraft.server.system.usage import runnable_time
 from kraft.server.transport.client.client import MakePeer
 from kraft.server.transport.server.handlers import Handlers
 from logstore.log import Log
@@ -221,7 +221,7 @@ def _stall_detector(
     session_timeout: float, stalled: Callable[[float, str], None], has_started: Callable[[], bool]
 ) -> StallDetector:
     threshold = min(STALL_THRESHOLD, STALL_SHARE * session_timeout)
-    return StallDetector(threshold, STALL_COOLDOWN, stalled, thread_time, running_jobs, has_started)
+    return StallDetector(threshold, STALL_COOLDOWN, stalled, runnable_time, running_jobs, has_started)
 
 
 def _append_threads(base: BrokerBase, syncs: LogSyncs) -> AppendThreads:

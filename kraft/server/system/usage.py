@@ -1,8 +1,10 @@
-"""The disk traffic and the memory of this process, for its metrics."""
+"""The disk traffic, memory and processor time of this process."""
 
 from __future__ import annotations
 
+import os
 import sys
+import time
 from pathlib import Path
 from typing import Final
 
@@ -32,3 +34,15 @@ else:
     def resident_bytes() -> int:
         """The resident memory. Raises OSError without Linux's /proc."""
         return int(Path("/proc/self/statm").read_bytes().split()[1]) * resource.getpagesize()
+
+
+def runnable_time() -> float:
+    """Seconds for which this thread has run or, on Linux, has waited for a core."""
+    try:
+        descriptor = os.open("/proc/thread-self/schedstat", os.O_RDONLY)
+    except OSError:
+        return time.thread_time()
+    try:
+        return time.thread_time() + int(os.read(descriptor, 100).split()[1]) / 1e9
+    finally:
+        os.close(descriptor)

@@ -54,9 +54,10 @@ class DiskWork:
 class StallDetector(Part):
     """Calls `stalled` once per stall, with its seconds and its log directory, if that is known.
 
-    `threshold` and `cooldown` are seconds. `processor_time` returns the CPU seconds of the event loop's
-    thread. `jobs` returns the threads' work that does not go through `begin`. Until the broker
-    `has_started`, a late check is no sign of a slow disk: a large start takes long steps on busy cores.
+    `threshold` and `cooldown` are seconds. `processor_time` returns the seconds for which the event loop's
+    thread has run, or has waited for a core: a busy machine is no slow disk. `jobs` returns the threads' work
+    that does not go through `begin`. Until the broker `has_started`, a late check is no sign of a slow disk,
+    since a large start takes long steps.
     """
 
     def __init__(
