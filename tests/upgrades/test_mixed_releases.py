@@ -246,6 +246,12 @@ async def test_a_release_with_queues_mixes_and_returns_under_a_running_queue(
             async with inputs.queue("tasks") as queue:
                 await queue.handle(lambda task: done.append(task.value), until_end=True)
 
+        async def replicas() -> list[object]:
+            return [
+                each.replicas for name in topics for each in (await mixed.observed.topic(name)).partitions
+            ]
+
+        placed = await replicas()
         await replace_and_finish_tasks(new, 1, 101, 2, 102, 3)
         await replace_and_finish_tasks(old, 2, 101, 1, 3)
         await replace_and_finish_tasks(new, 3, 103, 1, 101, 2)
@@ -253,6 +259,7 @@ async def test_a_release_with_queues_mixes_and_returns_under_a_running_queue(
         await mixed.finalize()
         await replace_and_finish_tasks(new, 2)
         assert sorted(done) == list(range(15))
+        assert await replicas() == placed
         await work.check()
 
     await mixed.stop(1)
