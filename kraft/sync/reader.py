@@ -85,10 +85,8 @@ class SyncReader(Generic[K, V]):
         self._closing = self._closing or asyncio.create_task(self._twin.close())
 
     def __iter__(self) -> Iterator[ConsumerRecord[K, V]]:
-        if self._twin._opens_itself:
-            bare = self._in_own_block(lambda: self)
-            return watched(bare, bare.__next__, current_thread(), None, self._twin._feed.trace_loop)
-        return watched(self, self.__next__, current_thread(), self._endings, self._twin._feed.trace_loop)
+        items = self._in_own_block(lambda: self) if self._twin._opens_itself else self
+        return watched(items, items.__next__, current_thread(), self._endings, self._twin._feed.trace_loop)
 
     def _in_own_block(self, items: Callable[[], Iterator[T]]) -> Iterator[T]:
         with self:
@@ -104,10 +102,10 @@ class SyncReader(Generic[K, V]):
     def batches(self, max_records: int | None = None) -> Iterator[ConsumerRecords[K, V]]:
         """Iterate over batches of up to `max_records` records, each from one partition."""
         if self._twin._opens_itself:
-            bare, trace = self._in_own_block(partial(self.batches, max_records)), self._twin._feed.trace_loop
-            return bare if trace is None else _Batches(bare.__next__, None, trace)
-        batches = self._loop.apply(self._twin.batches, max_records)
-        return _Batches(partial(self._loop.next_of, batches), self._endings, self._twin._feed.trace_loop)
+            step = self._in_own_block(partial(self.batches, max_records)).__next__
+        else:
+            step = partial(self._loop.next_of, self._loop.apply(self._twin.batches, max_records))
+        return _Batches(step, self._endings, self._twin._feed.trace_loop)
 
     def poll(self, max_wait: float = 1.0, max_records: int | None = None) -> list[ConsumerRecord[K, V]]:
         """Return up to `max_records` records, or an empty list after `max_wait` seconds without any."""
@@ -245,7 +243,7 @@ class _Batches(Generic[K, V]):
     def __init__(
         self,
         next_batch: Callable[[], ConsumerRecords[K, V]],
-        endings: LoopEndings | None,
+        endings: LoopEndings,
         trace: LoopTracer | None,
     ) -> None:
         self._trace = trace

@@ -122,7 +122,8 @@ class FeedUntilEnd(Generic[K, V]):
         if any(each in behind for each in assigned):
             return False
         # Members that commit after their loops would wait for each other.
-        if not behind or (assigned and not member.auto_commit):
+        commits_later = not member.auto_commit or self._feed.handout.collected.unfinished()
+        if not behind or (assigned and commits_later):
             return True
         if assigned:
             with suppress(CommitFailedError):  # the next fill joins again

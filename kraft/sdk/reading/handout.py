@@ -16,6 +16,7 @@ from kraft.client.consuming.fetcher import Fetched, Fetcher
 from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.sdk.errors import DeserializationError
+from kraft.sdk.reading.collected import CollectedRecords
 from kraft.sdk.reading.holders import FailedLoop, RecordHolder, failure_of, is_running
 from kraft.sdk.reading.records import ConsumerRecord, ConsumerRecords
 from kraft.sdk.typed_topic import K, StoredParts, TypedTopic, V
@@ -35,6 +36,7 @@ class Handout(Generic[K, V]):
         self.waiting: deque[Fetched] = deque()
         self.ready: deque[ConsumerRecord[K, V]] = deque()
         self.in_hand: dict[RecordHolder, Sequence[ConsumerRecord[K, V] | ConsumerRecords[K, V]]] = {}
+        self.collected = CollectedRecords(self.in_hand)
         self.first_offsets: dict[TopicPartition, int] = {}
         """The offset of each partition's first record since the partition was assigned."""
         self._fetcher = fetcher
@@ -83,6 +85,7 @@ class Handout(Generic[K, V]):
 
     def finish_before(self, offsets: Mapping[TopicPartition, int]) -> None:
         """Count the records before these offsets as handled, whoever holds the records."""
+        self.collected.forget(lambda each: _last_offset(each) < offsets.get(each.topic_partition, 0))
         for holder, held in list(self.in_hand.items()):
             if kept := [each for each in held if _last_offset(each) >= offsets.get(each.topic_partition, 0)]:
                 self.in_hand[holder] = kept
@@ -107,6 +110,7 @@ class Handout(Generic[K, V]):
                 self._fetcher.seek(partition, offsets[partition])
 
     def _take_away(self, partitions: Collection[TopicPartition], holders: Sequence[RecordHolder]) -> None:
+        self.collected.forget(lambda each: each.topic_partition in partitions)
         for holder in holders:
             if kept := [each for each in self.in_hand.pop(holder) if each.topic_partition not in partitions]:
                 self.in_hand[holder] = kept
@@ -117,7 +121,8 @@ class Handout(Generic[K, V]):
 
     def handled(self) -> dict[TopicPartition, int]:
         """The offset of each partition's first record that is not handled."""
-        return _lowered(self.positions(), _starts(chain.from_iterable(self.in_hand.values())))
+        unfinished = chain(self.collected.unfinished(), *self.in_hand.values())
+        return _lowered(self.positions(), _starts(unfinished))
 
     def discard(self, partitions: Collection[TopicPartition]) -> None:
         """Forget the partitions' records that were not handed out."""

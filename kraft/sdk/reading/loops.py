@@ -1,9 +1,9 @@
 """Finds out whether the application has finished the last record of a loop. If in doubt, it has not.
 
-A `for` statement directly over a reader shows its ending: `break`, or an exception. Any other loop, such as
-one over `enumerate(records)`, shows nothing. Its last record stays unfinished until the application commits,
-or asks the same iterator for more. A new loop gets that record again, since a program that retries after an
-error begins a new loop.
+A `for` statement directly over a reader shows its ending: `break`, or an exception. A wrapper, such as
+`enumerate(records)`, hides it. Its last records stay unfinished until the application commits, or asks the
+same iterator for more. A new loop gets them again, since a program that retries after an error begins a new
+loop. But a wrapper that is used up, as `islice` is, was not left by an error. It counts like a `poll`.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from inspect import CO_ASYNC_GENERATOR, CO_GENERATOR
 from types import FrameType
 from typing import Any, Final, Protocol, TypeAlias, TypeVar, cast
 
+from kraft.sdk.reading.collected import CollectedRecords
 from kraft.sdk.reading.holders import (
     FailedLoop,
     RecordHolder,
@@ -22,13 +23,13 @@ from kraft.sdk.reading.holders import (
     failure_of,
     is_running,
 )
-from kraft.sdk.reading.unwinding import WatchedLoop, begins_loop
+from kraft.sdk.reading.unwinding import WatchedLoop, begins_loop, caller_state
 
 T = TypeVar("T")
 
 _UNSEEN_ENDING: Final = (
-    "an exception may have left the previous loop, which ran through another iterator. "
-    "To finish the last record of such a loop, call commit()"
+    "a loop over a wrapper, such as enumerate(), has ended early, perhaps by an exception. "
+    "To finish its last record, call commit()"
 )
 
 
@@ -50,11 +51,16 @@ class LoopEndings:
     """
 
     def __init__(
-        self, hand_of: Callable[[RecordHolder], object], on_failure: Callable[[FailedLoop], None]
+        self,
+        hand_of: Callable[[RecordHolder], object],
+        on_failure: Callable[[FailedLoop], None],
+        collected: CollectedRecords[Any] | None = None,
     ) -> None:
         self.on_failure = on_failure
         self._hand_of = hand_of
+        self._collected = collected or CollectedRecords({})
         self._hand_at_break: object = None
+        self._hand_when_used_up: object = None
         self._unseen: dict[RecordHolder, None] = {}
         """The holders whose latest loop may end unseen."""
         self._in_statement: set[RecordHolder] = set()
@@ -66,10 +72,13 @@ class LoopEndings:
 
     def note_start(self, owner: RecordHolder, *, shows_failure: bool) -> None:
         """Note a new loop, and fail the earlier loops that have ended unseen."""
+        self._collected.take_in_hand()
+        self._collected.finish(owner)
         for earlier in [each for each in self._unseen.copy() if each is owner or not is_running(each)]:
             self._unseen.pop(earlier, None)
             has_failed = earlier is not owner and failure_of(earlier)  # its own failure is the better reason
-            if not has_failed and not self.has_broken_off(earlier):
+            is_used_up = self._hand_of(earlier) is self._hand_when_used_up
+            if not (has_failed or is_used_up or self.has_broken_off(earlier)):
                 self.on_failure(FailedLoop(earlier, _UNSEEN_ENDING))
         if shows_failure:
             self._in_statement.add(owner)
@@ -81,6 +90,16 @@ class LoopEndings:
         self._in_statement.discard(owner)
         if is_break:
             self._hand_at_break = self._hand_of(owner)
+
+    def note_request(self, owner: RecordHolder) -> None:
+        """Note that a wrapper asks for more. Another task or thread may run the wrapper by now."""
+        self._collected.add(owner if self._hand_of(owner) else current_holder())
+
+    def note_release(self, owner: RecordHolder, *, is_used_up: bool) -> None:
+        """Note that a wrapper has let go of its iterator."""
+        self._collected.take_in_hand()
+        if is_used_up:
+            self._hand_when_used_up = self._hand_of(owner)
 
 
 def watched(
@@ -100,7 +119,9 @@ def watched(
     shows_failure = is_statement and not _is_generator(frame)
     if endings is not None and not isinstance(iterator, _HandedIterator):
         endings.note_start(owner, shows_failure=shows_failure)
-        iterator = cast("T", _HandedIterator(step, endings, trace))
+        if not shows_failure:
+            handed = _HandedIterator(step, owner, endings, trace)
+            iterator, step = cast("T", handed), handed.__next__
     if frame is None or not is_statement or (endings is None and trace is None):
         return iterator
 
@@ -128,14 +149,28 @@ def _is_generator(frame: FrameType | None) -> bool:
 class _HandedIterator:
     """The result of `iter(records)` or `aiter(records)`. All loops over this object are one iteration."""
 
-    __slots__ = ("__anext__", "__next__", "_endings", "_trace")
-
-    def __init__(self, step: Callable[[], Any], endings: LoopEndings, trace: LoopTracer | None) -> None:
-        self.__anext__ = self.__next__ = step
+    def __init__(
+        self, step: Callable[[], Any], owner: RecordHolder, endings: LoopEndings, trace: LoopTracer | None
+    ) -> None:
+        self._step = step
+        self._owner = owner
         self._endings = endings
         self._trace = trace
+        self._last_request: object = None
+
+    def __next__(self) -> Any:
+        if self._last_request is not None:
+            self._endings.note_request(self._owner)
+        self._last_request = caller_state()
+        return self._step()
+
+    def __del__(self) -> None:
+        """A wrapper that is used up lets go in the place in which it gave its last record."""
+        if self._last_request is not None:
+            self._endings.note_release(self._owner, is_used_up=caller_state() == self._last_request)
 
     def __iter__(self) -> _HandedIterator:
         return watched(self, self.__next__, current_holder(), self._endings, self._trace)
 
     __aiter__ = __iter__
+    __anext__ = __next__

@@ -9,6 +9,7 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Generic
+from weakref import ref
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.cluster import ClusterClient
@@ -73,7 +74,7 @@ class ReadingMember(Generic[K, V]):
         self._in_order = asyncio.Lock()
         self._timer: asyncio.Task[None] | None = None
         self._commit_on_revoke = self._try_commit
-        self._oldest: object = None
+        self._oldest: ref[object] | None = None
         self._warn_at = math.inf
         self._has_warned_of_threads = False
 
@@ -168,13 +169,14 @@ class ReadingMember(Generic[K, V]):
 
     def _watch_hands(self) -> None:
         """Warn of records that stay in a hand while other tasks read on. No commit can pass such records."""
-        now, oldest = asyncio.get_running_loop().time(), next(iter(self.handout.in_hand.values()), None)
-        if oldest is None or oldest[0] is not self._oldest:
-            self._oldest, self._warn_at = oldest and oldest[0], now + self.consumer.options.rebalance_timeout
+        now, held = asyncio.get_running_loop().time(), next(iter(self.handout.in_hand.values()), None)
+        if not held or self._oldest is None or self._oldest() is not held[0]:
+            self._oldest = ref(held[0]) if held else None  # a strong reference would keep it unfinished
+            self._warn_at = now + self.consumer.options.rebalance_timeout
         elif now > self._warn_at:
             self._warn_at = math.inf
             advice = "the task or thread that took it must ask for more, or call commit()"
-            _log.warning("%r holds back the commits of group %s; %s", self._oldest, self._group, advice)
+            _log.warning("%r holds back the commits of group %s; %s", held[0], self._group, advice)
 
     async def _try_commit(self) -> None:
         try:

@@ -58,7 +58,7 @@ class TopicReader(Generic[K, V]):
         self.options = options = reader_options(options)
         self._feed = RecordFeed(runtime, topics, topic_named, options)
         self._handout = self._feed.handout
-        self._endings = LoopEndings(self._handout.in_hand.get, self._handout.fail)
+        self._endings = LoopEndings(self._handout.in_hand.get, self._handout.fail, self._handout.collected)
         self._fetcher = self._feed.consumer.fetcher
         self.settings = self._feed.settings
         self._policy = FailurePolicy(options, topics, self.group)
@@ -103,6 +103,8 @@ class TopicReader(Generic[K, V]):
                 del self._handout.in_hand[caller]
             elif self._feed.member is not None:
                 self._feed.member.warn_of_unfinished(caller)
+            if caller not in self._handout.in_hand:
+                self._handout.collected.finish(caller)
         try:
             await (self._handling or self._feed).close(failing=failing)
         finally:
@@ -153,10 +155,8 @@ class TopicReader(Generic[K, V]):
     # -- records ----------------------------------------------------------------------------------
 
     def __aiter__(self) -> AsyncIterator[ConsumerRecord[K, V]]:
-        if self._opens_itself:
-            bare = self._in_own_block(self)
-            return watched(bare, bare.__anext__, current_holder(), None, self._feed.trace_loop)
-        return watched(self, self.__anext__, current_holder(), self._endings, self._feed.trace_loop)
+        items = self._in_own_block(self) if self._opens_itself else self
+        return watched(items, items.__anext__, current_holder(), self._endings, self._feed.trace_loop)
 
     @property
     def _opens_itself(self) -> bool:
@@ -211,7 +211,7 @@ class TopicReader(Generic[K, V]):
         if not self._opens_itself:
             return batches
         bare: Any = self._in_own_block(batches)
-        return bare if trace is None else _Batches(lambda _: bare.__anext__(), None, trace)
+        return _Batches(lambda _: bare.__anext__(), self._endings, trace)
 
     def poll(
         self, max_wait: float = 1.0, max_records: int | None = None
@@ -511,6 +511,7 @@ class TopicReader(Generic[K, V]):
             if site is CallSite.HANDLING:
                 self._handout.skip_failed(caller)
             self._finish(caller)
+            self._handout.collected.finish(caller)
             member.warn_of_other_threads()
         await member.commit(offsets)
         if offsets is not None:
@@ -540,7 +541,7 @@ class _Batches(AsyncIterator[ConsumerRecords[K, V]]):
     def __init__(
         self,
         next_batch: Callable[[RecordHolder], Coroutine[Any, Any, ConsumerRecords[K, V]]],
-        endings: LoopEndings | None,
+        endings: LoopEndings,
         trace: LoopTracer | None,
     ) -> None:
         self._trace = trace

@@ -1,4 +1,4 @@
-"""Reads two facts from the caller's frame, which Python offers in no other way.
+"""Reads facts from the caller's frame, which Python offers in no other way.
 
 - Whether a `for` loop was left by `break` or by an exception. The loop releases its iterator in both cases,
   before `sys.exception()` shows anything. But `break` and `return` have an instruction of their own.
@@ -42,6 +42,15 @@ class WatchedLoop:
         frame = sys._getframe().f_back
         if frame is not None and frame.f_code is self._code:
             self._on_end(dis.opname[self._code.co_code[frame.f_lasti]] in _BREAKS)
+
+
+def caller_state() -> tuple[object, ...]:
+    """A value that stays equal while the caller's caller is at one place, and no new exception passes there.
+
+    An exception that is under way shows in the references to the frame, since its traceback has some.
+    """
+    frame = sys._getframe(1).f_back
+    return () if frame is None else (id(frame), frame.f_code, frame.f_lasti, sys.getrefcount(frame))
 
 
 def is_in_finally(error: BaseException) -> bool:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import signal
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack, ExitStack, suppress
+from contextlib import AsyncExitStack, ExitStack, nullcontext, suppress
 from itertools import islice
 
 import pytest
@@ -15,7 +16,7 @@ import pytest
 import kraft
 from tests.sdk.flows.stored import values
 from tests.sdk.reading.steps import Numbers, stored, take
-from tests.waiting import PATIENCE
+from tests.waiting import PATIENCE, eventually
 
 
 async def singly(records: kraft.Reader) -> AsyncIterator[int]:
@@ -549,3 +550,115 @@ def test_the_body_of_a_loop_may_take_further_records(blocking, caplog) -> None:
         for head in records:
             parts += [[each.value for each in (head, *islice(records, 4))]]
     assert (parts, caplog.text) == ([[0, 1, 2, 3, 4], [5, 6, 7, 8, 9]], "")
+
+
+def batched(items, size: int) -> Iterator[tuple]:
+    """The recipe of `itertools.batched`, which Python 3.11 lacks."""
+    rest = iter(items)
+    while batch := tuple(islice(rest, size)):
+        yield batch
+
+
+def own_batches(items, size: int) -> Iterator[list]:
+    batch = []
+    for item in items:
+        batch.append(item)
+        if len(batch) == size:
+            yield batch
+            batch = []
+    yield batch
+
+
+each_batching = pytest.mark.parametrize("batching", [getattr(itertools, "batched", batched), own_batches])
+
+
+@each_batching
+@pytest.mark.parametrize("way", ["escapes", "caught", "without a block"])
+def test_no_record_of_a_failed_batch_is_committed(blocking, batching, way: str) -> None:
+    reader = blocking.read(group=blocking.name, until_end=True)
+    block = nullcontext(reader) if way == "without a block" else reader
+    with suppress(LookupError), block as records, suppress(LookupError) if way == "caught" else nullcontext():
+        for batch in batching(records, 3):
+            if batch[0].offset == 3:
+                fail()
+    assert next_offset(blocking) == 3
+
+
+@each_batching
+def test_the_next_loop_gets_a_failed_batch_that_the_program_has_dropped(blocking, batching) -> None:
+    def work() -> None:
+        for batch in batching(records, 3):
+            if batch[0].offset == 3:
+                fail()
+
+    with blocking.read(group=blocking.name, until_end=True) as records:
+        with suppress(LookupError):
+            work()
+        assert [record.offset for record in records] == [*range(3, 10)]
+
+
+@each_batching
+def test_an_automatic_commit_stops_before_the_batch_in_work(blocking, batching, caplog) -> None:
+    with blocking.read(group=blocking.name, until_end=True, auto_commit_interval_ms=10) as records:
+        for batch in batching(records, 4):
+            if batch[0].offset == 4:
+                eventually(lambda: max(records.committed().values(), default=0) >= 4)
+                assert [*records.committed().values()] == [4]
+    blocking.send(10)
+    assert (caplog.text, next_offset(blocking)) == ("", 10)
+
+
+def test_a_wrapped_loop_that_waits_has_finished_its_last_record(blocking) -> None:
+    def loop() -> None:
+        for _number, _record in enumerate(records):
+            pass
+
+    reader = blocking.read(group=blocking.name, auto_commit_interval_ms=10)
+    with reader as records, ThreadPoolExecutor(1) as threads:
+        threads.submit(loop)
+        try:
+            eventually(lambda: [*records.committed().values()] == [10])
+        finally:
+            records.close()
+
+
+@pytest.mark.parametrize("size", [1, 3])
+@pytest.mark.parametrize("way", ["list", "loop"])
+def test_slices_follow_each_other(blocking, size: int, way: str, caplog) -> None:
+    seen = []
+    with blocking.read(group=blocking.name, until_end=True) as records:
+        for _ in range(11):
+            for record in list(islice(records, size)) if way == "list" else islice(records, size):
+                seen += [record.value]
+    assert (seen, caplog.text) == ([*range(10)], "")
+
+
+@pytest.mark.parametrize("way", ["list", "loop"])
+def test_a_failure_within_a_wrapper_does_not_use_it_up(blocking, way: str) -> None:
+    def work(record: kraft.Record) -> None:
+        seen.append(record.offset)
+        if seen == [0, 1]:
+            fail()
+
+    seen = []
+    with blocking.read(group=blocking.name) as records:
+        for _ in range(2):
+            with suppress(LookupError):
+                if way == "list":
+                    list(map(work, islice(records, 2)))
+                else:
+                    for _ in map(work, islice(records, 2)):
+                        pass
+    assert seen == [0, 1, 1, 2]
+
+
+def test_a_commit_ends_the_warnings_of_a_wrapped_loop(blocking, caplog) -> None:
+    for commits in (False, True):
+        caplog.clear()
+        with blocking.read(group=f"{blocking.name}-{commits}") as records:
+            for _ in range(2):
+                for _ in enumerate(records):
+                    break
+                if commits:
+                    records.commit()
+        assert caplog.text.count("call commit()") == (0 if commits else 2)
