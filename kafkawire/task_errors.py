@@ -11,6 +11,8 @@ from typing import Final
 
 ERROR_HEADER: Final = "__dlq.errors.error"
 TRACEBACK_HEADER: Final = "__dlq.errors.traceback"
+REPLAY_GROUP_PREFIX: Final = "kraft-replay."
+"""The start of the groups whose offsets mark the replayed dead letters. These offsets do not expire."""
 MAX_ERROR_BYTES: Final = 1000
 MAX_TRACEBACK_BYTES: Final = 3000
 

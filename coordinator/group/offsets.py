@@ -32,6 +32,7 @@ from coordinator.group.outcome import Effects
 from coordinator.group.topics import KnownTopics
 from kafkawire.errors import ErrorCode
 from kafkawire.records import ControlType
+from kafkawire.task_errors import REPLAY_GROUP_PREFIX
 
 _LATEST: Final = 2**63 - 1
 """The latest time that a record can hold, in milliseconds since the epoch."""
@@ -270,17 +271,20 @@ class Offsets:
             if in_use(topic):
                 continue
             for partition, committed in partitions.items():
-                is_due = now_ms >= self._expiry_ms(committed, since_ms)
+                is_due = now_ms >= self._expiry_ms(group_id, committed, since_ms)
                 if is_due and (group_id, topic, partition) not in unstable:
                     yield OffsetKey(group_id, topic, partition)
 
     def next_expiry_ms(self, group_id: str, since_ms: int | None) -> int:
         """The time at which the first offset of an empty group is due; 0 if all its offsets are pending."""
-        return min((self._expiry_ms(committed, since_ms) for _, committed in self.of(group_id)), default=0)
+        times = (self._expiry_ms(group_id, committed, since_ms) for _, committed in self.of(group_id))
+        return min(times, default=0)
 
-    def _expiry_ms(self, committed: CommittedOffset, since_ms: int | None) -> int:
+    def _expiry_ms(self, group_id: str, committed: CommittedOffset, since_ms: int | None) -> int:
         if committed.expires_ms != NO_EXPIRY:
             return committed.expires_ms
+        if group_id.startswith(REPLAY_GROUP_PREFIX):  # the next replay would send the dead letters again
+            return _LATEST
         begin = committed.committed_ms if since_ms is None else max(committed.committed_ms, since_ms)
         return begin + self._config.offsets_retention_ms
 

@@ -11,6 +11,8 @@ from kafkawire.access.acls import AclOperation
 from kafkawire.private.call import Nothing, PrivateCall
 
 NO_EXTRA: Final = "Iceberg tables and SQL need the extra `iceberg`: pip install 'kraft-node[iceberg]'"
+FOR_OTHER_ENGINES: Final = "outside `kraft sql`, "
+"""The start of those lines in a table's `warnings` that only describe its columns."""
 TABLES_FOLDER: Final = "iceberg"
 """The folder of the bucket that has a folder for each table."""
 METADATA_SUFFIX: Final = "metadata.json"

@@ -278,7 +278,7 @@ class Intake:
         member, held_back = self._member, self._held_back
         assert held_back is not None
         text = "the task at offset %d of %s-%d runs alone, in attempt %d of %d"
-        _log.warning(text, suspect.offset, *suspect.partition, attempt_of(suspect), self.attempts)
+        _log.info(text, suspect.offset, *suspect.partition, attempt_of(suspect), self.attempts)
         with suppress(TimeoutError):
             async with asyncio.timeout(_SUSPECT_TIMEOUT):
                 await self._until(lambda: member.unsettled <= 1 + len(held_back) + len(self._successors))

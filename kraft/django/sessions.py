@@ -203,7 +203,7 @@ def _mark_for_caller(connection: Any) -> None:
         _mark(connection, (attempts & _RUNNING or _RUNNING.copy()) if attempts else set())
     except Error as error:
         if connection.is_usable():  # otherwise the statement fails too
-            _log.warning(
+            _log.info(
                 "a session in database %r is not marked, so a killed task's statement may still commit: %s",
                 connection.alias,
                 error,

@@ -27,6 +27,7 @@ import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from kafkawire.private.iceberg import FOR_OTHER_ENGINES
 from kraft.iceberg.arrow_types import as_struct, field_id, type_name, with_id
 from kraft.iceberg.leftovers import Leftovers, add_field, collected, items_of, leftovers_of
 from kraft.iceberg.origins import Origin, common_time_type, guessed_origin, has_any_time
@@ -147,21 +148,16 @@ class Columns:
                 full_name, listed = ".".join((*path, field)), ", ".join(names)
                 verb = "may be" if any(origin.is_guessed for origin in origins.values()) else "is"
                 if len(names) > 1:
-                    lines.append(
-                        f"the field {full_name} {verb} stored in {len(names)} columns: outside `kraft sql`, "
-                        f"cast them to one type and read coalesce({listed})"
-                    )
+                    remedy = f"cast them to one type and read coalesce({listed})"
+                    lines.append(f"the field {full_name} {verb} stored in {len(names)} columns: {remedy}")
                 elif names and listed != full_name:
                     lines.append(f"the field {full_name} {verb} stored in the column {listed}")
         if len(lines) > _MOST_ADVICE:
             lines[_MOST_ADVICE:] = [f"the table property {_ORIGINS} names the columns of further such fields"]
         incomplete = (origin for origin in self.origins.values() if not origin.is_in_all_schemas)
         if defaulted := sorted({origin.field for origin in incomplete if origin.has_default}):
-            lines.append(
-                "outside `kraft sql`, the rows of older schemas may have null instead of the default of: "
-                + ", ".join(defaulted)
-            )
-        return [line[:_ADVICE_CHARACTERS] for line in lines]
+            lines.append(f"older rows may have null instead of the default of: {', '.join(defaulted)}")
+        return [(FOR_OTHER_ENGINES + line)[:_ADVICE_CHARACTERS] for line in lines]
 
     def place(
         self, values: pa.Array, *, is_plain_json: bool = False

@@ -39,24 +39,17 @@ class _Survey(NamedTuple):
     are_long_durations: bool
 
 
-class _Doubt(NamedTuple):
-    field: str
-    uses: Use
-    warning: str
-    condition: str
-
-
 class FieldDoubts:
     """Collects the doubts while a view is written. `aliases` has the further names of each field."""
 
     def __init__(self) -> None:
         self.aliases: dict[str, set[str]] = defaultdict(set)
-        self._doubts: list[_Doubt] = []
+        self._doubts: list[tuple[str, Use, str]] = []
         self._texts: list[tuple[str, str]] = []
 
-    def add(self, uses: Use, warning: str, field: str, *, condition: str = "") -> None:
-        """Warn a query that has any of the `uses` of a field, if some row meets the `condition`."""
-        self._doubts.append(_Doubt(field, uses, warning, condition))
+    def add(self, uses: Use, warning: str, field: str) -> None:
+        """Warn a query that has any of the `uses` of a field."""
+        self._doubts.append((field, uses, warning))
 
     def add_texts(self, field: str, cells: str) -> None:
         """Check a field that the view shows as text. `cells` is the list of its texts in one row.
@@ -72,12 +65,7 @@ class FieldDoubts:
         def is_used(field: str, uses: Use) -> bool:
             return any(use_of(name) & uses for name in (field, *self.aliases[field]))
 
-        for field, uses, warning, condition in self._doubts:
-            is_relevant = is_used(field, uses)
-            if is_relevant and (
-                not condition or first_row(f"SELECT 1 FROM stored WHERE {condition} LIMIT 1")
-            ):
-                yield warning
+        yield from (warning for field, uses, warning in self._doubts if is_used(field, uses))
         for field, cells in self._texts:
             is_ordered = is_used(field, Use.ORDERED)
             if not is_ordered and not is_used(field, Use.TESTED_FOR_NULL):

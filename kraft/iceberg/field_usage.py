@@ -19,7 +19,6 @@ from kraft.iceberg.statements import SyntaxNode, table_name
 class Use(Flag):
     """The ways in which a result can depend on a field."""
 
-    SHOWN = auto()
     READ = auto()
     """An expression names the field. `SELECT *` does not."""
     EQUATED = auto()
@@ -101,7 +100,7 @@ class FieldUsage:
             ]
             for table, names in tables.items()
         }
-        self._note(Use.SHOWN, _joined(self._query(query, _Scope())))
+        self._query(query, _Scope())
 
     def of(self, table: TableName, name: str) -> Use:
         """All uses of one field."""

@@ -1,8 +1,9 @@
 """Writes the SQL that shows each field of the records as one column, however a table has stored the field.
 
 The stored columns depend on the order of the records and on the commits. The view's types depend only on
-which values a field has: numbers of several types become the widest of them, other mixed scalars become
-text, and a mixture with objects or lists becomes JSON. Lists, maps and structs are joined part by part.
+which values a field has: numbers of several types become a type that holds them all, other mixed scalars
+become text, and a mixture with objects or lists becomes JSON. Lists, maps and structs are joined part by
+part.
 """
 
 from __future__ import annotations
@@ -29,14 +30,14 @@ _CHANGED_TYPE: Final = (
     "the source has changed the type of {}, and older rows lack any conversion that ALTER TABLE has made. "
     "Take a new snapshot of the source table"
 )
+_UNKNOWN_ORIGIN: Final = (
+    "An older release has not recorded that column's field. "
+    "`kraft iceberg drop` rebuilds the table from the topic's remaining records"
+)
 _AMONG_OTHERS: Final = (
     "{} has times among other or unchecked values, so it is compared as text. Use try_cast to get the times"
 )
 _TIMES_AS_TEXT: Final = "the query uses a time as text, so {} is compared as text. Cast that time to VARCHAR"
-_NO_TIMESTAMP: Final = (
-    "_timestamp is null for records without a timestamp, or with one after the year 294,000"
-)
-_BEYOND_MICROSECONDS: Final = r".*\.\d{6}0*[1-9].*"
 
 
 def quoted(name: str) -> str:
@@ -64,14 +65,9 @@ class _Value(NamedTuple):
     """Turns a condition on this value, which may lie within lists, into a condition on the row."""
     as_list: Callable[[str], str] = same
     """Turns a list that is made of this value into one list for the whole row."""
-    column: str = ""
-    """The outermost field that has this value."""
 
     def part(self, name: str) -> str:
         return f"struct_extract({self.sql}, {literal(name)})" if self.sql else f"stored.{quoted(name)}"
-
-    def matches(self, pattern: str) -> str:
-        return f"regexp_full_match({self.sql}, {literal(pattern)})"
 
     def unless_null(self, sql: str) -> str:
         return f"CASE WHEN {self.sql} IS NOT NULL THEN {sql} END"
@@ -113,7 +109,6 @@ class View:
         for column in row.kind:
             if self._columns.origin(column).is_rest:
                 own[column.name] = f"{row.part(column.name)}::JSON"
-        self.doubts.add(Use.READ, _NO_TIMESTAMP, "_timestamp", condition=f"{own['_timestamp']} IS NULL")
         return self._fields(row, list(own)) | own
 
     def _has_value(self, value: _Value, condition: str) -> bool:
@@ -164,18 +159,15 @@ class View:
                         owner = column.name
                     if is_ever_alone:
                         verb = "includes" if owner == field else "does not include"
-                        reason = "an older release made that column without recording its field"
-                        self.doubts.add(
-                            Use.READ, f"{field} {verb} the values of {column.name}; {reason}", field
-                        )
+                        warning = f"{field} {verb} the values of {column.name}. {_UNKNOWN_ORIGIN}"
+                        self.doubts.add(Use.READ, warning, field)
                 families.setdefault(owner, []).append(column)
         return families
 
     def _stored(self, struct: _Value, column: pa.Field) -> _Value:
         origin = self._columns.origin(column)
         kind = placeholders_meaning(column.type) if origin.is_placeholder else column.type
-        outermost = struct.column or origin.field
-        return _Value(struct.part(column.name), kind, origin.field, struct.for_row, struct.as_list, outermost)
+        return _Value(struct.part(column.name), kind, origin.field, struct.for_row, struct.as_list)
 
     def _field(self, struct: _Value, family: Sequence[pa.Field]) -> str:
         values = [self._stored(struct, column) for column in family]
@@ -195,10 +187,6 @@ class View:
             return f"coalesce({', '.join(self._in_one_type(values))})"
         origin, (sql,) = origins[0], self._in_one_type(values)
         if origin.time_type and self._parses_times:
-            if origin.time_type != "DATE":
-                dropped = f"{origin.field} has digits beyond microseconds, which are dropped"
-                is_finer = values[0].for_row(values[0].matches(_BEYOND_MICROSECONDS))
-                self.doubts.add(Use.READ, dropped, field, condition=is_finer)
             return f"{sql}::{origin.time_type}"
         return sql if origin.default is None else self._with_default(sql, struct, family[0])
 
@@ -283,7 +271,6 @@ class View:
                 value.field,
                 lambda test: value.for_row(f"len(list_filter({items}, lambda {variable}: {test})) > 0"),
                 lambda cells: value.as_list(f"flatten(list_transform({items}, lambda {variable}: {cells}))"),
-                value.column,
             )
 
         def rebuilt(value: _Value, item: str) -> str:
@@ -324,15 +311,15 @@ class View:
         if self._follows_database and any(map(is_number, kinds)):  # MySQL's BOOLEAN is a TINYINT
             kinds.discard(pa.bool_())
         common = _common_type(kinds)
-        if common is None:
+        if common is None or (common == "DOUBLE" and any(map(self._has_huge_integer, values))):
             self._add_texts(values)
             return [_as_text(value) for value in values]
-        for value in values:
-            is_huge = f"{value.sql} NOT BETWEEN -{_EXACT_IN_DOUBLE} AND {_EXACT_IN_DOUBLE}"
-            if common == "DOUBLE" and value.kind == pa.int64():
-                rounded = f"{value.field} has fractions, so its integers beyond 2^53 are rounded"
-                self.doubts.add(Use.READ | Use.SHOWN, rounded, value.column, condition=value.for_row(is_huge))
         return [f"{value.sql}::{common}" for value in values]
+
+    def _has_huge_integer(self, value: _Value) -> bool:
+        """Whether a double would round one of the values."""
+        is_huge = f"{value.sql} NOT BETWEEN -{_EXACT_IN_DOUBLE} AND {_EXACT_IN_DOUBLE}"
+        return value.kind == pa.int64() and self._has_value(value, is_huge)
 
     def _add_texts(self, values: Sequence[_Value]) -> None:
         lists = (value.as_list(f"[{_as_text(value)}]") for value in values)

@@ -112,4 +112,4 @@ def epoch_ms(moment: datetime | int) -> int:
 @cache  # once for each process
 def _warn_of_seconds() -> None:
     """A refusal would stop a program that forwards such records with their timestamps."""
-    _log.warning("a timestamp is in seconds, and so means January 1970. Pass a datetime, or milliseconds")
+    _log.warning("a timestamp in seconds means January 1970. Pass a datetime, or milliseconds")

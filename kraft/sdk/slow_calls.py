@@ -32,7 +32,7 @@ class SlowCalls:
         if len(self._texts) == 1:
             self._warnings[self] = text
             if self._has_timeout:
-                _log.warning("%s. If its calls take that long, raise timeout= to ten times their time", text)
+                _log.warning("%s. If such calls are normal, raise timeout= to ten times their time", text)
             else:
                 _log.info("%s", text)
 

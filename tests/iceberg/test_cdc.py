@@ -474,6 +474,10 @@ async def test_a_compacted_topic_reports_a_key_in_two_partitions():
     table.send(b"key", None, 1)
     assert await table.rows("n") == [(1,)]
     assert table.warnings == [WARNINGS[Doubt.SPREAD_KEYS]]
+    table.send(b"key", None, 0)
+    table.send(b"key", {"n": 2}, 1)
+    table.drop()
+    assert (await table.rows("n"), table.warnings) == ([(2,)], [])
 
 
 async def test_a_loss_in_one_partition_makes_the_table_read_all_partitions_again():

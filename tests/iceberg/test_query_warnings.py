@@ -69,12 +69,10 @@ async def test_rows_from_before_a_change_of_the_sources_type_are_reported(old, n
     assert await warnings_after(1, *new) == []
 
 
-async def test_a_timestamp_that_is_out_of_range_is_reported():
-    topic, recent = await committed({"n": 1}), "select count(*) from t where _timestamp > '2026-01-01'"
-    assert warnings_of(topic, recent) == []
+async def test_a_timestamp_that_is_out_of_range_is_null():
+    topic = await committed({"n": 1})
     await topic.write({"n": 2}, time=1_800_000_000 * 10**9)  # nanoseconds
-    assert ["_timestamp is null" in line for line in warnings_of(topic, recent)] == [True]
-    assert warnings_of(topic, "select sum(n) from t") == []
+    assert topic.answer("count(_timestamp)") == (1, [])
 
 
 async def test_integers_beyond_64_bits_are_sorted_with_a_warning_and_words_without():
@@ -99,11 +97,10 @@ async def test_a_field_is_used_without_its_name(query, is_warned):
     assert warnings_of(topic, query) == [AS_TEXT.format("price")] * is_warned
 
 
-@pytest.mark.parametrize(("fraction", "is_warned"), [("000000001", True), ("000001000", False)])
-async def test_dropped_nanoseconds_are_reported(fraction, is_warned):
-    topic = await committed({"v": f"2026-01-02T01:00:00.{fraction}Z"})
-    dropped = "t: v has digits beyond microseconds, which are dropped"
-    assert warnings_of(topic, "select count(distinct v) from t") == [dropped] * is_warned
+async def test_a_time_has_microseconds_and_its_text_has_all_digits():
+    topic = await committed({"v": "2026-01-02T01:00:00.000001001Z"})
+    assert topic.answer("max(microsecond(v))") == (1, [])
+    assert topic.answer("bool_and(v like '%1001Z')") == (True, [])
 
 
 async def test_a_default_that_cannot_be_shown_is_reported():

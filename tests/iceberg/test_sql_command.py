@@ -122,6 +122,9 @@ def test_a_flush_warns_only_of_records_that_cannot_be_decoded(lake):
     flush = f"iceberg flush --wait {PATIENCE}s"
     lake.produce(topic := lake.topic(), {"n": 1})
     assert lake.kraft(flush, topic).stderr == ""
+    lake.produce(topic, {"n": 0.5})
+    remark = lake.kraft(flush, topic).stderr
+    assert remark.startswith(f"{topic}: outside `kraft sql`, the field n is stored in 2 columns")
     lake.produce(topic, b"no json")
     assert "1 record could not be decoded" in lake.kraft(flush, topic).stderr
 

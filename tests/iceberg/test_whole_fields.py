@@ -77,10 +77,11 @@ async def test_an_empty_object_leaves_the_name_to_the_first_filled_one():
     assert topic.writer.table.columns().advice() == []
 
 
-async def test_a_query_says_that_it_rounds():
+async def test_fractions_round_no_integer():
     topic = await committed({"v": [2**53 + 1]}, {"v": [0.5]})
-    assert topic.select("v") == [[2**53], [0.5]]
-    assert "rounded" in topic.warnings[0]
+    assert (topic.select("v"), topic.warnings) == ([[str(2**53 + 1)], ["0.5"]], [])
+    assert topic.answer("max(v[1])")[1] == [AS_TEXT.format("v")]
+    assert topic.answer("min(try_cast(v[1] as double))") == (0.5, [])
     small = await committed({"v": [2**53]}, {"v": [0.5]})
     assert (small.select("v"), small.warnings) == ([[2**53], [0.5]], [])
 
@@ -114,6 +115,8 @@ async def test_the_rows_decide_about_columns_without_origins(rows, expected, war
     await topic.write(rows[0])
     assert topic.select("v") == [*expected, expected[0]]
     assert [warning in text for text in topic.warnings] == ([True] if warning else [])
+    rebuilt = await committed(*rows)
+    assert rebuilt.answer("count(v)")[1] == []
 
 
 async def test_decimals_of_two_scales_are_one_column():

@@ -13,17 +13,17 @@ from cli.frame.execution import DEGRADED
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.terminal.tables import Block, Cell, Heading, Remark, Styled, Table, count, size
-from kafkawire.private.iceberg import TableStatus
+from kafkawire.private.iceberg import FOR_OTHER_ENGINES, TableStatus
 from kraft.admin.operations.iceberg.losses import way_back
 from kraft.admin.operations.iceberg.tables import (
     IcebergTable,
     IcebergTables,
     drop_table,
     flush_table,
+    gap_line,
     list_tables,
     require_table,
     turn_on,
-    warning_lines,
 )
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import parse_duration_ms
@@ -45,9 +45,18 @@ async def status(session: Invocation) -> int:
     """
     found, now_ms = await list_tables(session.target), SystemClock().wall_ms()
     session.show(found, lambda: _status_view(found, now_ms), (table.topic for table in found.tables))
-    session.warn(*found.gaps, *(line for table in found.tables for line in warning_lines(table)))
+    session.warn(*found.gaps)
+    for table in found.tables:
+        _remark_on(session, table)
     is_degraded = any(table.problem or table.is_overdue(now_ms) for table in found.tables)
     return DEGRADED if is_degraded or found.gaps else 0
+
+
+def _remark_on(session: Invocation, table: TableStatus) -> None:
+    if table.gaps:
+        session.warn(gap_line(table.topic, table.gaps))
+    for line in table.warnings:
+        (session.note if line.startswith(FOR_OTHER_ENGINES) else session.warn)(f"{table.topic}: {line}")
 
 
 def _status_view(found: IcebergTables, now_ms: int) -> Iterator[Block]:
@@ -105,7 +114,7 @@ async def flush(session: Invocation, topic: _Topic, wait: _Wait = "1m") -> None:
     session.show(table, lambda: [f"The table {topic} has {counted(table.rows, 'row')}."], [topic])
     if table.bad_records:
         session.warn(f"{counted(table.bad_records, 'record')} could not be decoded. See the column _error")
-    session.warn(*warning_lines(table))
+    _remark_on(session, table)
 
 
 @noun.command(
@@ -122,7 +131,7 @@ async def drop(session: Invocation, topic: _Topic) -> None:
     stay until their restore points expire.
     """
     table = await require_table(session.target, topic)
-    session.warn(f"a new table lacks the rows whose records are no longer in the topic. {way_back(table)}")
+    session.note(f"A new table lacks the rows whose records are no longer in the topic. {way_back(table)}.")
     if session.proceeds(f"drop the table {topic} with {counted(table.rows, 'row')}", Impact.DESTROYS):
         await drop_table(session.target, topic)
         sequel = " A new table is built from the topic's records." if table.is_enabled else ""

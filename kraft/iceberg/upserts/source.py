@@ -61,8 +61,9 @@ WARNINGS: Final[Mapping[str, str]] = {
         "records"
     ),
     Doubt.SPREAD_KEYS: (
-        "some keys occur in several partitions, for example because partitions were added. Like compaction, "
-        "the table keeps the latest row of such a key in each partition"
+        "some keys occur in several partitions, as after partitions were added, so they may have outdated "
+        "rows. Send each such key a tombstone in its old partition and then its value, and rebuild the table "
+        "with `kraft iceberg drop`"
     ),
 }
 _OF_SENTENCES: Final = {

@@ -232,7 +232,7 @@ async def _create(
             accepted = await create_with_fallbacks(name, lambda each: create(configs=each), wanted, fallbacks)
             if _MIN_ISR in wanted.keys() - accepted.keys():
                 text = "the cluster has refused %s=%s for topic %s, which has the cluster's default instead"
-                _log.warning(text, _MIN_ISR, wanted[_MIN_ISR], name)
+                _log.info(text, _MIN_ISR, wanted[_MIN_ISR], name)
         except KafkaError as error:
             if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
                 raise

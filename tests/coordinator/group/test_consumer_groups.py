@@ -540,6 +540,16 @@ def test_offsets_expire_unless_a_member_wants_their_topic(make_groups: Any) -> N
     assert not host.shard.consumer.groups, "nothing is left of it"
 
 
+def test_the_marks_of_replayed_dead_letters_do_not_expire(host: Any) -> None:
+    host.set_topics(t=1)
+    groups = ("g", "kraft-replay.t")
+    for group in groups:
+        host.commit(group_id=group)
+    host.clock.advance(2 * host.config.offsets_retention_ms / 1000)
+    host.pass_time(601, step=30)
+    assert [host.committed(group_id=group) for group in groups] == [-1, 1]
+
+
 def test_a_group_whose_members_are_away_for_a_moment_keeps_what_it_committed_long_ago(host: Any) -> None:
     host.set_topics(t=1)
     host.come("a")

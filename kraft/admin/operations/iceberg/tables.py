@@ -65,12 +65,6 @@ def gap_line(topic: str, gaps: Sequence[TableGap]) -> str:
     )
 
 
-def warning_lines(table: TableStatus) -> list[str]:
-    """The gaps and the other warnings of a table."""
-    gaps = [gap_line(table.topic, table.gaps)] if table.gaps else []
-    return [*gaps, *(f"{table.topic}: {line}" for line in table.warnings)]
-
-
 async def _ask(target: Target, call: PrivateCall[A, R], argument: A, broker_id: int | None = None) -> R:
     return await ask_private(
         target, call, argument, subject="Iceberg tables", since="0.12.0", broker_id=broker_id

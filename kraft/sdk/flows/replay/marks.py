@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from itertools import accumulate, pairwise
 from typing import Final
 
+from kafkawire.task_errors import REPLAY_GROUP_PREFIX
 from kraft.client.consuming.groups.requests import SessionOptions, fetch_commits
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.coordinators import Coordinator
@@ -23,7 +24,7 @@ MAX_METADATA: Final = 4096
 
 def replay_group(topic: str) -> str:
     """The group that remembers the replays of a dead letter topic."""
-    return f"kraft-replay.{topic}"
+    return REPLAY_GROUP_PREFIX + topic
 
 
 class ReplayMarks:

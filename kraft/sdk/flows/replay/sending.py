@@ -150,7 +150,7 @@ class DeadLetterReplay:
                 await self._writer.producer.init()  # returns once the last transaction has its markers
 
     async def flush(self) -> None:
-        """Commit the queued records. The commit also restarts the time after which the marks expire."""
+        """Commit the queued records. On Kafka, that also restarts the time until the marks expire."""
         queued, self._queued, self._size = self._queued, [], 0
         self._acknowledged.clear()
         records = await self._write(queued)
