@@ -14,7 +14,7 @@ from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.typed_topic import K, V
 
 _PREFIX = "kraft.failure."
-_OF_QUEUES = "__dlq.errors."
+QUEUE_PREFIX = "__dlq.errors."
 """The start of the headers with which a broker sets a queue's task aside (KIP-1191)."""
 _TOPIC_NAME = re.compile(rb"[\w.-]{1,249}")
 _LONGEST_TEXT = 2000
@@ -60,23 +60,24 @@ def origin_of(headers: _Headers) -> Origin | None:
     """The origin of a reader's or a queue's dead letter. None for any other record."""
     found = dict(headers)
     # A reader drops the record's own headers of both kinds. A broker drops only those of its own kind.
-    prefix = _OF_QUEUES if found.get(_OF_QUEUES + "topic") else _PREFIX
-    topic, partition = found.get(prefix + "topic"), _number(found.get(prefix + "partition"))
+    prefix = QUEUE_PREFIX if found.get(QUEUE_PREFIX + "topic") else _PREFIX
+    topic, partition = found.get(prefix + "topic"), header_number(found.get(prefix + "partition"))
     if not topic or not _TOPIC_NAME.fullmatch(topic) or partition is None:
         return None
-    return Origin(topic.decode(), partition, _number(found.get(prefix + "offset")))
+    return Origin(topic.decode(), partition, header_number(found.get(prefix + "offset")))
 
 
-def _number(text: bytes | None) -> int | None:
-    return int(text) if text and text.isdigit() and len(text) < 19 else None
+def header_number(text: bytes | str | None) -> int | None:
+    """The number in a header, which any writer may have chosen."""
+    return int(text) if text and text.isascii() and text.isdigit() and len(text) < 19 else None
 
 
 def is_bare(dead_letter: DecodedRecord) -> bool:
     """Whether a queue's dead letter may lack its task's key and value, as by Kafka's default."""
     is_empty = dead_letter.key is None and dead_letter.value is None
-    return is_empty and any(name == _OF_QUEUES + "topic" for name, _ in dead_letter.headers)
+    return is_empty and any(name == QUEUE_PREFIX + "topic" for name, _ in dead_letter.headers)
 
 
 def own_headers(headers: _Headers) -> HeaderList:
     """The headers without those that a dead letter adds."""
-    return [(name, content) for name, content in headers if not name.startswith((_PREFIX, _OF_QUEUES))]
+    return [(name, content) for name, content in headers if not name.startswith((_PREFIX, QUEUE_PREFIX))]

@@ -127,3 +127,13 @@ async def test_a_dead_letter_topic_whose_limit_may_not_be_raised(gateway, k, nam
                 await records.handle(lambda record: record.reject(), until_end=True)
         assert lines_with("cannot follow that of", caplog) == 1
         gateway.edits.clear()
+
+
+async def test_a_refused_record_that_a_failing_block_cannot_raise(gateway, numbers, name, caplog) -> None:
+    gateway.fail(ApiKey.PRODUCE, ErrorCode.INVALID_RECORD)
+    for _ in ("refused", "accepted"):
+        with suppress(LookupError):
+            async with kraft.connect(gateway.address) as k:
+                await k.topic(name, value=int).send_soon(3)
+                raise LookupError
+        assert lines_with("of the earlier records of send_soon failed", caplog) == 1

@@ -211,6 +211,24 @@ async def test_a_loaded_table_outlasts_its_registry(sim: Simulation, caplog) -> 
             assert (table["a"], "schema registry" in caplog.text) == ("newer", False)
 
 
+@pytest.mark.cluster
+@simulated(histories=1, brokers=1, faults=(), timeout=600)
+async def test_handlers_warn_only_while_their_registry_is_away(sim: Simulation, caplog) -> None:
+    logging.getLogger("kraft").addHandler(caplog.handler)
+    text = WithRegistry(str.encode, bytes.decode)
+    async with kraft.connect("localhost:9092") as k:
+        topic = k.topic("names", value=text)
+        await topic.create()
+        await topic.send("ada")
+        for outages in (1, 0):
+            for source in (topic.read(), topic.queue(f"queue-{outages}")):
+                caplog.clear()
+                text.outages = outages
+                async with source:
+                    await source.handle(id, until_end=True)
+                assert ("waits for the schemas" in caplog.text) == bool(outages)
+
+
 @pytest.mark.long
 @pytest.mark.cluster
 @simulated(histories=4, faults=("node-crash", "network-split", "silent-connection"))

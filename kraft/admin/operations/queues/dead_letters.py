@@ -44,10 +44,9 @@ from kraft.admin.operations.topics.removal import PartitionTruncation, Truncatio
 from kraft.admin.operations.visibility import has_acls, lacks_on_topic
 from kraft.client.producing.outbox import ignore
 from kraft.client.sharing.priorities import split_priority
-from kraft.sdk.flows.dead_letters import Origin, is_bare, origin_of
+from kraft.sdk.flows.dead_letters import QUEUE_PREFIX, Origin, header_number, is_bare, origin_of
 
-HEADER_PREFIX: Final = "__dlq.errors."
-GROUP_HEADER: Final = f"{HEADER_PREFIX}group"
+GROUP_HEADER: Final = f"{QUEUE_PREFIX}group"
 
 
 class DeadLetter(msgspec.Struct, frozen=True):
@@ -128,12 +127,12 @@ async def latest_dead_letters(target: Target, queue: str, last: int, max_text: i
 
 def _dead_letter(record: FoundRecord) -> DeadLetter:
     texts = {
-        each.name.removeprefix(HEADER_PREFIX): each.value.text
+        each.name.removeprefix(QUEUE_PREFIX): each.value.text
         for each in record.headers
-        if _is_mark(each.name)
+        if each.name.startswith(QUEUE_PREFIX)
     }
     partition, offset, deliveries = (
-        _number(texts.get(name)) for name in ("partition", "offset", "delivery.count")
+        header_number(texts.get(name)) for name in ("partition", "offset", "delivery.count")
     )
     source, reason = texts.get("topic"), texts.get("message")
     error, traceback = texts.get("error"), texts.get("traceback")
@@ -150,14 +149,6 @@ def _dead_letter(record: FoundRecord) -> DeadLetter:
         traceback,
         record.replayed,
     )
-
-
-def _is_mark(header: str) -> bool:
-    return header.startswith(HEADER_PREFIX)
-
-
-def _number(text: str | None) -> int | None:
-    return int(text) if text and text.isascii() and text.isdecimal() and len(text) < 19 else None
 
 
 class _Sorter:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
-from typing import Final, Self
+from typing import Final, NoReturn, Self
 
 import msgspec
 
@@ -85,6 +85,16 @@ async def close_quietly(producer: IdempotentProducer) -> None:
     await producer.close(wait=False)
 
 
+def raise_with_outcome(error: BaseException, outcome: str) -> NoReturn:
+    """Raise a failure as an OperationError that ends with `outcome`, and any other error with a note."""
+    if isinstance(error, FAILURES):
+        explained = explain_write_failure(error)
+        explained.reason = f"{explained.reason.rstrip('.')}; {outcome}"
+        raise explained from error
+    error.add_note(outcome)
+    raise error
+
+
 def add_written(written: dict[int, WrittenRange], batch: Acknowledged) -> None:
     """Add a stored batch to the range of its partition."""
     earlier = written.get(batch.partition) or WrittenRange(batch.partition, 0, batch.base_offset, -1)
@@ -150,13 +160,8 @@ class TopicWriter:
         except (KafkaError, TimeoutError, asyncio.CancelledError) as failure:
             error = error or failure
         await close_quietly(self._producer)
-        if isinstance(error, FAILURES):
-            explained = explain_write_failure(error)
-            explained.reason = f"{explained.reason.rstrip('.')}; {self.outcome}"
-            raise explained from error
         if error is not None:
-            error.add_note(self.outcome)
-            raise error
+            raise_with_outcome(error, self.outcome)
 
     @property
     def report(self) -> ProduceReport:

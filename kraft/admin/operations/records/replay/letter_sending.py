@@ -20,7 +20,7 @@ from kraft.admin.operations.records.producing import (
     WrittenRange,
     add_written,
     close_quietly,
-    explain_write_failure,
+    raise_with_outcome,
     writing_options,
 )
 from kraft.admin.operations.records.query import RecordQuery
@@ -122,14 +122,8 @@ class LetterSender(DeadLetterReplay):
             error = failure
         finally:
             await self.close()
-        outcome = f"{counted(self.sent.total(), 'dead letter')} replayed"
-        if isinstance(error, FAILURES):
-            explained = explain_write_failure(error)
-            explained.reason = f"{explained.reason.rstrip('.')}; {outcome}"
-            raise explained from error
         if error is not None:
-            error.add_note(outcome)
-            raise error
+            raise_with_outcome(error, f"{counted(self.sent.total(), 'dead letter')} replayed")
 
     async def letters(self) -> AsyncGenerator[list[Letter], None]:
         """Yield the records within the cursor, whatever the query's filter."""
