@@ -10,6 +10,7 @@ from dataclasses import dataclass
 import pytest
 
 import kraft
+from kraft.sdk.schemas.errors import RegistryOutageError
 from kraft.testing import Simulation, simulated
 from tests.sdk.reading.test_jumps import delete_before
 
@@ -184,7 +185,7 @@ class WithRegistry(kraft.Serializer[str]):
     async def prepare_decoding(self, payloads: Iterable[bytes]) -> None:
         if self.outages:
             self.outages -= 1
-            raise kraft.RegistryError("No schema registry serves")
+            raise RegistryOutageError("No schema registry serves")
 
 
 @pytest.mark.cluster
@@ -223,9 +224,9 @@ async def test_handlers_warn_only_while_their_registry_is_away(sim: Simulation, 
         for outages in (1, 0):
             for source in (topic.read(), topic.queue(f"queue-{outages}")):
                 caplog.clear()
-                text.outages = outages
-                async with source:
-                    await source.handle(id, until_end=True)
+                text.outages, seen = outages, []
+                async with source.handle_in_background(seen.append):
+                    await sim.until(seen.__len__)
                 assert ("waits for the schemas" in caplog.text) == bool(outages)
 
 
