@@ -58,7 +58,6 @@ class Project:
             "unserved",
             "limited",
             "renewed",
-            "stopping",
             "reloaded",
             "converting",
             "pricing",
