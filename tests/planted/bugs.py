@@ -246,15 +246,15 @@ BUGS = {
     # The SDK loses, repeats or alters a record.
     "block-finishes-any-record": PlantedEdit(
         "kraft.sdk.reading.reader:TopicReader._leave",
-        "in_hand.pop(caller, None)",
-        "in_hand.clear()",
+        "self._endings.has_broken_off(caller)",
+        "self._handout.in_hand.clear()",
         "sdk/simulated/test_simulated_lifespans.py",
         "test_a_cancelled_loop_loses_no_record",
     ),
     "half-an-output-is-committed": PlantedEdit(
         "kraft.sdk.flows.processing:AsyncProcessor._leave_record",
-        "caller is self._holder",
-        "True",
+        "is_orderly and self._endings.has_broken_off(caller)",
+        "error is None",
         "sdk/simulated/test_simulated_lifespans.py",
         "test_a_cancelled_loop_commits_no_half_transfer",
     ),
