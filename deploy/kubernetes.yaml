@@ -4,22 +4,28 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: kraft
-  labels: {app.kubernetes.io/name: kraft}
+  labels:
+    app.kubernetes.io/instance: kraft
+    app.kubernetes.io/name: kraft
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app.kubernetes.io/name: kraft}
+    matchLabels:
+      app.kubernetes.io/name: "kraft"
 ---
 apiVersion: v1
 kind: Service
 metadata:
   name: kraft
-  labels: {app.kubernetes.io/name: kraft}
+  labels:
+    app.kubernetes.io/instance: kraft
+    app.kubernetes.io/name: kraft
 spec:
   # Gives each pod its name. A pod becomes ready only after the other pods have reached it.
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {app.kubernetes.io/name: kraft}
+  selector:
+    app.kubernetes.io/name: "kraft"
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
     - {name: node, port: 9093, targetPort: node}
@@ -28,11 +34,14 @@ apiVersion: v1
 kind: Service
 metadata:
   name: kraft-bootstrap
-  labels: {app.kubernetes.io/name: kraft}
+  labels:
+    app.kubernetes.io/instance: kraft
+    app.kubernetes.io/name: kraft
 spec:
   # Brokers that are not in sync still serve. With full disks, you need them to delete topics.
   publishNotReadyAddresses: true
-  selector: {app.kubernetes.io/name: kraft}
+  selector:
+    app.kubernetes.io/name: "kraft"
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
 ---
@@ -40,7 +49,9 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: kraft
-  labels: {app.kubernetes.io/name: kraft}
+  labels:
+    app.kubernetes.io/instance: kraft
+    app.kubernetes.io/name: kraft
 spec:
   serviceName: kraft
   replicas: 3
@@ -49,10 +60,13 @@ spec:
   updateStrategy: {type: RollingUpdate}
   minReadySeconds: 5
   selector:
-    matchLabels: {app.kubernetes.io/name: kraft}
+    matchLabels:
+      app.kubernetes.io/name: "kraft"
   template:
     metadata:
-      labels: {app.kubernetes.io/name: kraft}
+      labels:
+        app.kubernetes.io/instance: kraft
+        app.kubernetes.io/name: kraft
     spec:
       # A node hands over its leaderships for up to 10 s, and then syncs its logs.
       terminationGracePeriodSeconds: 120
@@ -72,14 +86,16 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels: {app.kubernetes.io/name: kraft}
+                matchLabels:
+                  app.kubernetes.io/name: "kraft"
       # Only a preference, because machines may have no zone.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {app.kubernetes.io/name: kraft}
+            matchLabels:
+              app.kubernetes.io/name: "kraft"
       containers:
         - name: kraft
           image: localhost/kraft-node

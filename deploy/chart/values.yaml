@@ -1,4 +1,10 @@
-# docs/kubernetes.md explains these values. The release's name is the name of the StatefulSet.
+# docs/kubernetes.md explains these values.
+
+# The StatefulSet is named RELEASE, or RELEASE-CHART as another chart's dependency. Its name cannot change.
+nameOverride: ""
+fullnameOverride: ""
+# Set this to true for a dependency that `helm template` has installed with a chart before 0.20.0.
+useReleaseName: null
 
 # No image is published: build deploy/Containerfile, and push the image to your registry.
 image: localhost/kraft-node
@@ -10,13 +16,13 @@ replicas: 3
 secure: false
 
 identity:
-  # Your own Secret. Without one, the chart makes the Secret RELEASE-identity, which outlives the release.
+  # Your own Secret. Without one, the chart makes the Secret NAME-identity, which outlives the release.
   secretName: ""
   # Whether your Secret has the key join-token instead of join-secret.
   hasToken: false
   # The id of the cluster on kept volumes whose Secret is lost.
   clusterId: ""
-  # RELEASE.NAMESPACE of the cluster whose volumes were restored here: as a separate copy, or as its successor.
+  # STATEFULSET.NAMESPACE of the cluster whose volumes were restored here: as a separate copy, or as its successor.
   copiedFrom: ""
   movedFrom: ""
 
@@ -63,6 +69,20 @@ resources:
   requests: {cpu: "1", memory: 1Gi}
   limits: {memory: 2Gi}
 
+# The nodes' service account, such as one with a cloud role for the bucket. Empty is the namespace's default.
+serviceAccount:
+  create: false
+  name: ""
+  annotations: {}
+
+# Labels of all objects and pods.
+commonLabels: {}
+# For the nodes' pods, and not for those of the hooks.
+podLabels: {}
+podAnnotations: {}
+volumes: []
+volumeMounts: []
+
 # Set the three ids to null if the platform assigns them.
 podSecurityContext:
   runAsNonRoot: true
@@ -77,4 +97,5 @@ podSecurityContext:
 onePodPerMachine: true
 nodeSelector: {}
 tolerations: []
+priorityClassName: ""
 clusterDomain: cluster.local

@@ -18,7 +18,7 @@ from kraft.server.joining.declaration import read_declaration
 from kraft.server.joining.membership import ClusterSecrets, MembershipFile
 from kraft.server.joining.settings import member_config
 from kraft.version import __version__
-from tests.deploy.chart import CHART, DEPLOY, manifest, render
+from tests.deploy.chart import CHART, DEPLOY, manifest, parsed, render
 
 Release = run_path(str(CHART / "files/hook.py"))["Release"]
 EVERYTHING = {
@@ -41,7 +41,7 @@ def objects(values: dict[str, Any], release: str = "kraft") -> dict[tuple[str, s
     text = render(
         *(f"--set-json={key}={json.dumps(value)}" for key, value in values.items()), release=release
     )
-    return {(each["kind"], each["metadata"]["name"]): each for each in yaml.safe_load_all(text) if each}
+    return parsed(text)
 
 
 def test_the_chart_has_the_version_of_the_project() -> None:
@@ -102,9 +102,19 @@ def test_the_manifest_is_generated_from_the_chart() -> None:
 
 
 @pytest.mark.tools
-def test_a_node_takes_all_that_the_chart_sets(tmp_path: Path) -> None:
-    (container,) = objects(EVERYTHING)["StatefulSet", "kraft"]["spec"]["template"]["spec"]["containers"]
-    given = {"POD_NAME": "kraft-1", "POD_NAMESPACE": "shop", "POD_INDEX": "1", "HOST_IP": "10.0.0.1"}
+@pytest.mark.parametrize(
+    ("host", "worker", "outer"),
+    [
+        ("$(HOST_IP)", "10.0.0.1", "10.0.0.1"),
+        ("$(HOST_IP)", "fd77::1", "[fd77::1]"),
+        ("fd77::2", "fd77::1", "[fd77::2]"),
+        ("[fd77::2]", "fd77::1", "[fd77::2]"),
+    ],
+)
+def test_a_node_takes_all_that_the_chart_sets(host: str, worker: str, outer: str, tmp_path: Path) -> None:
+    values = EVERYTHING | {"external": {"enabled": True, "host": host}}
+    (container,) = objects(values)["StatefulSet", "kraft"]["spec"]["template"]["spec"]["containers"]
+    given = {"POD_NAME": "kraft-1", "POD_NAMESPACE": "shop", "POD_INDEX": "1", "HOST_IP": worker}
     variables: dict[str, str] = {}
 
     def expanded(text: str) -> str:
@@ -123,7 +133,7 @@ def test_a_node_takes_all_that_the_chart_sets(tmp_path: Path) -> None:
     config = member_config(start, membership)
     assert config.warnings == ()
     advertised = [str(each.address) for each in config.network.advertised_listeners]
-    assert advertised == ["kraft-1.kraft.shop.svc:9092", "10.0.0.1:30091"]
+    assert advertised == ["kraft-1.kraft.shop.svc:9092", f"{outer}:30091"]
     assert (config.settings["log.retention.ms"], config.rack) == (604800000, "r")
 
 
@@ -141,6 +151,43 @@ def test_two_releases_share_a_namespace() -> None:
 
 
 @pytest.mark.tools
+def test_the_nodes_take_the_usual_values_of_a_pod() -> None:
+    volume, mount = {"name": "key", "secret": {"secretName": "a"}}, {"name": "key", "mountPath": "/a"}
+    found = objects(
+        EVERYTHING
+        | {
+            "serviceAccount": {"create": True, "annotations": {"role": "logs"}},
+            "commonLabels": {"team": "7"},
+            "podLabels": {"tier": "data"},
+            "podAnnotations": {"mesh": "false"},
+            "volumes": [volume],
+            "volumeMounts": [mount],
+            "priorityClassName": "high",
+        }
+    )
+    assert {each["metadata"]["labels"]["team"] for each in found.values()} == {"7"}
+    pod = found["StatefulSet", "kraft"]["spec"]["template"]
+    assert {"team": "7", "tier": "data"}.items() < pod["metadata"]["labels"].items()
+    assert pod["metadata"]["annotations"] == {"mesh": "false"}
+    account = found["ServiceAccount", pod["spec"]["serviceAccountName"]]
+    assert account["metadata"]["annotations"] == {"role": "logs"}
+    assert (pod["spec"]["volumes"][-1], pod["spec"]["containers"][0]["volumeMounts"][-1]) == (volume, mount)
+    hook = found["Job", "kraft-before-change"]["spec"]["template"]
+    assert pod["spec"]["priorityClassName"] == hook["spec"]["priorityClassName"] == "high"
+    assert hook["metadata"]["labels"] == {"app.kubernetes.io/instance": "kraft", "team": "7"}
+    assert "serviceAccountName" not in hook["spec"], "this hook runs before an upgrade makes the account"
+
+
+@pytest.mark.tools
+def test_the_largest_long_of_a_file_is_not_rounded(tmp_path: Path) -> None:
+    largest = 2**63 - 1
+    topics = {"orders": {"configs": {"flush.ms": largest}}}
+    file = tmp_path / "values.yaml"
+    file.write_text(yaml.dump({"settings": {"log.flush.interval.ms": largest}, "apply": {"topics": topics}}))
+    assert render(f"--values={file}").count(str(largest)) == 2
+
+
+@pytest.mark.tools
 def test_the_platform_can_assign_the_user() -> None:
     ids = ("runAsUser", "runAsGroup", "fsGroup")
     assert "10001" not in render("--no-hooks", *(f"--set=podSecurityContext.{each}=null" for each in ids))
@@ -152,6 +199,11 @@ def test_the_platform_can_assign_the_user() -> None:
     [
         ("secured=true", "secured"),
         ("replicas=0", "replicas"),
+        ("fullnameOverride=Kafka", "Kafka cannot be the host name"),
+        ("useReleaseName=true,nameOverride=kafka", "contradicts"),
+        (r"podLabels.app\.kubernetes\.io/name=shop", "finds its pods by the label"),
+        ("serviceAccount.annotations.role=logs", "Set serviceAccount.create"),
+        ("volumes[0].name=data", "its own volume named data"),
         ("external.enabled=true", "without logins"),
         ("secure=true,external.enabled=true,external.port=30090", "its own address"),
         ("secure=true,external.enabled=true,external.type=LoadBalancer", "Set external.host"),

@@ -74,8 +74,9 @@ def test_no_two_pods_share_a_machine() -> None:
     (rule,) = pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
     assert rule == {
         "topologyKey": "kubernetes.io/hostname",
-        "labelSelector": {"matchLabels": pod["metadata"]["labels"]},
+        "labelSelector": STATEFUL_SET["selector"],
     }
+    assert rule["labelSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
 
 
 @pytest.mark.parametrize("zone", ["", "eu-1a"])

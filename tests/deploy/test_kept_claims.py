@@ -2,94 +2,27 @@
 
 from __future__ import annotations
 
-import contextlib
-import json
-import threading
-from collections.abc import Iterator
-from http import HTTPStatus
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.deploy.chart import render
+from tests.deploy.fake_api import claim, namespace_with
 
 pytestmark = pytest.mark.tools
 
-KINDS = {
-    "v1": ["Secret", "Service", "PersistentVolumeClaim"],
-    "apps/v1": ["StatefulSet"],
-    "batch/v1": ["Job"],
-    "policy/v1": ["PodDisruptionBudget"],
-}
 BOUND = {"volumeName": "pv"}
-
-
-def discovery() -> dict[str, Any]:
-    """The answers from which Helm learns the kinds, by path."""
-    groups = [
-        {"name": each.removesuffix("/v1"), "versions": [{"groupVersion": each, "version": "v1"}]}
-        for each in KINDS
-        if "/" in each
-    ]
-    answers = {
-        "/version": {"major": "1", "minor": "34", "gitVersion": "v1.34.0"},
-        "/api": {"versions": ["v1"]},
-        "/apis": {"groups": groups},
-    }
-    for version, kinds in KINDS.items():
-        resources = [{"name": f"{each.lower()}s", "kind": each, "namespaced": True} for each in kinds]
-        answers[f"/apis/{version}" if "/" in version else "/api/v1"] = {
-            "groupVersion": version,
-            "resources": resources,
-        }
-    return answers
-
-
-@contextlib.contextmanager
-def api_server(answers: dict[str, Any]) -> Iterator[str]:
-    class Handler(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            answer = answers.get(self.path.partition("?")[0])
-            self.send_response(HTTPStatus.OK if answer else HTTPStatus.NOT_FOUND)
-            self.send_header("Content-Type", "application/json")
-            self.end_headers()
-            self.wfile.write(json.dumps(answer).encode() if answer else b"")
-
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
-        try:
-            yield f"http://127.0.0.1:{server.server_port}"
-        finally:
-            server.shutdown()
 
 
 def deploy(folder: Path, claims: dict[str, Any], *flags: str, running: int | None = None) -> None:
     """Render two pods beside the claims, and beside a StatefulSet with `running` pods. Raises ValueError."""
-    answers = discovery()
-    answers["/api/v1/namespaces/shop/persistentvolumeclaims"] = {
-        "apiVersion": "v1",
-        "kind": "PersistentVolumeClaimList",
-        "items": [{"metadata": {"name": name}, "spec": spec} for name, spec in claims.items()],
-    }
+    existing = [claim(name, spec) for name, spec in claims.items()]
     if running is not None:
-        answers["/apis/apps/v1/namespaces/shop/statefulsets/kraft"] = {
-            "apiVersion": "apps/v1",
-            "kind": "StatefulSet",
-            "metadata": {"name": "kraft"},
-            "spec": {"replicas": running},
-        }
-    with api_server(answers) as url:
-        config = {
-            "current-context": "fake",
-            "contexts": [{"name": "fake", "context": {"cluster": "fake", "namespace": "shop"}}],
-            "clusters": [{"name": "fake", "cluster": {"server": url}}],
-        }
-        (folder / "config").write_text(json.dumps(config))
-        access = (f"--kubeconfig={folder}/config", f"--kube-apiserver={url}", "--namespace=shop")
-        checks = ("--dry-run=server", "--disable-openapi-validation", "--take-ownership")
-        render(*access, *checks, "--set=replicas=2", *flags)
+        kind = {"apiVersion": "apps/v1", "kind": "StatefulSet"}
+        existing.append(kind | {"metadata": {"name": "kraft"}, "spec": {"replicas": running}})
+    with namespace_with(existing, folder) as access:
+        render(*access, "--set=replicas=2", *flags)
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""The chart's hooks: `hook.py before|after RELEASE NAMESPACE REPLICAS`.
+"""The chart's hooks: `hook.py before|after STATEFULSET NAMESPACE REPLICAS`.
 
 `before` drains the brokers of the pods that the change removes, and stops the change if that fails. `after`
 unregisters those brokers, and applies the file in the variable APPLY. Broker ids follow the order of joining,
@@ -39,7 +39,7 @@ class MistakeError(HookError):
 
 
 class Release(NamedTuple):
-    """The release after the change."""
+    """The release after the change. `name` is that of its StatefulSet."""
 
     name: str
     namespace: str

@@ -1,3 +1,4 @@
+{{- $name := include "kraft-node.fullname" . }}
 {{- $hasMonitorUser := and .Values.secure .Values.metrics.podMonitor }}
 {{- $documents := compact (list .Values.apply) }}
 {{- if $hasMonitorUser }}
@@ -13,7 +14,8 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .Release.Name }}-{{ $step }}-change
+  name: {{ $name }}-{{ $step }}-change
+  labels: {{- include "kraft-node.labels" . | nindent 4 }}
   annotations:
     helm.sh/hook: {{ $events }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -21,14 +23,17 @@ metadata:
 spec:
   backoffLimit: 0
   template:
+    metadata:
+      # Without the name, no Service and no disruption budget takes the pod for a node.
+      labels: {{- omit (include "kraft-node.sharedLabels" . | fromYaml) "app.kubernetes.io/name" | toYaml | nindent 8 }}
     spec:
       restartPolicy: Never
-      {{- include "kraft.podSettings" . | nindent 6 }}
+      {{- include "kraft-node.podSettings" . | nindent 6 }}
       containers:
         - name: hook
-          {{- include "kraft.containerSettings" . | nindent 10 }}
+          {{- include "kraft-node.containerSettings" . | nindent 10 }}
           command: [python3, -u, -c, {{ .Files.Get "files/hook.py" | quote }}]
-          args: [{{ $step }}, {{ .Release.Name }}, {{ .Release.Namespace | quote }}, {{ .Values.replicas | quote }}]
+          args: [{{ $step }}, {{ $name }}, {{ .Release.Namespace | quote }}, {{ .Values.replicas | quote }}]
           env:
             - name: HOME
               value: /tmp
@@ -38,12 +43,12 @@ spec:
               value: |
                 {{- range $documents }}
                 ---
-                {{- toYaml . | replace "$" "$$" | nindent 16 }}
+                {{- include "kraft-node.withLargestLong" (toYaml .) | replace "$" "$$" | nindent 16 }}
                 {{- end }}
             {{- if $hasMonitorUser }}
             - name: METRICS_PASSWORD
               valueFrom:
-                secretKeyRef: {name: {{ include "kraft.secretName" . }}, key: metrics-password}
+                secretKeyRef: {name: {{ include "kraft-node.secretName" . }}, key: metrics-password}
             {{- end }}
             {{- end }}
             {{- if .Values.secure }}
@@ -51,7 +56,7 @@ spec:
             - name: {{ $variable }}
               valueFrom:
                 # Without a login, an upgrade that removes no pod can still go on.
-                secretKeyRef: {name: {{ include "kraft.secretName" $ }}, key: {{ $key }}, optional: true}
+                secretKeyRef: {name: {{ include "kraft-node.secretName" $ }}, key: {{ $key }}, optional: true}
             {{- end }}
             {{- end }}
           {{- if and (eq $step "after") .Values.applySecretName }}

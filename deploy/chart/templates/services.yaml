@@ -1,13 +1,14 @@
+{{- $name := include "kraft-node.fullname" . }}
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
-  labels: {{ include "kraft.labels" . }}
+  name: {{ $name }}
+  labels: {{- include "kraft-node.labels" . | nindent 4 }}
 spec:
   # Gives each pod its name. A pod becomes ready only after the other pods have reached it.
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{ include "kraft.labels" . }}
+  selector: {{- include "kraft-node.selectorLabels" . | nindent 4 }}
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
     - {name: node, port: 9093, targetPort: node}
@@ -15,12 +16,12 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-bootstrap
-  labels: {{ include "kraft.labels" . }}
+  name: {{ $name }}-bootstrap
+  labels: {{- include "kraft-node.labels" . | nindent 4 }}
 spec:
   # Brokers that are not in sync still serve. With full disks, you need them to delete topics.
   publishNotReadyAddresses: true
-  selector: {{ include "kraft.labels" . }}
+  selector: {{- include "kraft-node.selectorLabels" . | nindent 4 }}
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
     {{- if .Values.registry.enabled }}
@@ -33,13 +34,13 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $.Release.Name }}-{{ $index }}-external
-  labels: {{ include "kraft.labels" $ }}
+  name: {{ $name }}-{{ $index }}-external
+  labels: {{- include "kraft-node.labels" $ | nindent 4 }}
   annotations: {{ toJson $external.annotations }}
 spec:
   type: {{ $external.type }}
   publishNotReadyAddresses: true
-  selector: {statefulset.kubernetes.io/pod-name: {{ $.Release.Name }}-{{ $index }}}
+  selector: {statefulset.kubernetes.io/pod-name: {{ $name }}-{{ $index }}}
   ports:
     - name: external
       port: {{ int $external.port }}

@@ -1,12 +1,12 @@
-{{- $name := .Release.Name }}
+{{- $name := include "kraft-node.fullname" . }}
 {{- $identity := .Values.identity }}
 {{- $settings := dict }}
-{{- if $identity.hasToken }}{{ $_ := set $settings "join.nodes" (include "kraft.firstPods" .) }}{{ end }}
+{{- if $identity.hasToken }}{{ $_ := set $settings "join.nodes" (include "kraft-node.firstPods" .) }}{{ end }}
 {{- with $identity.clusterId }}{{ $_ := set $settings "cluster.id" . }}{{ end }}
 {{- with $identity.copiedFrom | default $identity.movedFrom }}
 {{- $former := printf "%s-$(POD_INDEX).%s.svc" (first (splitList "." .)) . }}
 {{- $_ := set $settings (ternary "node.moved.from" "node.copied.from" (empty $identity.copiedFrom)) $former }}
-{{- $servers := include "kraft.firstPods" $ | replace ".svc" ".svc:9093" }}
+{{- $servers := include "kraft-node.firstPods" $ | replace ".svc" ".svc:9093" }}
 {{- $_ := set $settings "controller.quorum.bootstrap.servers" $servers }}
 {{- end }}
 {{- if .Values.secure }}
@@ -14,7 +14,10 @@
 {{- end }}
 {{- if .Values.external.enabled }}
 {{- $inner := ternary "SASL_SSL" "PLAINTEXT" .Values.secure }}
-{{- $outer := printf "%s:%s" .Values.external.host (include "kraft.text" .Values.external.port) }}
+{{- /* A worker's address may be IPv6. A node accepts brackets around an IPv4 address too. */}}
+{{- $host := .Values.external.host }}
+{{- if regexMatch "^(\\$\\(HOST_IP\\)|[^[]*:.*)$" $host }}{{ $host = printf "[%s]" $host }}{{ end }}
+{{- $outer := printf "%s:%s" $host (include "kraft-node.text" .Values.external.port) }}
 {{- $_ := set $settings "listeners" (printf "%s://:9092,EXTERNAL://:9094" $inner) }}
 {{- $advertised := printf "%s://$(POD_NAME).%s.$(POD_NAMESPACE).svc:9092,EXTERNAL://%s" $inner $name $outer }}
 {{- $_ := set $settings "advertised.listeners" $advertised }}
@@ -26,7 +29,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
-  labels: {{ include "kraft.labels" . }}
+  labels: {{- include "kraft-node.labels" . | nindent 4 }}
 spec:
   serviceName: {{ $name }}
   replicas: {{ .Values.replicas }}
@@ -35,14 +38,21 @@ spec:
   updateStrategy: {type: RollingUpdate}
   minReadySeconds: 5
   selector:
-    matchLabels: {{ include "kraft.labels" . }}
+    matchLabels: {{- include "kraft-node.selectorLabels" . | nindent 6 }}
   template:
     metadata:
-      labels: {{ include "kraft.labels" . }}
+      {{- $labels := include "kraft-node.sharedLabels" . | fromYaml }}
+      labels: {{- merge dict (.Values.podLabels | default dict) $labels | toYaml | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
+      {{- with include "kraft-node.serviceAccountName" . }}
+      serviceAccountName: {{ . }}
+      {{- end }}
       # A node hands over its leaderships for up to 10 s, and then syncs its logs.
       terminationGracePeriodSeconds: 120
-      {{- include "kraft.podSettings" . | nindent 6 }}
+      {{- include "kraft-node.podSettings" . | nindent 6 }}
       {{- if .Values.onePodPerMachine }}
       # Two pods on one machine would lose the majority together. A pod without a machine stays Pending.
       affinity:
@@ -50,7 +60,7 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels: {{ include "kraft.labels" . }}
+                matchLabels: {{- include "kraft-node.selectorLabels" . | nindent 18 }}
       {{- end }}
       # Only a preference, because machines may have no zone.
       topologySpreadConstraints:
@@ -58,10 +68,10 @@ spec:
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {{ include "kraft.labels" . }}
+            matchLabels: {{- include "kraft-node.selectorLabels" . | nindent 14 }}
       containers:
         - name: kraft
-          {{- include "kraft.containerSettings" . | nindent 10 }}
+          {{- include "kraft-node.containerSettings" . | nindent 10 }}
           args:
             - run
             - --init
@@ -70,7 +80,7 @@ spec:
             - --log-format=json
             {{- if not $identity.hasToken }}
             # As a flag, this key stops an image before 0.15.0, whose pods would each found a cluster.
-            - --set=join.nodes={{ include "kraft.firstPods" . }}
+            - --set=join.nodes={{ include "kraft-node.firstPods" . }}
             {{- end }}
             {{- if .Values.secure }}
             - --secure
@@ -111,20 +121,20 @@ spec:
             {{- if $identity.hasToken }}
             - name: KRAFT_JOIN
               valueFrom:
-                secretKeyRef: {name: {{ include "kraft.secretName" . }}, key: join-token}
+                secretKeyRef: {name: {{ include "kraft-node.secretName" . }}, key: join-token}
             {{- else }}
             - name: KRAFT_JOIN_SECRET
               valueFrom:
-                secretKeyRef: {name: {{ include "kraft.secretName" . }}, key: join-secret}
+                secretKeyRef: {name: {{ include "kraft-node.secretName" . }}, key: join-secret}
             {{- end }}
             {{- if .Values.secure }}
             - name: KRAFT_SECURE_ADMIN_PASSWORD
               valueFrom:
-                secretKeyRef: {name: {{ include "kraft.secretName" . }}, key: admin-password}
+                secretKeyRef: {name: {{ include "kraft-node.secretName" . }}, key: admin-password}
             {{- end }}
             {{- range $key, $value := $settings }}
             - name: KRAFT_{{ $key | replace "_" "__" | replace "-" "___" | replace "." "_" | upper }}
-              value: {{ include "kraft.text" $value | quote }}
+              value: {{ include "kraft-node.text" $value | quote }}
             {{- end }}
           {{- with .Values.settingsSecretName }}
           envFrom:
@@ -151,15 +161,21 @@ spec:
             {{- if .Values.secure }}
             - {name: authority, mountPath: /etc/kraft/authority}
             {{- end }}
+            {{- range .Values.volumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - name: tmp
           emptyDir: {sizeLimit: 16Gi}  # large upserts into Iceberg tables spill here
         {{- if .Values.secure }}
         - name: authority
           secret:
-            secretName: {{ include "kraft.secretName" . }}
+            secretName: {{ include "kraft-node.secretName" . }}
             optional: true  # only a new cluster needs ca.key
             items: [{key: ca.crt, path: ca.crt}, {key: ca.key, path: ca.key}]
+        {{- end }}
+        {{- range .Values.volumes }}
+        - {{ toJson . }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:
