@@ -77,6 +77,7 @@ def _truncating_files(content: LogContent, has_dropped_segments: bool, has_dropp
         yield DirectoryNames(content.storage, content.directory)
     active = content.segments.active
     yield from content.changes.in_thread(active.file.truncating(active.size))
+    active.file.note_truncated()
     active.file.edits += 1  # a load that has begun meanwhile may have read the dropped bytes
     yield active.file.for_write_back()  # so that no power loss mixes old and new bytes
     if has_dropped_epochs:  # not earlier: batches that a power loss restores would contradict the checkpoint

@@ -11,7 +11,7 @@ import contextlib
 from collections.abc import Callable, Sequence
 
 from kafkawire.aliases import Buffer
-from logstore.disk.storage import Storage
+from logstore.disk.storage import File, Storage, write_paced
 
 LOG = ".log"
 OFFSET_INDEX = ".index"
@@ -43,6 +43,7 @@ LEFTOVERS = (DELETED, ".tmp")
 """Suffixes of files that can be removed after a stop, because the originals still exist."""
 
 _DIGITS = 20
+_COPIED_AT_ONCE = 1 << 20
 
 SyncSoon = Callable[[Storage, Sequence[str]], None]
 """Syncs files at once, as `sync_files` does, or leaves that to a thread."""
@@ -93,3 +94,18 @@ def write_whole(storage: Storage, path: str, data: Buffer, *, durable: bool = Fa
         file.write_at(0, data)
         if durable:
             file.sync()
+
+
+def replace_by_copy(storage: Storage, file: File, path: str, size: int) -> None:
+    """Durably give `path`, a name of `file`, to a copy of its first `size` bytes. Raises StorageError."""
+    temporary = f"{path}.tmp"
+    try:
+        with contextlib.closing(storage.open(temporary, create=True)) as copy:
+            copy.truncate(0)
+            for position in range(0, size, _COPIED_AT_ONCE):
+                write_paced(copy, position, file.read_at(position, min(_COPIED_AT_ONCE, size - position)))
+            copy.sync()
+        storage.rename(temporary, path)
+    finally:
+        storage.remove(temporary)
+    storage.sync_directory(path.rpartition("/")[0])

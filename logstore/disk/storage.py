@@ -219,6 +219,10 @@ class LocalFile:
     def size(self) -> int:
         return os.fstat(self._descriptor).st_size
 
+    def has_other_names(self) -> bool:
+        """Whether a hard link elsewhere would show each write to this file."""
+        return os.fstat(self._descriptor).st_nlink > 1
+
     def truncate(self, size: int) -> None:
         try:
             if size or self.size():  # ext4 would write a new file that was emptied to the disk at its close

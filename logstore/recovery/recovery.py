@@ -168,6 +168,7 @@ class LogLoader:
             producers = restore_producers(self._snapshots, self._segments, end, self._expiry)
         if known is None:
             epochs = observe_all(self._segments, EpochCache()).epochs()
+        self._segments[-1].file.unshare()
         self._note_missing_end(clean)
         changed = epochs.truncate_end(self._segments[-1].next_offset)
         differs_from_file = changed or (known or []) != epochs.entries

@@ -9,6 +9,10 @@ Only the thread that owns the log opens a `SegmentFile`. Other threads get a `De
 
 Other replicas can repair a replica's log. In such a log a missing file counts as empty, and a failed read as
 a short read. Every reader then treats both like a corrupt batch. A failed write still fails the disk.
+
+A segment may have further names, as after a takeover from Apache Kafka. Such a file never changes: before an
+overwrite or a truncation, a copy takes its name in the log. Appends need no check, because a segment becomes
+the active one only by its creation, by a truncation, or when the log is opened.
 """
 
 from __future__ import annotations
@@ -19,7 +23,7 @@ from functools import partial
 
 from kafkawire.aliases import Buffer
 from logstore.disk.failures import is_disk_failure
-from logstore.disk.files import SyncSoon, sync_files
+from logstore.disk.files import SyncSoon, replace_by_copy, sync_files
 from logstore.disk.storage import (
     File,
     LocalFile,
@@ -110,13 +114,25 @@ class FileSync:
 class SegmentFile:
     """A `File` that may give up its descriptor between two operations."""
 
-    __slots__ = ("_cold", "_files", "_is_closed", "_new_path", "_unlinked", "edits", "held", "path", "pinned")
+    __slots__ = (
+        "_cold",
+        "_files",
+        "_is_closed",
+        "_is_replaced",
+        "_new_path",
+        "_unlinked",
+        "edits",
+        "held",
+        "path",
+        "pinned",
+    )
 
     def __init__(self, files: SegmentFiles, path: str, descriptor: Descriptor | None) -> None:
         self._files = files
         self._cold: ColdRanges | None = None
         """None until a read meets a cold range."""
         self._is_closed = False
+        self._is_replaced = False
         self._new_path: str | None = None
         """The path of the latest `rename`, which a thread may be doing right now."""
         self._unlinked: Descriptor | None = None
@@ -183,9 +199,16 @@ class SegmentFile:
         return append_at
 
     def write_at(self, position: int, data: Buffer) -> None:
+        self.unshare()
         held = self.held or self.descriptor()
         self.edits += 1
         held.file.write_at(position, data)
+
+    def unshare(self) -> None:
+        """Go on with a copy if the file has further names. Raises StorageError."""
+        held = self.descriptor()
+        if _is_shared(held):
+            self.truncate(held.file.size())
 
     def read_at(self, position: int, size: int) -> bytes:
         """See `File`. Within an attempt, raises WouldWait for bytes that are not at hand."""
@@ -300,16 +323,30 @@ class SegmentFile:
 
     def truncate(self, size: int) -> None:
         self.truncating(size)()
+        self.note_truncated()
 
     def truncating(self, size: int) -> Callable[[], None]:
-        """`truncate` as work for another thread. The file stays open for that thread. Raises StorageError."""
-        held = self.descriptor()
+        """`truncate` as work for another thread; `note_truncated` must follow. Raises StorageError.
+
+        The file stays open for that thread.
+        """
+        held, path = self.descriptor(), self.path
         self.edits += 1
+        is_replaced = self._is_replaced = _is_shared(held)
 
         def truncate() -> None:
-            held.file.truncate(size)
+            if is_replaced:
+                replace_by_copy(self._files.storage, held.file, path, size)
+            else:
+                held.file.truncate(size)
 
         return truncate
+
+    def note_truncated(self) -> None:
+        """Go on with the copy, if the work of `truncating` has made one."""
+        if self._is_replaced:
+            self._is_replaced = False
+            self.reopen()
 
     def sync(self) -> None:
         held = self.descriptor()
@@ -360,6 +397,10 @@ class SegmentFile:
         """Close the file for good, as soon as running operations have ended."""
         self._is_closed = True
         self.held = self.pinned = self._unlinked = self._cold = None
+
+
+def _is_shared(descriptor: Descriptor) -> bool:
+    return isinstance(descriptor.file, LocalFile) and descriptor.file.has_other_names()
 
 
 def _no_scrubber() -> None:
