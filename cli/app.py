@@ -14,6 +14,7 @@ import typer
 from cli.frame.changes import ChangeMode, DryRun, Execute, ExecuteAfterPreview, Yes
 from cli.frame.help import HelpedCommand, WrappingCommand
 from cli.frame.root import RootGroup
+from cli.takeover.commands import takeover_commands
 from cli.terminal.streams import current_terminal
 from kraft.version import __version__, is_compiled
 
@@ -90,6 +91,10 @@ _At = Annotated[
     str | None,
     typer.Option(metavar="POINT", help="With --restore: a time like '2h ago', or a number (default: newest)"),
 ]
+_TakeOver = Annotated[
+    bool,
+    typer.Option("--take-over", help="Start on the data of a stopped Apache Kafka, and keep the way back"),
+]
 _Assignments = Annotated[
     list[str] | None,
     typer.Option("--set", metavar="KEY=VALUE", help="Any setting; can be repeated"),
@@ -121,6 +126,7 @@ def run(
     processes: _Processes = "1",
     restore: _Restore = None,
     at: _At = None,
+    take_over: _TakeOver = False,
     role: _Role = None,
     config: Annotated[
         Path | None, typer.Option(help="A configuration file: server.properties, or TOML as *.toml")
@@ -157,6 +163,7 @@ def run(
         "--log-dirs": log_dirs,
         "--restore": restore,
         "--at": at,
+        "--take-over": "true" if take_over else None,
     }
     flags = {key: (flag, given[flag]) for flag, key in KEYS.items()}
     start = StartFlags(init, join, secure, host, port)
@@ -249,6 +256,9 @@ def recover(
     raise typer.Exit(run_recover(node, ChangeMode(True, dry_run, execute, yes).checked()))
 
 
+app.add_typer(takeover_commands)
+
+
 @app.command(cls=WrappingCommand, epilog="kraft dev --brokers 3\nkraft dev --port 0 -- kraft topics list")
 def dev(
     command: Annotated[
@@ -296,6 +306,7 @@ def dev(
             help="Also listen on all interfaces, for containers that reach this machine as NAME",
         ),
     ] = None,
+    take_over: _TakeOver = False,
 ) -> None:
     """Run a whole cluster on this machine, until Ctrl-C or for one command.
 
@@ -318,5 +329,6 @@ def dev(
         container_host,
         files=tuple(apply or ()),
         command=tuple(command or ()),
+        take_over=take_over,
     )
     raise typer.Exit(run_dev(options))

@@ -15,7 +15,7 @@ from kraft.process.events import LogFormat
 from kraft.server.config.start import StartFlags
 
 _NUMBERS: Final = frozenset({"--node-id", "--ready-fd", "--parent-pid", "--port"})
-_SWITCHES: Final = frozenset({"--init", "--secure"})
+_SWITCHES: Final = frozenset({"--init", "--secure", "--take-over"})
 _ONCE: Final = frozenset(
     {*KEYS, *_NUMBERS, *_SWITCHES, "--config", "--log-format", "--join", "--host", "--processes"}
 )
@@ -31,6 +31,7 @@ def read_arguments(arguments: Sequence[str]) -> RunOptions | None:
         if flag in _SWITCHES:
             if equals:
                 return None
+            value = "true"
         elif not equals:
             value = next(words, "-")
             if value.startswith("-"):

@@ -10,7 +10,13 @@ from typing import Final
 import msgspec
 
 from cli.configs import report_mistakes, with_defaults_of_image
-from cli.kafka_data import refuse_kafka_data
+from cli.kafka_data import (
+    after_takeover,
+    follows_kafka,
+    refuse_kafka_data,
+    with_kafkas_node_id,
+    without_zookeeper,
+)
 from cli.node_import import import_node
 from kraft.process.complaints import complain
 from kraft.process.events import LogFormat
@@ -19,11 +25,13 @@ from kraft.server.config.build import directories_in
 from kraft.server.config.machine import MachineDefaults, user_secret
 from kraft.server.config.sources import IMAGE_ROOT, collect_settings
 from kraft.server.config.start import Start, StartFlags
+from kraft.server.config.taken_over import own_directory
 from kraft.server.data_directories import FormatError, deriving_cluster_id
 from kraft.server.joining.errors import JoinError
 from kraft.system.parent_exit import die_with_parent
 from metadata.configs.join_keys import JOINING
 from metadata.configs.restore_keys import RESTORE_POINT, RESTORE_URL
+from metadata.configs.takeover_keys import TAKE_OVER
 
 KEYS: Final = {
     "--role": "process.roles",
@@ -35,6 +43,7 @@ KEYS: Final = {
     "--log-dirs": "log.dirs",
     "--restore": RESTORE_URL,
     "--at": RESTORE_POINT,
+    "--take-over": TAKE_OVER,
 }
 """The flags that stand for a key of the configuration."""
 
@@ -55,6 +64,8 @@ class RunOptions(msgspec.Struct, frozen=True):
 def gather_config(options: RunOptions, environment: Mapping[str, str]) -> NodeConfig:
     """The node's configuration: membership < file < environment < `--set` < flags. Raises ConfigError."""
     start = read_start(options, environment)
+    if follows_kafka(start.given, environment):
+        start = without_zookeeper(start)
     if start.has_membership:
         from kraft.server.joining.entry import stored_config
 
@@ -80,7 +91,12 @@ def start_of(
     """Add the defaults of the machine and of the image to the user's settings. Raises ConfigError."""
     given = with_defaults_of_image(given, environment)
     machine = MachineDefaults(local_secret=lambda: user_secret(environment), environment=environment)
-    return Start(flags, given, *directories_in(given, environment), process, machine)
+    if follows_kafka(given, environment):
+        given = with_kafkas_node_id(given, environment)
+    log_dirs, directory = directories_in(given, environment)
+    return Start(
+        flags, given, tuple(map(own_directory, log_dirs)), own_directory(directory), process, machine
+    )
 
 
 def check_directories(start: Start) -> None:
@@ -111,6 +127,8 @@ def _member_config(start: Start, check: Callable[[NodeConfig], object] | None = 
 
 def node_config(start: Start) -> NodeConfig:
     """The configuration, after founding or joining. Raises ConfigError, JoinError, FormatError."""
+    if follows_kafka(start.given, start.machine.environment):
+        start = after_takeover(start)
     check_directories(start)
     if IMAGE_ROOT not in start.machine.environment:
         return _config_of(start)

@@ -21,3 +21,4 @@ class DevOptions(msgspec.Struct, frozen=True):
     container_host: str | None = None
     files: tuple[Path, ...] = ()
     command: tuple[str, ...] = ()
+    take_over: bool = False

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import msgspec
 
+from cli.dev.kafka_data import with_kafkas_data
 from cli.dev.options import DevOptions
 from cli.dev.report import Say, warn
 from kraft.credentials.secret_keys import is_secret_key
@@ -29,6 +30,7 @@ from kraft.server.config.sources import from_assignments
 from kraft.server.transport.binding import LOOPBACKS, bind_addresses
 from logstore.checkpoints import META_PROPERTIES, MetaPropertiesError, read_meta_properties
 from logstore.disk.storage import LocalStorage
+from metadata.configs.takeover_keys import TAKE_OVER
 
 CONSOLE_PORT_DISTANCE = 1000
 """The console's port is this far below `--port`. The ports above belong to further brokers."""
@@ -47,6 +49,8 @@ def prepare_cluster(options: DevOptions, directory: Path, say: Say) -> LocalClus
     """Check the options against the ports and the kept data. Raises ValueError, ConfigError or StartError."""
     given = _given(options.assignments)
     plan = plan_cluster(options.controllers, options.brokers, directory.absolute(), options.port or None)
+    if (on_kafkas := with_kafkas_data(plan, is_asked=options.take_over)) is not None:
+        plan, given = on_kafkas, {TAKE_OVER: "true", **given}
     if options.registry_port is not None:
         plan = with_registry(plan, options.registry_port)
     if options.rest_port is not None:
@@ -69,7 +73,7 @@ def prepare_cluster(options: DevOptions, directory: Path, say: Say) -> LocalClus
 
 def has_data(directory: Path) -> bool:
     """Whether a cluster has run in the directory before."""
-    return any(directory.glob(f"*/{META_PROPERTIES}"))
+    return any(directory.glob(f"*/{META_PROPERTIES}")) or (directory / META_PROPERTIES).exists()
 
 
 def _check_container_host(host: str, given: dict[str, str]) -> None:

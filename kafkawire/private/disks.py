@@ -52,6 +52,8 @@ class DirectorySpace(msgspec.Struct, frozen=True):
     """At most MAX_LISTED_DAMAGE of the broker's damaged replicas."""
     cuts: tuple[TruncatedLog, ...] = ()
     """They count among the `strays` too."""
+    kafka_size: int | None = None
+    """The segments that Apache Kafka has left, from a takeover until their release."""
 
 
 class DiskSpace(msgspec.Struct, frozen=True):

@@ -104,10 +104,12 @@ class ClusterPlan(msgspec.Struct, frozen=True):
     """The host that the ports for clients bind. With `localhost`, they serve ::1 as well."""
     container_host: str | None = None
     """The name of this machine in containers. With it, the registry and the HTTP API bind all interfaces."""
+    kafka_directory: Path | None = None
+    """The log directory of Apache Kafka that the only node takes over."""
 
     def log_dirs(self, node: NodePlan) -> tuple[Path, ...]:
         """The data directories of a node."""
-        home = self.directory / node.name
+        home = self.kafka_directory or self.directory / node.name
         return (home, home / "second.disk") if self.has_second_disks and node.serves else (home,)
 
     @property

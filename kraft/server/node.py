@@ -28,6 +28,7 @@ from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.reserve import RESERVE_KEY, DiskReserve
 from kraft.server.config import Address, NodeConfig
+from kraft.server.config.taken_over import PLAN_FILE
 from kraft.server.controller.controller_levels import with_level
 from kraft.server.controller.join_tokens import serve_rotation
 from kraft.server.controller.quorum_entry import EntrySettings
@@ -276,7 +277,7 @@ class Node:
 
     def _server(self, member: QuorumMember | None) -> NodeServer:
         config = self._config
-        return NodeServer(
+        server = NodeServer(
             config.node_id,
             self._identity.cluster_id,
             config.cluster.secret.reveal(),
@@ -284,6 +285,11 @@ class Node:
             security=self._security,
             incarnation=self._incarnation.hex,
         )
+        if self._storage.exists(f"{config.metadata_dir}/{PLAN_FILE}"):
+            from kraft.server.takeover.exchange import serve_plan
+
+            serve_plan(server.handlers, config.metadata_dir)
+        return server
 
     async def _find_controllers(self) -> Addresses:
         """The addresses at which the broker reaches the controllers. Empty if the node is stopped first."""

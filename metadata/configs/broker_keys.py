@@ -32,6 +32,7 @@ from metadata.configs.remote_read_keys import REMOTE_READS
 from metadata.configs.restore_keys import RESTORE
 from metadata.configs.sasl_keys import LOGINS
 from metadata.configs.share_keys import SHARE_GROUPS
+from metadata.configs.takeover_keys import TAKEOVER
 from metadata.configs.tls_keys import TLS
 from metadata.configs.topic_keys import RECORDS, REPLICATION, RETENTION, SEGMENTS, TIERING
 from metadata.configs.types import (
@@ -461,6 +462,7 @@ _GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Bucket and backups", BUCKET),
     ("Reads of tiered topics", REMOTE_READS),
     ("Restore", RESTORE),
+    ("Takeover from Apache Kafka", TAKEOVER),
     ("HTTP API", HTTP_API),
     ("Logs", LOG_MANAGER),
     ("Threads", THREADS),

@@ -65,6 +65,7 @@ NOT_WHILE_IDLE = (
     "kraft.server.http_api.relay",
     "kraft.server.metrics",
     "kraft.server.joining.entry",
+    "kraft.server.takeover",
 )
 LISTING_NODE = """
 import atexit, json, sys

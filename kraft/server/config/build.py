@@ -19,6 +19,7 @@ from kraft.server.config.providers import resolve_references
 from kraft.server.config.reader import SettingsReader
 from kraft.server.config.sasl import drop_invalid_tunings, read_sasl
 from kraft.server.config.setting import Setting, SettingSource
+from kraft.server.config.taken_over import own_directory
 from kraft.server.config.unknown_keys import report_unknown
 from kraft.server.config.values import Secret, parse_items, parse_text
 from metadata.configs.broker_keys import CORDONED_LOG_DIRS
@@ -45,7 +46,8 @@ def build_config(
     own, secured = network.advertised_node_listener, is_secured(reader, network)
     cluster = read_cluster(reader, membership, own, machine, is_secured=secured)
     check_links(reader, membership, network)
-    log_dirs, metadata_dir = _read_directories(reader)
+    named_dirs, named_metadata_dir = _read_directories(reader)
+    log_dirs, metadata_dir = tuple(map(own_directory, named_dirs)), own_directory(named_metadata_dir)
     rack = reader.take("broker.rack", str) or None
     drop_invalid_tunings(reader)
     values = {name: _take_value(reader, key) for name, key in keys.items() if name in reader.unread}

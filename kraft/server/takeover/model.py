@@ -1,6 +1,6 @@
 """Apache Kafka's metadata, as the readers of its metadata log and of its ZooKeeper both return them.
 
-A reader reports what Kafka has stored, and judges nothing: `conversion.py` decides what is kept.
+A reader reports what Kafka has stored, and judges nothing: `planning` decides what is kept.
 """
 
 from __future__ import annotations
@@ -54,8 +54,6 @@ class KafkaMetadata(msgspec.Struct, frozen=True):
     """The parts of each entity are sorted by their type."""
     next_producer_id: int = 0
     """Kafka has given out no id from this one on."""
-    features: Mapping[str, int] = {}
-    """The finalized levels, such as that of `group.version`."""
     running_brokers: tuple[int, ...] = ()
     """The brokers that still have a session in ZooKeeper."""
     dropped: tuple[str, ...] = ()

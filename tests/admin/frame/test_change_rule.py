@@ -47,6 +47,7 @@ DESTROYING = {
     *("brokers unregister", "context delete", "schemas delete", "queues purge", "queues delete"),
     *("queues cancel", "mirrors reverse", "mirrors delete", "iceberg drop"),
 }
+OF_STOPPED_KAFKA = {"takeover release", "takeover discard"}
 WITHOUT_PATTERNS = {
     *("topics create name", "users set user", "produce topic", "replay destination"),
     *("groups reset to_group", "transactions abort topic", "consume topic", "consume group"),
@@ -117,7 +118,7 @@ def test_no_command_changes_anything_in_a_preview_or_after_a_no() -> None:
             assert asyncio.run(state()) == before, words
             status, errors = outcome(words, Terminal(io.StringIO(), io.StringIO(), io.StringIO("s3cret\n")))
             assert status == 0, (words, errors)
-    assert CHANGING - seen == {"acls create", "acls delete", "format", "recover"}
+    assert CHANGING - seen == {"acls create", "acls delete", "format", "recover", *OF_STOPPED_KAFKA}
 
 
 @pytest.mark.cluster

@@ -30,7 +30,8 @@ class BrokerDirectory(msgspec.Struct, frozen=True):
     `size` is the bytes of those replicas. `total` and `free` are the bytes of the whole disk, if known. A
     directory that `is_full` takes no records, because less than its `reserve` is free. `strays` counts the
     logs that belong to no replica. `damaged` has the replicas with unreadable records. `cuts` are the stray
-    logs with committed records that a truncation has removed. Apache Kafka tells of none of these.
+    logs with committed records that a truncation has removed. `kafka_size` is the bytes that a takeover keeps
+    as the way back. Apache Kafka tells of none of these.
     """
 
     broker: int
@@ -47,6 +48,7 @@ class BrokerDirectory(msgspec.Struct, frozen=True):
     is_cordoned: bool = False
     damaged: tuple[DamagedLog, ...] = ()
     cuts: tuple[TruncatedLog, ...] = ()
+    kafka_size: int | None = None
 
     @property
     def used_share(self) -> float | None:
@@ -93,6 +95,7 @@ def _with_space(directory: BrokerDirectory, space: DirectorySpace | None) -> Bro
         stray_size=space.stray_size,
         damaged=space.damaged,
         cuts=space.cuts,
+        kafka_size=space.kafka_size,
     )
 
 

@@ -9,10 +9,18 @@ from typing import Final
 import msgspec
 
 from kafkawire.private.call import A, Nothing, PrivateCall
-from kafkawire.private.disks import LIST_STRAYS, REMOVE_STRAYS, RemoveStrays, StrayReason, Strays
+from kafkawire.private.disks import (
+    DESCRIBE_SPACE,
+    LIST_STRAYS,
+    REMOVE_STRAYS,
+    RemoveStrays,
+    StrayReason,
+    Strays,
+)
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.name_patterns import matches
 from kraft.admin.operations.private_calls import ask_private
+from kraft.admin.operations.requests import ask_knowing_brokers
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.target import Target
 
@@ -77,15 +85,22 @@ async def plan_stray_removal(
 
 
 async def erasure_warnings(target: Target, topics: Collection[str] = ()) -> list[str]:
-    """A warning if stray logs of `topics`, or of any topic, exist. A deletion may not reach them."""
+    """Warnings of files that a deletion may not reach: Kafka's, and stray logs of `topics` or any topic."""
     try:
         found = await plan_stray_removal(target, topics=topics)
+        told = await ask_knowing_brokers(target, sorted(target.cluster.brokers), DESCRIBE_SPACE)
     except OperationError:  # Apache Kafka, or a user who may not describe the cluster
         return []
-    if not found.strays:
-        return []
-    logs = counted(len(found.strays), "stray log")
-    return [f"{logs} may still contain deleted records: see `kraft log-dirs remove-strays`"]
+    warnings = []
+    if found.strays:
+        logs = counted(len(found.strays), "stray log")
+        warnings.append(f"{logs} may still contain deleted records: see `kraft log-dirs remove-strays`")
+    if any(each.kafka_size is not None for reply in told.responses.values() for each in reply.directories):
+        warnings.append(
+            "Apache Kafka's files still contain all records from before the takeover: "
+            "see `kraft takeover release`"
+        )
+    return warnings
 
 
 async def remove_strays(target: Target, broker: int, strays: Sequence[StrayReplica]) -> list[StrayReplica]:

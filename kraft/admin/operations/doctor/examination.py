@@ -79,6 +79,7 @@ RULES: Final = {
     "disks": _check(node_rules.disks, Source.DISKS),
     "disk reserves": _check(node_rules.reserves, Source.DISKS),
     "stray logs": _check(node_rules.strays, Source.DISKS),
+    "Kafka's files": _check(node_rules.kafka_files, Source.DISKS),
     "cordons": _check(node_rules.cordons, Source.DISKS),
     "versions": _check(node_rules.versions, Source.FEATURES),
     "clocks": _check(node_rules.clocks, Source.QUORUM, Source.TOPICS, Source.TIMESTAMPS),

@@ -194,6 +194,21 @@ def reserves(evidence: Evidence) -> Iterator[Finding]:
         )
 
 
+def kafka_files(evidence: Evidence) -> Iterator[Finding]:
+    """Finds the files that a takeover has kept. They are a warning on a disk that is short of space."""
+    if holders := [each for each in evidence.directories if each.kafka_size is not None]:
+        limit = evidence.limits.max_disk_percent
+        is_short = any(each.is_full or (each.used_share or 0) * 100 > limit for each in holders)
+        size = format_size(sum(each.kafka_size or 0 for each in holders))
+        summary = f"Apache Kafka's files still hold {size} of records, which no deletion frees or erases."
+        subjects = tuple(
+            f"broker {each.broker} {each.path} ({format_size(each.kafka_size or 0)})" for each in holders
+        )
+        advice = "Once you are sure that you will not go back to Kafka, release the files on each node."
+        severity: Severity = "warning" if is_short else "note"
+        yield Finding("kafka-files", severity, summary, subjects, advice, "kraft takeover release")
+
+
 def strays(evidence: Evidence) -> Iterator[Finding]:
     """Finds logs that belong to no replica. They are a warning on a disk that is short of space."""
     other_strays = (  # `damage_rules` names those

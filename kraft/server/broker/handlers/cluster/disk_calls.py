@@ -5,7 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Iterable
+from functools import partial
 from itertools import chain, islice
+
+import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.call import Nothing
@@ -23,7 +26,9 @@ from kafkawire.private.disks import (
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.disks.stray_census import StrayLog
 from kraft.server.broker.handlers.topics.describe_log_dirs import absolute_path
-from logstore.disk.storage import StorageError
+from kraft.server.config.taken_over import KAFKA_FILES
+from kraft.server.stepping.disk_threads import in_disk_thread
+from logstore.disk.storage import Storage, StorageError
 from replication.damaged_replicas import followers_without
 
 
@@ -40,12 +45,31 @@ async def describe_space(context: BrokerContext, _: Nothing) -> DiskSpace:
             for each in strays
             if each.is_truncated_copy
         )
+        kafka_size = await in_disk_thread(partial(_kafka_size, context.log_directories.storage, path))
         directories.append(
             DirectorySpace(
-                absolute_path(path), volume.reserve, volume.is_full, len(strays), size, logs, truncated
+                absolute_path(path),
+                volume.reserve,
+                volume.is_full,
+                len(strays),
+                size,
+                logs,
+                truncated,
+                kafka_size,
             )
         )
     return DiskSpace(tuple(directories))
+
+
+class _KafkaFiles(msgspec.Struct):
+    size: int
+
+
+def _kafka_size(storage: Storage, path: str) -> int | None:
+    with contextlib.suppress(StorageError, msgspec.DecodeError):
+        if (text := storage.read_text(f"{path}/{KAFKA_FILES}")) is not None:
+            return msgspec.json.decode(text, type=_KafkaFiles).size
+    return None
 
 
 async def _damaged_logs(context: BrokerContext) -> list[tuple[str | None, DamagedLog]]:

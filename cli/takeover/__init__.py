@@ -1,0 +1,1 @@
+"""`kraft-node takeover`: the dry run of a takeover from Apache Kafka, and the two ways to end it."""

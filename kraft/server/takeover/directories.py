@@ -1,0 +1,172 @@
+"""Examines Kafka's log directories, and keeps Kafka from using them meanwhile."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from kraft.server.broker.disks.offset_checkpoints import CHECKPOINTS
+from kraft.server.data_directories import LOCK_FILE
+from kraft.server.quorum.storage.stored import LOG_DIRECTORY
+from kraft.server.takeover.logs import LET_KAFKA_FINISH, KafkaLog, examine_log
+from kraft.server.takeover.model import TakeoverError
+from kraft.system import files, posix
+from logstore.checkpoints import (
+    CLEAN_SHUTDOWN,
+    CLEANED_OFFSETS,
+    HIGH_WATERMARKS,
+    LOG_STARTS,
+    META_PROPERTIES,
+    RECOVERY_POINTS,
+    read_offsets,
+)
+from logstore.disk.storage import LocalStorage, StorageError
+
+_METADATA_TOPIC: Final = LOG_DIRECTORY.rpartition("-")[0]
+_LOG_FOLDER: Final = re.compile(r"([\w.-]+)-[0-9]+(?:\.[0-9a-f]{32}-(delete|stray|future))?", re.ASCII)
+
+
+class KafkaIdentity(NamedTuple):
+    """The content of Kafka's `meta.properties`. An early broker with ZooKeeper may lack the cluster id."""
+
+    node_id: int
+    cluster_id: str | None
+    is_from_zookeeper: bool
+    """Stays true after a migration to KRaft."""
+
+
+class KafkaDirectory(msgspec.Struct, frozen=True):
+    """A configured directory. Without an `identity`, Kafka has never used the directory."""
+
+    path: Path
+    identity: KafkaIdentity | None
+    logs: tuple[KafkaLog, ...] = ()
+    is_clean: bool = True
+    """Whether Kafka has synced and closed all logs."""
+    stopped_ms: int = 0
+    """The time of Kafka's last checkpoint."""
+
+
+def read_identity(directory: Path) -> KafkaIdentity | None:
+    """None if the directory is not formatted. Raises TakeoverError, OSError."""
+    path = directory / META_PROPERTIES
+    try:
+        lines = path.read_text("latin-1").splitlines()
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    values = dict(line.strip().partition("=")[::2] for line in lines if not line.startswith("#"))
+    node_id = values.get("node.id") or values.get("broker.id") or ""
+    if values.get("version") not in ("0", "1") or not node_id.isdecimal():
+        raise TakeoverError(f"{path}: has no node id, or an unknown version. Restore the file from a backup.")
+    return KafkaIdentity(int(node_id), values.get("cluster.id"), values["version"] == "0")
+
+
+def kafka_folders(directory: Path) -> Iterator[tuple[Path, str | None]]:
+    """Kafka's logs with the metadata log, each with its suffix, such as "delete". Raises OSError."""
+    for name in sorted(os.listdir(directory)):
+        parts = _LOG_FOLDER.fullmatch(name)
+        is_own = parts is not None and parts[1] == _METADATA_TOPIC and name != LOG_DIRECTORY
+        if parts is not None and not is_own and (directory / name).is_dir():
+            yield directory / name, parts[2]
+
+
+def examine_directory(directory: Path) -> KafkaDirectory:
+    """Raises TakeoverError, OSError, StorageError."""
+    identity = read_identity(directory)
+    if not directory.exists():
+        return KafkaDirectory(directory, None)
+    offsets = {name: read_offsets(LocalStorage(), str(directory), name) or {} for name in CHECKPOINTS}
+    logs = []
+    for folder, suffix in kafka_folders(directory):
+        if identity is None:
+            raise TakeoverError(
+                f"{directory}: has logs, but no {META_PROPERTIES}. Restore that file from a backup."
+            )
+        if suffix == "future":
+            raise TakeoverError(f"{folder}: a move between log directories is unfinished. {LET_KAFKA_FINISH}")
+        if suffix is None and folder.name != LOG_DIRECTORY and (log := examine_log(folder)) is not None:
+            known = {name: offsets[name].get((log.topic, log.partition), 0) for name in CHECKPOINTS}
+            # Kafka ignores a stale offset of the cleaner, which never touches the last segment.
+            cleaned_to = known[CLEANED_OFFSETS] if known[CLEANED_OFFSETS] <= log.segments[-1].base else 0
+            logs.append(
+                replace(
+                    log,
+                    start=max(known[LOG_STARTS], log.segments[0].base),
+                    recovery_point=known[RECOVERY_POINTS],
+                    high_watermark=known[HIGH_WATERMARKS],
+                    cleaned_to=cleaned_to,
+                )
+            )
+    stopped_ms = max(LocalStorage().modified_ms(f"{directory}/{name}") or 0 for name in CHECKPOINTS)
+    is_clean = not logs or (directory / CLEAN_SHUTDOWN).exists()
+    return KafkaDirectory(directory, identity, tuple(logs), is_clean, stopped_ms)
+
+
+def lock_out_kafka(directory: Path, *, create: bool) -> None:
+    """Keep Kafka from loading the directory's logs until this process ends. Raises TakeoverError, OSError.
+
+    Java locks `.lock` with `fcntl`, which `flock` does not see. This lock is shared, so a command can take it
+    beside the running node. Kafka removes the file at a clean stop. With `create`, the file is put back.
+    """
+    path = directory / LOCK_FILE
+    if create and not path.exists():
+        descriptor = os.open(path, os.O_CREAT | os.O_RDONLY)
+        files.set_mode(descriptor, 0o666)  # Kafka must be able to write it, and may be another user
+        os.close(descriptor)
+    try:
+        descriptor = os.open(path, os.O_RDONLY)
+    except FileNotFoundError:
+        return
+    try:
+        posix.fcntl.lockf(descriptor, posix.fcntl.LOCK_SH | posix.fcntl.LOCK_NB)
+    except OSError as error:
+        os.close(descriptor)
+        if error.errno not in (errno.EAGAIN, errno.EACCES):
+            raise
+        raise TakeoverError(f"{directory}: Kafka still runs on this directory. Stop Kafka first.") from None
+
+
+def check_permissions(directory: KafkaDirectory) -> None:
+    """Raise TakeoverError unless this user may create a folder, and link and open each segment."""
+    existing = next(each for each in (directory.path, *directory.path.absolute().parents) if each.exists())
+    for path in (existing, *(each.path for log in directory.logs for each in log.segments)):
+        if not os.access(path, os.R_OK | os.W_OK):
+            raise _no_permission(path)
+
+
+def _no_permission(path: Path) -> TakeoverError:
+    visible = next(each for each in (path, *path.absolute().parents) if os.path.exists(each))
+    if posix.os.statvfs(visible).f_flag & posix.os.ST_RDONLY:
+        return TakeoverError(f"{path}: is on a read-only file system. Mount it writable.")
+    owner = visible.stat()
+    if owner.st_uid == posix.os.geteuid():
+        return TakeoverError(f"{path}: its owner may not read and write it. Run `chmod -R u+rwX` on it.")
+    return TakeoverError(
+        f"{path}: user {files.user_label()} may not read and write it. Run the node as its owner; "
+        f'in a Compose file, add `user: "{owner.st_uid}:{owner.st_gid}"`.'
+    )
+
+
+@contextlib.contextmanager
+def explaining_failures() -> Iterator[None]:
+    """Turn a failed file operation into a TakeoverError."""
+    try:
+        yield
+    except (OSError, StorageError) as error:
+        cause = error if isinstance(error, OSError) else error.__cause__
+        if not isinstance(cause, OSError):
+            raise TakeoverError(f"{error}. Check the disk, and try again.") from error
+        path = error.path if isinstance(error, StorageError) else cause.filename
+        if isinstance(cause, PermissionError) and path is not None:
+            raise _no_permission(Path(path)) from error
+        is_full = cause.errno in (errno.ENOSPC, errno.EDQUOT)
+        remedy = "Free some space" if is_full else "Check the path and its disk"
+        raise TakeoverError(f"{path or 'a file'}: {cause.strerror}. {remedy}, and try again.") from error

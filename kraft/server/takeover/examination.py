@@ -1,0 +1,252 @@
+"""Examines all directories of one node, and compares them with a plan. Changes nothing."""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from kraft.process.events import Events
+from kraft.server.config import NodeConfig
+from kraft.server.data_directories import directories_of
+from kraft.server.quorum.identity import listed
+from kraft.server.quorum.storage.stored import LOG_DIRECTORY
+from kraft.server.takeover.building import Takeover, check_space
+from kraft.server.takeover.directories import (
+    KafkaDirectory,
+    check_permissions,
+    examine_directory,
+    lock_out_kafka,
+)
+from kraft.server.takeover.exchange import voters_of
+from kraft.server.takeover.fingerprints import fingerprint_of
+from kraft.server.takeover.logs import KafkaLog
+from kraft.server.takeover.metadata_log import MetadataCopy, read_metadata_log
+from kraft.server.takeover.model import TakeoverError
+from kraft.server.takeover.offers import Offer, OfferedLog
+from kraft.server.takeover.partitions import check_epoch
+from kraft.server.takeover.planning import Plan
+from logstore.checkpoints import CLEAN_SHUTDOWN
+from metadata.configs.keys import TOPIC_KEYS, ConfigLayers, ConfigSource, resolve
+from metadata.configs.takeover_keys import TAKE_OVER, WITHOUT_NODES
+from metadata.image import ConfigResource, MetadataImage
+from metadata.records import ConfigResourceType, Endpoint, PeerEndpoint
+from metadata.snapshot import decode_snapshot
+
+_SESSION_SECONDS: Final = 45.0
+"""The wait for the session of a killed broker to expire in ZooKeeper, which takes 18 s by default."""
+_RETENTION_SLACK_MS: Final = 3_600_000
+"""Kafka looks for expired segments every five minutes by default."""
+
+
+class Examination(msgspec.Struct, frozen=True):
+    """One node's findings. `without` are the nodes that nobody waits for."""
+
+    config: NodeConfig
+    cluster_id: str
+    directories: Sequence[KafkaDirectory]
+    fingerprints: dict[Path, str]
+    offer: Offer
+    without: frozenset[int]
+
+
+def examine(config: NodeConfig, zookeeper: str, *, is_dry_run: bool) -> Examination:
+    """Raises TakeoverError, OSError, StorageError. A dry run reads all metadata within the node's reach."""
+    paths, without = [Path(each) for each in directories_of(config)], _left_out(config)
+    for path in paths:
+        lock_out_kafka(path, create=False)
+    fingerprints = {path: fingerprint_of(path) for path in paths}
+    directories = [examine_directory(path) for path in paths]
+    for directory in directories:
+        check_permissions(directory)
+    _check_owners(config, directories)
+    _check_places(config, directories)
+    check_space(directories)
+    cluster_id = next((it.identity.cluster_id for it in directories if it.identity), None)
+    copy = None
+    if config.node_id not in without:
+        copy = _read_metadata(config, directories, zookeeper, cluster_id, without, is_dry_run=is_dry_run)
+    cluster_id = cluster_id or (copy.metadata.cluster_id if copy else config.cluster.cluster_id)
+    if cluster_id is None or not (zookeeper or any(each.identity for each in directories)):
+        raise TakeoverError(
+            f"{paths[0]}: holds no data of Apache Kafka. Correct log.dirs. To start this node empty, leave "
+            f"out --take-over or {TAKE_OVER}, and name the node in {WITHOUT_NODES} on the others."
+        )
+    if config.cluster.cluster_id not in (None, cluster_id):
+        raise TakeoverError(
+            f"{paths[0]}: belongs to cluster {cluster_id}, not to {config.cluster.cluster_id}. "
+            "Correct or remove cluster.id."
+        )
+    network = config.network
+    offer = Offer(
+        config.node_id,
+        hashlib.sha256("".join(sorted(fingerprints.values())).encode()).hexdigest(),
+        tuple(OfferedLog.of(log) for each in directories for log in each.logs),
+        copy,
+        PeerEndpoint(*network.advertised_node_listener),
+        tuple(Endpoint(name, *address) for name, address in network.advertised_listeners),
+        config.rack,
+    )
+    return Examination(config, cluster_id, directories, fingerprints, offer, without)
+
+
+def _left_out(config: NodeConfig) -> frozenset[int]:
+    names = config.settings[WITHOUT_NODES]
+    assert isinstance(names, tuple)
+    if not all(name.isascii() and name.isdecimal() for name in names):
+        raise TakeoverError(f"{WITHOUT_NODES}: is not a list of node ids. Write them like 2,3.")
+    without, voters = frozenset(map(int, names)), voters_of(config)
+    if voters and voters.keys() <= without:
+        raise TakeoverError(f"{WITHOUT_NODES}: names every voter. At least one voter must take part.")
+    return without
+
+
+def _check_owners(config: NodeConfig, directories: Sequence[KafkaDirectory]) -> None:
+    used = [(each.path, each.identity) for each in directories if each.identity is not None]
+    for path, identity in used:
+        if identity.cluster_id != used[0][1].cluster_id:
+            raise TakeoverError(
+                f"{used[0][0]} and {path} belong to different clusters, {used[0][1].cluster_id} and "
+                f"{identity.cluster_id}. List only the directories of one node in log.dirs."
+            )
+        if identity.node_id != config.node_id:
+            raise TakeoverError(
+                f"{path}: belongs to Kafka's node {identity.node_id}, this is node {config.node_id}. "
+                "Correct node.id, or choose another directory."
+            )
+
+
+def _check_places(config: NodeConfig, directories: Sequence[KafkaDirectory]) -> None:
+    """Refuse logs that the node would not serve, and two logs of one partition."""
+    served = {Path(each) for each in config.log_dirs if config.is_broker}
+    seen: dict[str, Path] = {}
+    for directory in directories:
+        if directory.logs and directory.path not in served:
+            raise TakeoverError(
+                f"{directory.path}: has partitions that this node would not serve. "
+                "List the directory in log.dirs, and add broker to process.roles."
+            )
+        for log in directory.logs:
+            if (first := seen.setdefault(log.folder.name, log.folder)) != log.folder:
+                raise TakeoverError(
+                    f"{first} and {log.folder} are logs of the same partition. Move the outdated one away."
+                )
+
+
+def _read_metadata(
+    config: NodeConfig,
+    directories: Sequence[KafkaDirectory],
+    zookeeper: str,
+    cluster_id: str | None,
+    without: frozenset[int],
+    *,
+    is_dry_run: bool,
+) -> MetadataCopy | None:
+    """Each voter reads its metadata log. ZooKeeper is for the planner, and for a node without data."""
+    used = [each for each in directories if each.identity is not None]
+    home = next((each.path for each in used if (each.path / LOG_DIRECTORY).is_dir()), None)
+    has_migrated = home is not None and not zookeeper
+    if has_migrated or any(each.identity and not each.identity.is_from_zookeeper for each in used):
+        if not (config.is_controller or is_dry_run):
+            return None
+        if home is None or cluster_id is None:
+            raise TakeoverError(
+                f"{used[0].path}: has no metadata log of Kafka. Set metadata.log.dir as Kafka had it."
+            )
+        is_clean = any((each.path / CLEAN_SHUTDOWN).exists() for each in used)
+        return read_metadata_log(home / LOG_DIRECTORY, cluster_id, may_be_torn=not is_clean)
+    is_planner = config.node_id == min(voters_of(config).keys() - without, default=None)
+    if not (is_planner or is_dry_run or cluster_id is None) or not (used or zookeeper):
+        return None
+    if not zookeeper:
+        raise TakeoverError(
+            f"{used[0].path}: Kafka has kept its topics and settings in ZooKeeper. "
+            "Start that ZooKeeper, and set zookeeper.connect."
+        )
+    copy = _read_zookeeper(zookeeper, 0 if is_dry_run else _SESSION_SECONDS)
+    if cluster_id not in (None, copy.metadata.cluster_id):
+        raise TakeoverError(
+            f"{used[0].path} belongs to cluster {cluster_id}, and the ZooKeeper at {zookeeper} to "
+            f"{copy.metadata.cluster_id}. Correct zookeeper.connect, or give ZooKeeper its earlier data."
+        )
+    return copy
+
+
+def _read_zookeeper(connect: str, patience: float) -> MetadataCopy:
+    from kraft.server.takeover.zookeeper import read_zookeeper
+
+    deadline, waited_for = time.monotonic() + patience, ""
+    while (metadata := read_zookeeper(connect)).running_brokers:
+        brokers = listed(metadata.running_brokers)
+        if time.monotonic() >= deadline:
+            raise TakeoverError(
+                f"Kafka still runs: ZooKeeper has sessions of the brokers {brokers}. Stop all brokers first."
+            )
+        if brokers != waited_for:
+            waited_for = brokers
+            Events("takeover").warning(
+                "takeover.waiting",
+                nodes=brokers,
+                reason="Kafka's brokers still have sessions in ZooKeeper",
+                advice="Stop them. The session of a killed broker ends by itself.",
+            )
+        time.sleep(1)
+    return MetadataCopy(metadata)
+
+
+def follow(found: Examination, plan: Plan) -> Takeover:
+    """What the node builds for `plan`. Raises TakeoverError."""
+    config, image = found.config, decode_snapshot(plan.snapshot)
+    if plan.fingerprints.get(config.node_id, found.offer.fingerprint) != found.offer.fingerprint:
+        raise TakeoverError(
+            "the other nodes have taken over an earlier state of Kafka's cluster. Stop them, and run "
+            "`kraft-node takeover discard` on each. To join them instead, start with empty directories."
+        )
+    directories = [
+        replace(each, logs=tuple(log for log in each.logs if _is_assigned(log, image, config.node_id)))
+        for each in found.directories
+    ]
+    for directory in directories:
+        for log in directory.logs:
+            kafkas_epoch = image.topics.by_name[log.topic].partitions[log.partition].leader_epoch - 1
+            check_epoch(log.folder.name, config.node_id, log.last_epoch, kafkas_epoch)
+            _check_retention(log, directory.stopped_ms, config, image)
+    return Takeover(config, found.cluster_id, directories, found.fingerprints, plan, image)
+
+
+def _is_assigned(log: KafkaLog, image: MetadataImage, node_id: int) -> bool:
+    """False for the log of a deleted topic or of a moved replica, which Kafka would remove too."""
+    topic = image.topics.get(log.topic)
+    partition = None if topic is None else topic.partition(log.partition)
+    if topic is None or partition is None:
+        return False
+    return node_id in partition.replicas and log.topic_id in (None, topic.topic_id)
+
+
+def _check_retention(log: KafkaLog, stopped_ms: int, config: NodeConfig, image: MetadataImage) -> None:
+    """Refuse to delete by the default retention what Kafka has kept for longer.
+
+    Kafka's `server.properties` is not among its data. An old segment shows that the file had a longer
+    retention, which the user has not given to this node.
+    """
+    oldest = next((each for each in log.segments if each.last and each.end > log.start), None)
+    if oldest is None or oldest.last is None:
+        return
+    age_ms = stopped_ms - max(oldest.modified_ms, oldest.last.max_timestamp)
+    default = TOPIC_KEYS["retention.ms"].default
+    if not isinstance(default, int) or age_ms <= default + _RETENTION_SLACK_MS:
+        return
+    own = image.configs.of(ConfigResource(ConfigResourceType.BROKER, str(config.node_id)))
+    layers = ConfigLayers(image.configs.topic(log.topic), own, image.configs.cluster_defaults, config.static)
+    retention, policy = (resolve(TOPIC_KEYS[name], layers) for name in ("retention.ms", "cleanup.policy"))
+    if retention.source is ConfigSource.DEFAULT_CONFIG and "delete" in (policy.text or ""):
+        raise TakeoverError(
+            f"{log.folder}: Kafka has kept its records for {age_ms // 86_400_000} days, and this node's "
+            "default retention of 7 days would delete them. Set log.retention.ms and log.cleanup.policy as "
+            "Kafka had them; -1 keeps all records."
+        )

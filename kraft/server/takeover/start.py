@@ -1,0 +1,105 @@
+"""The steps of a takeover at a node's start, and of its dry run. All functions raise TakeoverError."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import uuid
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from kraft.process.events import Events, configure_logging
+from kraft.server.config import NodeConfig
+from kraft.server.config.taken_over import is_taken_over
+from kraft.server.security.tls.settings import TlsError
+from kraft.server.takeover.building import Takeover, build, finish_renames
+from kraft.server.takeover.directories import explaining_failures, lock_out_kafka
+from kraft.server.takeover.examination import Examination, examine, follow
+from kraft.server.takeover.exchange import Exchange, voters_of
+from kraft.server.takeover.model import TakeoverError
+from kraft.server.takeover.offers import Offer
+from kraft.server.takeover.planning import Plan, best_copy, check_voters, make_plan, needed_nodes
+from kraft.server.takeover.way_back import guard
+from kraft.system import files, loops
+
+
+class DryRun(NamedTuple):
+    """The takeover as far as one node can tell. `awaited` are the other nodes that must take part."""
+
+    takeover: Takeover
+    left_behind: Sequence[Path]
+    awaited: frozenset[int]
+
+
+def take_over(config: NodeConfig, zookeeper: str) -> None:
+    """Build the node's directories. `config` names Kafka's. Waits for the cluster's other nodes."""
+    configure_logging(config.process.log_format, node_id=config.node_id)
+    with explaining_failures():
+        found = examine(config, zookeeper, is_dry_run=False)
+        try:
+            outcome = loops.run(Exchange(config, found.cluster_id, found.offer, found.without).run())
+        except TlsError as error:
+            raise TakeoverError(str(error)) from None
+        takeover = follow(found, outcome if isinstance(outcome, Plan) else _plan(found, outcome))
+        paths = [each.path for each in found.directories]
+        with exclusively(paths):
+            if any(is_taken_over(str(each)) for each in paths):
+                raise TakeoverError(f"{paths[0]}: another process has just taken it over. Stop that node.")
+            for path in paths:
+                lock_out_kafka(path, create=True)
+            build(takeover)
+    events = Events("takeover")
+    for phrase in takeover.plan.dropped:
+        events.warning("takeover.dropped", what=phrase)
+    for folder in _left_behind(found, takeover):
+        events.info("takeover.left_behind", directory=str(folder))
+    events.info(
+        "takeover.done",
+        topics=len(takeover.image.topics),
+        logs=sum(len(each.logs) for each in takeover.directories),
+        advice="Kafka's files stay until you run `kraft-node takeover release`.",
+    )
+
+
+def resume(directories: Sequence[str]) -> None:
+    """Check directories of which at least one was taken over, and lock Kafka out of them."""
+    paths = [Path(each) for each in directories if os.path.isdir(each)]
+    with explaining_failures():
+        finish_renames(paths)
+        for path in paths:
+            guard(path)
+
+
+def dry_run(config: NodeConfig, zookeeper: str) -> DryRun:
+    """Plan the takeover from this node's copy of the metadata. Changes nothing, and asks no other node."""
+    with explaining_failures():
+        found = examine(config, zookeeper, is_dry_run=True)
+    copy, voters = found.offer.copy, voters_of(config)
+    if copy is None:
+        raise TakeoverError("this node does not take part, and has no metadata. Check one of the others.")
+    check_voters(copy, voters or copy.voters, found.without)
+    takeover = follow(found, _plan(found, {config.node_id: found.offer}))
+    awaited = needed_nodes(copy, voters) - {config.node_id, *found.without}
+    return DryRun(takeover, _left_behind(found, takeover), frozenset(awaited))
+
+
+def _plan(found: Examination, offers: Mapping[int, Offer]) -> Plan:
+    copy = best_copy(offers)
+    assert copy is not None, "the planner has read its metadata log or ZooKeeper"
+    return make_plan(copy.metadata, offers, found.config.static, uuid.uuid4())
+
+
+def _left_behind(found: Examination, takeover: Takeover) -> list[Path]:
+    taken = {log.folder for each in takeover.directories for log in each.logs}
+    return [log.folder for each in found.directories for log in each.logs if log.folder not in taken]
+
+
+@contextlib.contextmanager
+def exclusively(directories: Sequence[Path]) -> Iterator[None]:
+    """Let any other takeover, release or discard wait. Creates missing directories. Raises OSError."""
+    with contextlib.ExitStack() as stack:
+        for directory in sorted({each.resolve() for each in directories}):
+            directory.mkdir(parents=True, exist_ok=True)
+            stack.enter_context(files.locked_folder(directory))
+        yield
