@@ -26,7 +26,7 @@ OUTPUT_SYNC := $(if $(filter output-sync,$(.FEATURES)),--output-sync=recurse)
 BUSY_WORKERS = $$(($(CORES) + 1))
 # tests/targets.py assigns each test to one target. The order of the tests is fixed.
 PYTEST = $(BIN)/python -m pytest --durations=30 -p no:randomly
-APACHE_TESTS := tests/schemas tests/mirrors tests/sdk tests/docs tests/metrics tests/deploy
+APACHE_TESTS := tests/schemas tests/mirrors tests/sdk tests/docs tests/metrics tests/deploy tests/takeover
 SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 
 # The processes of a target share the modules that one of them has compiled.
@@ -35,7 +35,7 @@ unexport PYTHONDONTWRITEBYTECODE
 .PHONY: tools demo lint lint-console bench docs pictures interop bytecode kernels lock clean release manifest test-newest \
 	test test-without-lint test-rest test-full test-long test-simulations test-planted test-properties test-tools \
 	test-lowest test-pythons test-bytecode test-celery test-containers compiled test-compiled \
-	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest \
+	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest test-takeover \
 	prepare-windows test-windows test-install lint-platforms release-check search select-tests
 
 $(RUNTIME): pyproject.toml kraft/version.py $(LOCK)
@@ -180,10 +180,15 @@ test-apache-admin: $(WITH)test-apache bytecode
 test-apache-oldest:
 	$(MAKE) test-apache-sdk KAFKA=2
 
+# Takeovers of Apache Kafka's directories, each compared with Kafka's own restart. ARGS="4 12" runs two seeds.
+test-takeover: $(WITH)test bytecode
+	$(BIN)/python -m tests.takeover.oracle $(ARGS)
+
 # The tests of the code that calls a runtime library, and one failover of a real cluster.
 LIBRARY_TESTS := $(addprefix tests/, \
 	$(addprefix kafkawire/,test_compression.py test_records.py) coordinator/test_patterns.py \
 	metadata/test_metadata_serde.py quorum/test_quorum_on_a_real_loop.py formats transport cli metrics \
+	takeover/test_zookeeper_session.py \
 	$(addprefix security/,tls sasl/test_oauth.py) joining/test_certificate_keeper.py schemas \
 	$(addprefix admin/,frame as_code records/test_decoding.py top console) \
 	$(addprefix sdk/,schemas celery telemetry reading/test_arrow.py sending/test_value_types.py) \

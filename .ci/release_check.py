@@ -28,6 +28,7 @@ STAGES = {
     "test-compiled": ("cc",),
     "test-windows": ("wine", "wineserver", "x86_64-w64-mingw32-ld"),
     "test-apache": ("javac", "mvn", "chromium-headless-shell", "curl", "jq"),
+    "test-takeover": ("javac", "mvn"),
     "test-celery": ("redis-server",),
     "test-containers": ("javac", "mvn"),
     "search": (),

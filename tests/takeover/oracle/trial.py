@@ -1,0 +1,228 @@
+"""The steps of one seed. Kafka's half ends in a `Recording`, which later runs may reuse."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import random
+import shutil
+import signal
+from pathlib import Path
+
+import msgspec
+
+from kraft.client.cluster import ClusterClient
+from kraft.launch.children import StartError
+from kraft.server.takeover.zookeeper import read_zookeeper
+from tests.takeover.oracle.clients import Record, new_producer, send, transactional_producer
+from tests.takeover.oracle.history import History
+from tests.takeover.oracle.requests import OPTIONS
+from tests.takeover.oracle.running_clients import RunningClients
+from tests.takeover.oracle.servers import OUR_FOLDER, Kafka, Nodes, zookeeper_of
+from tests.takeover.oracle.settings import Case, Ports, history_settings
+from tests.takeover.oracle.view import (
+    TRANSACTIONAL_IDS,
+    Bounds,
+    View,
+    bounds_in,
+    bounds_of,
+    differences,
+    observe,
+    settings_and_users,
+)
+from tests.waiting import PATIENCE, until
+
+STOPPED, RECORDING = "stopped", "recording.json"
+"""The names of Kafka's directories as it has left them, and of the recording, in the folder of a seed."""
+
+
+class Recording(msgspec.Struct, frozen=True):
+    """The bounds and some subjects `before` Kafka's stop, and the `view` after its restart on a copy."""
+
+    reached: Bounds
+    view: View
+    before: View = {}
+
+    @property
+    def expected(self) -> View:
+        return self.view | self.before
+
+
+async def run_trial(case: Case, folder: Path, *, only_kafka: bool = False) -> str:
+    """Run the missing halves of a seed in its folder, and summarize. Raises AssertionError or StartError."""
+    ports, clients = Ports.reserve(case), None
+    if case.has_running_clients or not (folder / RECORDING).exists():
+        shutil.rmtree(folder, ignore_errors=True)
+        reached, before, clients = await _run_history(case, folder / STOPPED, ports)
+        view = await _restart_kafka(case, _copy(folder, "restarted"), reached)
+        (folder / RECORDING).write_bytes(msgspec.json.encode(Recording(reached, view, before)))
+    recording = msgspec.json.decode((folder / RECORDING).read_bytes(), type=Recording)
+    if not only_kafka:
+        await _take_over(case, _copy(folder, "taken"), ports, recording, clients)
+    bounds = bounds_in(recording.view)
+    records = sum(len(recording.view[f"records of {name}"]) for name in bounds)
+    offsets = sum(end for _, end in bounds.values())
+    return f"{records} records at {offsets} offsets of {len(bounds)} partitions"
+
+
+async def _first_view(case: Case, ports: Ports, reached: Bounds) -> View:
+    """Observe a cluster that has started on the stopped directories.
+
+    A kill may revive records that were just deleted. Which ones depends on the replica that comes to lead.
+    """
+    hides_revived = case.is_killed and case.nodes > 1
+    return await observe(ports.bootstrap, reached, logins=ports.login_bootstrap, hides_revived=hides_revived)
+
+
+def _copy(folder: Path, name: str) -> Path:
+    shutil.rmtree(folder / name, ignore_errors=True)
+    return shutil.copytree(folder / STOPPED, folder / name)
+
+
+# -- Kafka's half --------------------------------------------------------------------------------------
+
+
+async def _run_history(
+    case: Case, directory: Path, ports: Ports
+) -> tuple[Bounds, View, RunningClients | None]:
+    clients = None
+    async with zookeeper_of(case, directory) as address, Kafka(case, directory, ports, address) as kafka:
+        await kafka.format()
+        await kafka.start(history_settings(case))
+        async with ClusterClient(ports.bootstrap, OPTIONS) as cluster:
+            await History(case, kafka, cluster, ports.bootstrap).run()
+        if case.has_running_clients:
+            protocol = "consumer" if case.release == 4 and case.nodes == 1 else "classic"
+            clients = await asyncio.to_thread(RunningClients, ports.bootstrap, len(kafka.running), protocol)
+            await asyncio.to_thread(clients.begin)
+        reached = await bounds_of(ports.bootstrap)
+        before = await settings_and_users(ports.bootstrap, ports.login_bootstrap)
+        await kafka.stop(signal.SIGKILL if case.is_killed else signal.SIGTERM)
+        await _await_end_of_sessions(case, address)
+        if any(directory.rglob("*.swap")):  # a takeover refuses an unfinished compaction, with this remedy
+            await kafka.start()
+            await kafka.stop(signal.SIGTERM)
+            await _await_end_of_sessions(case, address)
+        elif case.is_killed:
+            _tear_a_write(directory, reached, random.Random(case.seed))
+    return reached, before, clients
+
+
+async def _await_end_of_sessions(case: Case, address: str | None) -> None:
+    """A killed broker stays registered for a while, and Kafka would not start beside its registration."""
+    if address is not None:
+        connect = address + case.chroot
+        await until(
+            lambda: asyncio.to_thread(read_zookeeper, connect, timeout=PATIENCE),
+            lambda seen: not seen.running_brokers,
+        )
+
+
+def _tear_a_write(directory: Path, reached: Bounds, chance: random.Random) -> None:
+    """Append the first bytes of a batch to one log, as a kill during a write does."""
+    name = chance.choice(sorted(reached))
+    segment = max(min(directory.glob(f"*/*/{name}")).glob("*.log"))
+    with segment.open("ab") as file:
+        file.write(
+            reached[name][1].to_bytes(8) + (4000).to_bytes(4) + bytes(4) + b"\2" + chance.randbytes(200)
+        )
+
+
+async def _restart_kafka(case: Case, directory: Path, reached: Bounds) -> View:
+    ports = Ports.reserve(case)
+    async with zookeeper_of(case, directory) as address, Kafka(case, directory, ports, address) as kafka:
+        await kafka.start()
+        return await _first_view(case, ports, reached)
+
+
+# -- the nodes' half -----------------------------------------------------------------------------------
+
+
+async def _take_over(
+    case: Case, directory: Path, ports: Ports, recording: Recording, clients: RunningClients | None
+) -> None:
+    files = _kafkas_files(case, directory)
+    ports.renew()
+    async with zookeeper_of(case, directory) as address, Nodes(case, directory, ports, address) as nodes:
+        if clients is not None:
+            await nodes.command(1, "check")
+        await nodes.start("--take-over")
+        view = await _first_view(case, ports, recording.reached)
+        _compare("after the takeover", recording.expected, view)
+        if not case.is_killed and case.nodes == 1:  # one of several brokers may hang in its stop
+            assert not nodes.have_logged("unclean_election"), "an election was unclean after a clean stop"
+        if clients is not None:
+            await asyncio.to_thread(clients.go_on)
+        view = await _write_on(ports, view)
+        await nodes.kill()
+        changed = {name for name, _ in files.items() ^ _kafkas_files(case, directory).items()}
+        assert not changed, f"Kafka's files have changed: {sorted(changed)}"
+        if clients is None:
+            for node in case.node_ids:
+                await nodes.command(node, "release", "--execute")
+        await nodes.start()
+        _compare("after a kill of the nodes", view, await observe(ports.bootstrap, bounds_in(view)))
+        assert not nodes.complaints(), "\n".join(nodes.complaints()[:5])
+        if clients is not None:
+            await asyncio.to_thread(clients.close)
+            await nodes.kill()
+            await _go_back(case, directory, address, recording)
+            await _expect_refusal(nodes)
+
+
+async def _write_on(ports: Ports, before: View) -> View:
+    """Abort the open transactions, and append to each partition. Demand that the old records stay."""
+    names = sorted(bounds_in(before))
+    partitions = (name.rpartition("-") for name in names)
+    records = [Record(topic, int(number), b"new", b"new") for topic, _, number in partitions]
+
+    def write() -> None:
+        for name in TRANSACTIONAL_IDS:
+            transactional_producer(ports.bootstrap, name)
+        send(new_producer(ports.bootstrap, {"enable.idempotence": True}), records)
+
+    await asyncio.to_thread(write)
+    after = await observe(ports.bootstrap)
+    used_ids = {each[0] for name in names for each in before[f"producers of {name}"]}
+    for name in names:
+        old, new = before[f"records of {name}"], after[f"records of {name}"]
+        kept = [record for record in new if record[0] >= before[f"offsets of {name}"]["start"]]
+        assert kept[: len(old)] == old, f"a write has changed the records of {name}"
+        assert new[-1][5] == "new", f"{name} lacks the new record"
+        assert after[f"committed of {name}"][-1:] == new[-1][:1], f"a transaction stays open in {name}"
+        assert {each[0] for each in after[f"producers of {name}"]} - used_ids, "a producer id was given twice"
+    return after
+
+
+async def _go_back(case: Case, directory: Path, address: str | None, recording: Recording) -> None:
+    ports = Ports.reserve(case)
+    async with Kafka(case, directory, ports, address) as kafka:
+        await kafka.start()
+        view = await _first_view(case, ports, recording.reached)
+        _compare("back on Kafka", recording.view, view)
+
+
+async def _expect_refusal(nodes: Nodes) -> None:
+    try:
+        await nodes.start()
+    except StartError as error:
+        refusal = str(error)
+    else:
+        refusal = "the nodes have started"
+    assert "takeover discard" in refusal, f"after Kafka has run again: {refusal}"
+
+
+def _kafkas_files(case: Case, directory: Path) -> dict[Path, bytes]:
+    """A digest of each file of Kafka's."""
+    return {
+        path: hashlib.sha256(path.read_bytes()).digest()
+        for node in case.node_ids
+        for log_dir in case.log_dirs(directory, node)
+        for path in log_dir.rglob("*")
+        if path.is_file() and OUR_FOLDER not in path.parts and path.name != ".lock"
+    }
+
+
+def _compare(when: str, expected: View, seen: View) -> None:
+    found = differences(expected, seen)
+    assert not found, "\n".join([f"{len(found)} differences {when}:", *found[:12]])

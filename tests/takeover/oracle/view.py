@@ -1,0 +1,358 @@
+"""All that clients can see of a cluster, as JSON by subject, and the differences between two such views."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Mapping
+from typing import Any
+from urllib.parse import unquote
+
+import msgspec
+
+from kafkawire.access.acls import AclFilter
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode
+from kafkawire.frequent.metadata_client import MetadataResponse
+from kafkawire.protocol.configs.describe_client_quotas import DescribeClientQuotasRequest
+from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest
+from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest
+from kafkawire.protocol.records.list_offsets import ListOffsetsRequest
+from kafkawire.protocol.records.offset_for_leader_epoch import OffsetForLeaderEpochRequest
+from kafkawire.protocol.security.describe_acls import DescribeAclsRequest
+from kafkawire.protocol.security.describe_user_scram_credentials import DescribeUserScramCredentialsRequest
+from kafkawire.protocol.share_groups.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
+from kafkawire.protocol.topics.list_partition_reassignments import ListPartitionReassignmentsRequest
+from kafkawire.protocol.transactions.describe_producers import DescribeProducersRequest
+from kafkawire.protocol.transactions.describe_transactions import DescribeTransactionsRequest
+from kraft.client.cluster import ClusterClient
+from kraft.client.coordinators import CoordinatorType
+from kraft.client.errors import SecurityError
+from kraft.client.security.options import Security
+from kraft.client.security.passwords import ScramLogin
+from metadata.records import ConfigResourceType, ScramMechanism
+from tests.takeover.oracle.clients import Partition, read
+from tests.takeover.oracle.requests import OPTIONS, ask, ask_coordinator, error_codes
+from tests.waiting import FAILED_REQUESTS, until
+
+View = dict[str, Any]
+Bounds = dict[str, tuple[int, int]]
+"""The start and end offset of each partition, by a name such as `orders-0`."""
+
+GROUPS = ("billing", "audit/eu", "in transaction")
+QUEUE = "workers"
+TRANSACTIONAL_IDS = ("payer-1", "payer-2", "payer:3")
+"""Histories use only these names. A listing would omit the names of a coordinator that has yet to load."""
+
+_REMOVED_SETTINGS = {"message.downconversion.enable"}
+"""Kafka 4 has removed these settings, and a takeover drops them."""
+_SET_BY_CONTROLLERS = {"min.insync.replicas": "1"}
+"""The controllers of Kafka 4, and ours, store this default for all brokers (KIP-966)."""
+_SOURCES = {ConfigResourceType.TOPIC: 1, ConfigResourceType.BROKER: 2, ConfigResourceType.GROUP: 8}
+_SOURCE_OF_ALL_BROKERS = 3
+_EARLIEST, _LATEST = -2, -1
+
+
+def password_of(user: str) -> str:
+    return f"secret of {user}"
+
+
+async def bounds_of(bootstrap: str) -> Bounds:
+    """The bounds of the users' partitions, once no transaction is about to end."""
+    async with ClusterClient(bootstrap, OPTIONS) as cluster:
+        observer = _Observer(cluster)
+        await observer.transactions()
+        return await until(observer.bounds, lambda _: True, despite=FAILED_REQUESTS)
+
+
+async def observe(
+    bootstrap: str, reached: Bounds | None = None, *, logins: str | None = None, hides_revived: bool = False
+) -> View:
+    """Wait until all replicas are in sync, and look at everything.
+
+    A restarted leader may begin with an old high watermark, so this also waits for the ends of `reached`.
+    With `hides_revived`, the view begins at the starts of `reached`.
+    Each user logs in at `logins`, the address of a listener with SCRAM.
+    """
+    async with ClusterClient(bootstrap, OPTIONS) as cluster:
+        observer = _Observer(cluster)
+        await until(observer.unsettled, lambda reasons: not reasons, despite=FAILED_REQUESTS)
+        view, reached = await observer.transactions(), reached or {}
+        bounds = await until(
+            observer.bounds, lambda seen: not _short_of(seen, reached), despite=FAILED_REQUESTS
+        )
+        if hides_revived:
+            bounds = {name: (max(start, reached[name][0]), end) for name, (start, end) in bounds.items()}
+        view |= await until(lambda: observer.partitions(bootstrap, bounds), despite=FAILED_REQUESTS)
+        view |= await observer.topics() | await observer.groups(bounds) | await observer.access()
+    if logins is not None:
+        view |= await _logins(logins, view["users"])
+    return _as_json(view)
+
+
+async def settings_and_users(bootstrap: str, logins: str) -> View:
+    """The subjects that Kafka's own restart can get wrong, when it replays many metadata records at once.
+
+    A topic then inherits the settings of a deleted topic of the same name (`ConfigurationsDelta`), and the
+    deletion of one user can hide another user (`ScramDelta`).
+    """
+    async with ClusterClient(bootstrap, OPTIONS) as cluster:
+        observer = _Observer(cluster)
+        view = await observer.topics() | await observer.access()
+    kept = {key: value for key, value in view.items() if key.startswith(("settings of topic", "users"))}
+    return _as_json(kept | await _logins(logins, view["users"]))
+
+
+def _as_json(view: View) -> View:
+    return msgspec.json.decode(msgspec.json.encode(view))
+
+
+def bounds_in(view: View) -> Bounds:
+    prefix = "offsets of "
+    return {
+        subject.removeprefix(prefix): (offsets["start"], offsets["end"])
+        for subject, offsets in view.items()
+        if subject.startswith(prefix)
+    }
+
+
+def differences(expected: View, seen: View) -> list[str]:
+    """A line for each subject that differs. A subject that an old Kafka cannot describe is not expected."""
+    lines = []
+    for subject in sorted(expected.keys() | seen.keys()):
+        wanted, got = expected.get(subject), seen.get(subject)
+        if subject == "settings of all brokers" and wanted is not None:
+            wanted = _SET_BY_CONTROLLERS | wanted
+            got = _SET_BY_CONTROLLERS | (got or {})
+        is_beyond_kafka = subject == "transactions" and subject not in expected
+        if wanted != got and not is_beyond_kafka:
+            lines.append(f"{subject}{_first_difference(wanted, got)}")
+    return lines
+
+
+def _first_difference(wanted: Any, got: Any) -> str:
+    if isinstance(wanted, dict) and isinstance(got, dict):
+        key = next(key for key in [*wanted, *got] if wanted.get(key, ...) != got.get(key, ...))
+        return f", {key}{_first_difference(wanted.get(key), got.get(key))}"
+    if isinstance(wanted, list) and isinstance(got, list):
+        first = next(pair for pair in itertools.zip_longest(wanted, got) if pair[0] != pair[1])
+        return f": expected {len(wanted)} items, saw {len(got)}; first expected {first[0]}, saw {first[1]}"
+    return f": expected {str(wanted)[:200]}, saw {str(got)[:200]}"
+
+
+def _short_of(seen: Bounds, reached: Bounds) -> list[str]:
+    return [name for name, (_, end) in reached.items() if name in seen and seen[name][1] < end]
+
+
+async def _logins(bootstrap: str, users: list[Any]) -> View:
+    return {"logins": [[user, way, await _logs_in(bootstrap, user, way)] for user, way, _ in users]}
+
+
+async def _logs_in(bootstrap: str, user: str, mechanism: str) -> bool:
+    security = Security(sasl=ScramLogin(mechanism, user, password_of(user)))
+    try:
+        async with ClusterClient(bootstrap, msgspec.structs.replace(OPTIONS, security=security)) as cluster:
+            await cluster.metadata(())
+    except SecurityError:
+        return False
+    return True
+
+
+class _Observer:
+    def __init__(self, cluster: ClusterClient) -> None:
+        self._cluster = cluster
+
+    async def unsettled(self) -> list[object]:
+        moves = await ask(
+            self._cluster, ApiKey.LIST_PARTITION_REASSIGNMENTS, ListPartitionReassignmentsRequest()
+        )
+        metadata = await self._cluster.metadata(None)
+        partitions = [(topic.name, each) for topic in metadata.topics for each in topic.partitions]
+        behind = [
+            (name, each)
+            for name, each in partitions
+            if each.leader not in self._cluster.brokers or set(each.isr) != set(each.replicas) or each.offline
+        ]
+        return [*moves.topics, *behind] if partitions else ["no topics"]
+
+    async def bounds(self) -> Bounds:
+        return {
+            "{}-{}".format(*partition): (
+                await self._offset(leader, partition, _EARLIEST),
+                await self._offset(leader, partition, _LATEST),
+            )
+            for partition, leader in _leaders(await self._cluster.metadata(None)).items()
+        }
+
+    async def partitions(self, bootstrap: str, bounds: Bounds) -> View:
+        leaders = _leaders(await self._cluster.metadata(None))
+        starts = {each: bounds["{}-{}".format(*each)][0] for each in leaders}
+        records = await asyncio.to_thread(read, bootstrap, starts, "read_uncommitted")
+        committed = await asyncio.to_thread(read, bootstrap, starts, "read_committed")
+        view: View = {}
+        for partition, leader in leaders.items():
+            name, own = "{}-{}".format(*partition), records[partition]
+            times = sorted({record[3] + later for record in own[:: len(own) // 3 + 1] for later in (0, 1)})
+            by_time = [(time, await self._offset(leader, partition, time)) for time in times]
+            view[f"records of {name}"] = own
+            view[f"committed of {name}"] = [record[0] for record in committed[partition]]
+            view[f"producers of {name}"] = await self._producers(leader, partition)
+            view[f"offsets of {name}"] = {
+                "start": bounds[name][0],
+                "end": bounds[name][1],
+                "stable": await self._offset(leader, partition, _LATEST, is_committed=True),
+                "by_time": by_time,
+                "epoch_ends": [
+                    [epoch, await self._epoch_end(leader, partition, epoch)]
+                    for epoch in sorted({record[1] for record in own})
+                ],
+            }
+        return view
+
+    async def _ask_leader(self, leader: int, key: ApiKey, request: object) -> Any:
+        """Ask once, since the leader may have changed. Raises ConnectionError for an error code."""
+        response = await self._cluster.call(leader, key, request)
+        if any(error_codes(response)):
+            raise ConnectionError(f"{request} got {response}")
+        return response.topics[0].partitions[0]
+
+    async def _offset(
+        self, leader: int, partition: Partition, time: int, *, is_committed: bool = False
+    ) -> int:
+        topic = ListOffsetsRequest.ListOffsetsTopic
+        asked = topic(partition[0], [topic.ListOffsetsPartition(partition[1], timestamp=time)])
+        request = ListOffsetsRequest(isolation_level=int(is_committed), topics=[asked])
+        return (await self._ask_leader(leader, ApiKey.LIST_OFFSETS, request)).offset
+
+    async def _epoch_end(self, leader: int, partition: Partition, epoch: int) -> int:
+        topic = OffsetForLeaderEpochRequest.OffsetForLeaderTopic
+        asked = topic(partition[0], [topic.OffsetForLeaderPartition(partition[1], leader_epoch=epoch)])
+        request = OffsetForLeaderEpochRequest(-1, [asked])
+        return (await self._ask_leader(leader, ApiKey.OFFSET_FOR_LEADER_EPOCH, request)).end_offset
+
+    async def _producers(self, leader: int, partition: Partition) -> list[Any]:
+        request = DescribeProducersRequest(
+            [DescribeProducersRequest.TopicRequest(partition[0], [partition[1]])]
+        )
+        described = await self._ask_leader(leader, ApiKey.DESCRIBE_PRODUCERS, request)
+        return sorted(
+            (each.producer_id, each.producer_epoch, each.last_sequence, each.current_txn_start_offset)
+            for each in described.active_producers
+        )
+
+    async def topics(self) -> View:
+        metadata = await self._cluster.metadata(None)
+        view: View = {"cluster id": metadata.cluster_id}
+        for topic in metadata.topics:
+            replicas = [each.replicas for each in sorted(topic.partitions, key=lambda each: each.partition)]
+            view[f"topic {topic.name}"] = {"id": topic.topic_id.hex(), "replicas": replicas}
+            view[f"settings of topic {topic.name}"] = await self._settings(
+                ConfigResourceType.TOPIC, topic.name
+            )
+        view["settings of all brokers"] = await self._settings(ConfigResourceType.BROKER, "")
+        for broker in list(self._cluster.brokers):
+            view[f"settings of broker {broker}"] = await self._settings(
+                ConfigResourceType.BROKER, str(broker)
+            )
+        return view
+
+    async def _settings(self, kind: ConfigResourceType, name: str) -> dict[str, str]:
+        request = DescribeConfigsRequest([DescribeConfigsRequest.DescribeConfigsResource(kind, name, None)])
+        node = int(name) if kind is ConfigResourceType.BROKER and name else None
+        (result,) = (await ask(self._cluster, ApiKey.DESCRIBE_CONFIGS, request, node=node)).results
+        source = _SOURCES[kind] if name else _SOURCE_OF_ALL_BROKERS
+        own = (each for each in result.configs if each.config_source == source)
+        return {each.name: each.value for each in own if each.name not in _REMOVED_SETTINGS}
+
+    async def groups(self, bounds: Bounds) -> View:
+        """Omits the offsets of deleted topics, which Kafka removes some time later."""
+        view: View = {}
+        for group in GROUPS:
+            request = OffsetFetchRequest(
+                groups=[OffsetFetchRequest.OffsetFetchRequestGroup(group, topics=None)]
+            )
+            response = await ask_coordinator(
+                self._cluster, CoordinatorType.GROUP, group, ApiKey.OFFSET_FETCH, request
+            )
+            view[f"group {group}"] = {
+                name: (each.committed_offset, each.committed_leader_epoch, each.metadata)
+                for topic in response.groups[0].topics
+                for each in topic.partitions
+                if (name := f"{topic.name}-{each.partition_index}") in bounds
+            }
+        if any(each.name == "__share_group_state" for each in (await self._cluster.metadata(None)).topics):
+            asked = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup(QUEUE, None)
+            key, request = ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, DescribeShareGroupOffsetsRequest([asked])
+            response = await ask_coordinator(self._cluster, CoordinatorType.GROUP, QUEUE, key, request)
+            view[f"queue {QUEUE}"] = {
+                name: each.start_offset
+                for topic in response.groups[0].topics
+                for each in topic.partitions
+                if (name := f"{topic.topic_name}-{each.partition_index}") in bounds
+            }
+            view[f"settings of group {QUEUE}"] = await self._settings(ConfigResourceType.GROUP, QUEUE)
+        return view
+
+    async def transactions(self) -> View:
+        """Waits for the markers of ending transactions. Kafka 2.8 cannot describe transactions."""
+        await until(lambda: self._cluster.metadata(()), despite=FAILED_REQUESTS)
+        connection = await until(
+            lambda: self._cluster.connection(min(self._cluster.brokers)), despite=FAILED_REQUESTS
+        )
+        if not connection.supports(ApiKey.DESCRIBE_TRANSACTIONS):
+            return {}
+        states = {
+            name: await until(
+                lambda name=name: self._transaction(name), lambda s: "Prepare" not in s["state"]
+            )
+            for name in TRANSACTIONAL_IDS
+        }
+        return {"transactions": states}
+
+    async def _transaction(self, name: str) -> dict[str, Any]:
+        key, request = ApiKey.DESCRIBE_TRANSACTIONS, DescribeTransactionsRequest([name])
+        unused = [ErrorCode.TRANSACTIONAL_ID_NOT_FOUND]
+        response = await ask_coordinator(
+            self._cluster, CoordinatorType.TRANSACTION, name, key, request, unused
+        )
+        (state,) = response.transaction_states
+        if state.error_code:
+            return {"state": "unused"}
+        return {
+            "state": state.transaction_state,
+            "producer": [state.producer_id, state.producer_epoch],
+            "timeout": state.transaction_timeout_ms,
+            "partitions": sorted(
+                f"{topic.topic}-{each}" for topic in state.topics for each in topic.partitions
+            ),
+        }
+
+    async def access(self) -> View:
+        """Kafka 2.8 describes users by their URL-encoded names."""
+        acls = await ask(self._cluster, ApiKey.DESCRIBE_ACLS, DescribeAclsRequest(*AclFilter()))
+        quotas = await ask(self._cluster, ApiKey.DESCRIBE_CLIENT_QUOTAS, DescribeClientQuotasRequest())
+        key, everybody = ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, DescribeUserScramCredentialsRequest(None)
+        users = await ask(self._cluster, key, everybody)
+        return {
+            "acls": sorted(
+                (each.resource_type, each.resource_name, each.pattern_type, *msgspec.structs.astuple(acl))
+                for each in acls.resources
+                for acl in each.acls
+            ),
+            "quotas": sorted(
+                (sorted(f"{part.entity_type} {part.entity_name!r}" for part in each.entity), q.key, q.value)
+                for each in quotas.entries
+                for q in each.values
+            ),
+            "users": sorted(
+                (unquote(each.user), ScramMechanism(info.mechanism).label, info.iterations)
+                for each in users.results
+                for info in each.credential_infos
+            ),
+        }
+
+
+def _leaders(metadata: MetadataResponse) -> Mapping[Partition, int]:
+    """The leader of each partition of the users' topics."""
+    topics = (topic for topic in metadata.topics if not topic.name.startswith("__"))
+    return {(topic.name, each.partition): each.leader for topic in topics for each in topic.partitions}
