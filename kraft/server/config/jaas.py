@@ -46,8 +46,11 @@ class _Token(NamedTuple):
 
 
 def parse_modules(text: str) -> list[LoginModule]:
-    """The entries of a `sasl.jaas.config`. Raises ValueError."""
-    return _Parser(text).modules(until="end")
+    """The entries of a `sasl.jaas.config`. Raises ValueError.
+
+    A backslash continues a line, because Kafka's images write a variable into a properties file.
+    """
+    return _Parser(re.sub(r"\\\r?\n[ \t]*", "", text)).modules(until="end")
 
 
 def parse_sections(text: str) -> dict[str, list[LoginModule]]:

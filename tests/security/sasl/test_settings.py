@@ -151,6 +151,11 @@ def test_any_option_survives_quotes_and_comments(
     assert parse_sections(f"S{blank}{{{entry}{blank}}};{blank}") == {"S": [LoginModule(name, options)]}
 
 
+def test_a_backslash_continues_a_line_of_a_variable() -> None:
+    text = 'PlainLoginModule required \\\n  username="ann" \\\r\nuser_ann="a-\\\n  b";\n'
+    assert parse_modules(text) == [LoginModule("PlainLoginModule", {"username": "ann", "user_ann": "a-b"})]
+
+
 @SEEDED
 @given(st.integers(0, len(FILE)), st.integers(0, 5), st.text("{};=\"'/*\\\n a", max_size=3))
 def test_a_damaged_file_parses_or_gets_a_position(start: int, length: int, piece: str) -> None:
