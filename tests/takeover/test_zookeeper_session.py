@@ -45,6 +45,19 @@ async def test_another_kind_of_server_is_no_zookeeper(response):
             await asyncio.to_thread(read_zookeeper, address, timeout=0.2)
 
 
+async def test_a_silent_connection_is_given_up_for_another():
+    writers: list[asyncio.StreamWriter] = []
+
+    async with await asyncio.start_server(lambda _, each: writers.append(each), "127.0.0.1", 0) as server:
+        address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        with pytest.raises(TakeoverError, match="does not respond"):
+            await asyncio.to_thread(read_zookeeper, address, timeout=2)
+        for writer in writers:
+            writer.close()
+
+    assert len(writers) > 1
+
+
 @pytest.mark.apache
 async def test_a_real_zookeeper_gives_a_wide_tree_or_the_reason_for_a_refusal(tmp_path):
     from tests.sdk.servers.apache import jars_of, zookeeper

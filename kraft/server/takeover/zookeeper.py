@@ -16,6 +16,7 @@ from kraft.server.takeover.znodes import ROOTS, metadata_of
 
 _IN_FLIGHT: Final = 256
 """The most requests that await a response."""
+_SESSION_SECONDS: Final = 6.0
 _RECONNECTION: Final = {"max_tries": -1, "max_delay": 0.5}
 
 
@@ -71,8 +72,11 @@ def _copy(client: KazooClient, paths: list[str], znodes: dict[str, bytes], timeo
 @contextlib.contextmanager
 def _session(connect: str, timeout: float) -> Iterator[KazooClient]:
     silent = logging.Logger(__name__, logging.CRITICAL)  # kazoo logs each failed attempt to connect
+    # A ZooKeeper that is still starting may accept a connection, and never respond. kazoo makes its next
+    # attempt only after the session's timeout.
+    session = min(timeout / 3, _SESSION_SECONDS)
     try:
-        client = KazooClient(connect, timeout=timeout, connection_retry=_RECONNECTION, logger=silent)
+        client = KazooClient(connect, timeout=session, connection_retry=_RECONNECTION, logger=silent)
         for host, _ in client.hosts:
             host.encode("idna")  # or else the resolver would raise in kazoo's thread
     except ValueError:
