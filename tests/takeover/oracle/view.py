@@ -117,17 +117,42 @@ def bounds_in(view: View) -> Bounds:
 
 
 def differences(expected: View, seen: View) -> list[str]:
-    """A line for each subject that differs. A subject that an old Kafka cannot describe is not expected."""
+    """A line for each subject that differs, unless Kafka is known to tell less than a node does."""
     lines = []
     for subject in sorted(expected.keys() | seen.keys()):
         wanted, got = expected.get(subject), seen.get(subject)
-        if subject == "settings of all brokers" and wanted is not None:
-            wanted = _SET_BY_CONTROLLERS | wanted
-            got = _SET_BY_CONTROLLERS | (got or {})
-        is_beyond_kafka = subject == "transactions" and subject not in expected
-        if wanted != got and not is_beyond_kafka:
+        if subject == "transactions" and wanted is None:  # Kafka 2.8 cannot describe them
+            continue
+        if wanted is not None and got is not None:
+            if subject == "settings of all brokers":
+                wanted, got = _SET_BY_CONTROLLERS | wanted, _SET_BY_CONTROLLERS | got
+            elif subject.startswith("producers of "):
+                got = _without_forgotten_producers(got, wanted)
+            elif subject.startswith("offsets of "):
+                wanted = _with_missed_times(wanted, got, expected[subject.replace("offsets", "records", 1)])
+        if wanted != got:
             lines.append(f"{subject}{_first_difference(wanted, got)}")
     return lines
+
+
+def _without_forgotten_producers(producers: list[Any], known: list[Any]) -> list[Any]:
+    """Kafka's restart may forget a producer whose batches were deleted. Its transaction cannot be open."""
+    known_ids = {each[0] for each in known}
+    return [each for each in producers if each[0] in known_ids or each[3] != -1]
+
+
+def _with_missed_times(offsets: dict[str, Any], seen: dict[str, Any], records: list[Any]) -> dict[str, Any]:
+    """Where Kafka finds no offset for a time, accept one that skips no record of that time or later.
+
+    Kafka searches only the first segment with a late enough batch, even if that batch was emptied or deleted.
+    """
+    found = dict(seen["by_time"])
+
+    def is_right(time: int) -> bool:
+        return time in found and not any(each[3] >= time for each in records if each[0] < found[time])
+
+    by_time = [[time, found[time] if at == -1 and is_right(time) else at] for time, at in offsets["by_time"]]
+    return offsets | {"by_time": by_time}
 
 
 def _first_difference(wanted: Any, got: Any) -> str:
