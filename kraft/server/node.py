@@ -64,7 +64,7 @@ from kraft.server.security.open_listeners import warn_if_reachable, without_logi
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.security.tls.settings import TlsError
-from kraft.server.status import add_health_route, add_metrics_route, add_status_routes, operators_permission
+from kraft.server.status import add_health_route, add_metrics_route, add_status_routes, operators_permissions
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.system.disks import name_rules, open_storage
 from kraft.server.system.loop_watch import LoopWatch
@@ -443,15 +443,15 @@ class Node:
         else:
             control = broker.context.rights.control
         is_current = partial(self._has_current_metadata, member, broker)
-        permission = operators_permission(
+        may = operators_permissions(
             config, authenticator, self._tls, image, is_current, control, self._clock
         )
         add_health_route(server.routes, config, broker, self._tls, self._further)
         add_status_routes(
-            server.routes, permission, config.node_id, cluster_id, member, broker, watch, self._further
+            server.routes, may.status, config.node_id, cluster_id, member, broker, watch, self._further
         )
         add_metrics_route(
-            server.routes, permission, config, cluster_id, member, broker, watch, self._tls, control.audit
+            server.routes, may.metrics, config, cluster_id, member, broker, watch, self._tls, control.audit
         )
         admit_kafka = self._add_operators(stack, server, member, broker, control.audit)
         if config.settings["console.enable"]:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 from aiohttp import web
@@ -13,6 +14,7 @@ from aiohttp.typedefs import Handler
 from kraft.process.clock import Clock
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.config import NodeConfig
+from kraft.server.config.model import Service
 from kraft.server.controller.quorum_member import QuorumMember
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditLog
@@ -34,7 +36,14 @@ STATUS_PARTITIONS_PER_STEP: Final = 500
 _ROLE_NAMES: Final = {LeaderRole: "leader", FollowerRole: "follower", OfflineRole: "offline"}
 
 
-def operators_permission(
+class OperatorsPermissions(NamedTuple):
+    """Who may call `/status` and `/metrics`."""
+
+    status: RoutePermission
+    metrics: RoutePermission
+
+
+def operators_permissions(
     config: NodeConfig,
     authenticator: Authenticator,
     tls: NodeTls,
@@ -42,15 +51,21 @@ def operators_permission(
     is_current: Callable[[], bool],
     control: AccessControl,
     clock: Clock,
-) -> RoutePermission:
-    """The permission of `/status` and `/metrics`."""
+) -> OperatorsPermissions:
+    """The permissions of `/status` and `/metrics`."""
     if not config.needs_login:
-        return RoutePermission("anybody, since this node does not tell callers apart")
+        anybody = RoutePermission("anybody, since this node does not tell callers apart")
+        return OperatorsPermissions(anybody, anybody)
     from kraft.server.security.http_logins import HttpLogins, KnownMetadata
 
     metadata = KnownMetadata(image, is_current)
     logins = HttpLogins(config.network.node_listener_name, authenticator, control, metadata, tls, clock)
-    return RoutePermission("users with DESCRIBE on the cluster", logins.may_describe_cluster)
+
+    def permission(service: Service) -> RoutePermission:
+        check = partial(logins.may_describe_cluster, admits_anonymous=config.admits_anonymous(service))
+        return RoutePermission("users with DESCRIBE on the cluster", check)
+
+    return OperatorsPermissions(permission("status"), permission("metrics"))
 
 
 def add_health_route(

@@ -32,6 +32,8 @@ _NATURAL: Final = Between(0, LONG_MAX)
 _ANY: Final = Anything()
 _POSITIVE: Final = Between(1, LONG_MAX)
 
+ANONYMOUS_ACCESS: Final = "anonymous.access"
+
 
 def broker_setting(
     name: str,
@@ -163,6 +165,14 @@ IDENTITY: Final = (
         _BOOLEAN,
         True,
         "Ours. Whether a controller serves admin clients on `node.listener` (`bootstrap.controllers`).",
+    ),
+    node_setting(
+        ANONYMOUS_ACCESS,
+        _LIST,
+        (),
+        "Ours. The services that take a caller without credentials as `User:ANONYMOUS`, although the cluster "
+        "has logins. The ACLs still apply. See docs/security.md.",
+        SomeOf(("metrics", "status", "registry", "http", "controller"), may_be_empty=True),
     ),
     node_setting(
         "cluster.id",

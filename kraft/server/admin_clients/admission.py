@@ -4,6 +4,8 @@
   There are no anonymous clients, whatever the ACLs grant `User:ANONYMOUS` for the sake of a plain listener.
 - A node without an authorizer serves anybody, but only while nothing suggests that the cluster is secured.
   A controller's own file may lack all security, so the brokers' registrations, ACLs and users count too.
+- With `anonymous.access=controller`, the port is like a listener of Kafka with the same protocol. So it asks
+  for a SASL login only if its protocol has SASL, and the ACLs judge all others as `User:ANONYMOUS`.
 """
 
 from __future__ import annotations
@@ -37,16 +39,21 @@ class Admission:
         self._config = config
         self._tls = tls
         self._has_authorizer = bool(config.settings["authorizer.class.name"])
-        self.logins = self._logins() if self._has_authorizer else None
+        has_sasl = config.network.node_protocol.uses_sasl
+        self._admits_anonymous = config.admits_anonymous("controller") and not has_sasl
+        self.logins = self._logins() if self._has_authorizer and not self._admits_anonymous else None
 
     def refusal(self, caller: AdminCaller, image: MetadataImage) -> str | None:
         """The reason why the caller is not served, with the remedy; None if the caller is served."""
         if not self._config.settings["controller.admin.enable"]:
             return "controller.admin.enable is false. Connect to a broker instead"
+        if self._admits_anonymous:
+            return self._refusal_of_connection(caller)
         if self._has_authorizer:
-            return self._refusal_of_login(caller, image)
+            return self._refusal_of_connection(caller) or self._refusal_of_login(caller, image)
         if self._is_secured(image):
-            return "the cluster is secured, and this node has no authorizer. Set authorizer.class.name"
+            remedy = "Set authorizer.class.name, or anonymous.access=controller"
+            return f"the cluster is secured, and this node has no authorizer. {remedy}"
         if self._brokers_are_local(image) and not Address(caller.host, 0).is_loopback:
             return "the brokers serve only their own machine. Run the client there"
         return None
@@ -55,14 +62,18 @@ class Admission:
         """False for anonymous clients before the first broker registers: that broker may be secured."""
         return self._has_authorizer or self._config.is_broker or bool(image.brokers)
 
-    def _refusal_of_login(self, caller: AdminCaller, image: MetadataImage) -> str | None:
+    def _refusal_of_connection(self, caller: AdminCaller) -> str | None:
         network = self._config.network
         if not caller.is_encrypted and network.node_protocol.uses_tls:
             return "node.listener needs TLS. Set the client's security.protocol to SSL or SASL_SSL"
-        if not caller.is_encrypted and any(each.uses_tls for each in self._protocols(image)):
-            return "the brokers have TLS, and node.listener has none. Encrypt the links between nodes"
         if self._tls.requires_certificate(network.node_listener_name) and not caller.has_certificate:
             return "the client has no certificate, and ssl.client.auth is required"
+        return None
+
+    def _refusal_of_login(self, caller: AdminCaller, image: MetadataImage) -> str | None:
+        network = self._config.network
+        if not caller.is_encrypted and any(each.uses_tls for each in self._protocols(image)):
+            return "the brokers have TLS, and node.listener has none. Encrypt the links between nodes"
         if caller.user is None and self.logins is None:
             key = listener_key_name(network.node_listener_name, _MECHANISMS)
             return f"this node has an authorizer, and no way to log in. Set {key} or ssl.client.auth"

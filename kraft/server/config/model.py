@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from ipaddress import IPv4Address, IPv4Network
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
@@ -20,6 +20,10 @@ from kraft.server.config.values import (
     VoterAddress,
 )
 from metadata.configs.keys import ConfigValue
+from metadata.configs.node_keys import ANONYMOUS_ACCESS
+
+Service = Literal["metrics", "status", "registry", "http", "controller"]
+"""The services that `anonymous.access` can name."""
 
 
 class ClusterConfig(msgspec.Struct, frozen=True):
@@ -142,3 +146,8 @@ class NodeConfig(msgspec.Struct, frozen=True):
     @property
     def is_controller(self) -> bool:
         return Role.CONTROLLER in self.roles
+
+    def admits_anonymous(self, service: Service) -> bool:
+        """Whether `anonymous.access` names the service."""
+        named = self.settings[ANONYMOUS_ACCESS]
+        return isinstance(named, tuple) and service in named

@@ -71,7 +71,7 @@ class HttpApi:
         route, path = find_route(request.method, request.rel_url.raw_path)
         self._check_available()  # a closed API asks for no password
         await Lane(WorkClass.REQUESTS, self._broker.context.clock.monotonic, RequestQueue.OTHER).next_turn()
-        caller = await self._callers.admit(request)
+        caller = await self._callers.admit(request, "http")
         self._check_available()  # the broker may have begun to stop meanwhile
         context, principal = self._broker.context, caller.identity.principal
         if path.get("cluster_id", context.cluster_id) != context.cluster_id:

@@ -91,7 +91,7 @@ class RestCatalog:
         elif (token := request.headers.get("Authorization", "").partition(" ")[2]).startswith(tokens.PREFIX):
             caller, login = self._by_token(request, token, tokens.CATALOG)
         else:
-            caller = await self._callers.admit(request)
+            caller = await self._callers.admit(request, "http")
             login = self._tokens.login_of(caller.identity)
         principal, budget = caller.identity.principal, self._budget
         budget.requests.check(principal)
@@ -131,7 +131,7 @@ class RestCatalog:
         has_own_token = form.get("subject_token", "").startswith(tokens.PREFIX)
         is_exchange = form.get("grant_type") == _TOKEN_EXCHANGE and has_own_token
         if has_password or not is_exchange or not self._callers.has_logins():
-            return self._tokens.login_of((await self._callers.admit(request)).identity)
+            return self._tokens.login_of((await self._callers.admit(request, "http")).identity)
         _, login = self._by_token(request, form["subject_token"], tokens.CATALOG)
         if not self._tokens.may_renew(login):
             raise HttpRefusalError(401, "The token has been renewed for a day. Log in again.")
@@ -139,7 +139,7 @@ class RestCatalog:
 
     def _by_token(self, request: web.Request, token: str, scope: str) -> tuple[HttpCaller, tokens.Login]:
         login = self._tokens.login_in(token, scope)
-        if login is not None and not (login.identity.principal == ANONYMOUS and self._callers.has_logins()):
+        if login is not None and (login.identity.principal != ANONYMOUS or not self._callers.needs_login("http")):
             identity = login.identity
             audited = AuditedCaller(
                 identity.principal, peer_of(request), "iceberg", f"{request.method} {request.path}"

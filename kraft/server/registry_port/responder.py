@@ -41,7 +41,7 @@ class Responder:
             **self._callers.origins.headers(request),
         }
         try:
-            response = await self._serve(request, await self._callers.admit(request))
+            response = await self._serve(request, await self._callers.admit(request, "registry"))
         except HttpRefusalError as error:
             is_huge = error.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE
             response = refusal(Code.TOO_LARGE if is_huge else error.status, str(error))

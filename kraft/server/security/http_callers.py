@@ -1,8 +1,8 @@
 """Admits the HTTP callers of a broker's data: its schemas, records and queues.
 
 A caller gets the principal that the same proof gets on the Kafka port. A proof that no client listener takes
-is no login here. Callers are anonymous only if the cluster has no logins at all, since a listener without a
-login may be reachable for fewer machines than the HTTP port.
+is no login here. Callers are anonymous only if the cluster has no logins at all, or `anonymous.access` says so,
+since a listener without a login may be reachable for fewer machines than the HTTP port.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from kraft.process.http_requests import (
     is_known_host,
 )
 from kraft.server.config import NodeConfig
+from kraft.server.config.model import Service
 from kraft.server.config.sasl_model import ListenerSasl
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditedAction, AuditedCaller
@@ -58,6 +59,7 @@ class HttpCallers(HttpLogins):
     ) -> None:
         self._node_listener = config.network.node_listener_name
         super().__init__(self._node_listener, authenticator, control, metadata, tls, clock)
+        self._config = config
         self._has_started = has_started
         self._hosts = (
             *cast("tuple[str, ...]", config.settings[_HOSTS] or ()),
@@ -74,12 +76,16 @@ class HttpCallers(HttpLogins):
         brokers = self._image().brokers.values()
         return any(name.startswith("SASL") for each in brokers for _, name in each.secured_listeners)
 
+    def needs_login(self, service: Service) -> bool:
+        """Whether the service refuses anonymous callers."""
+        return self.has_logins() and not self._config.admits_anonymous(service)
+
     def lacks_tls(self) -> bool:
         """Whether this port is plain, although a broker has TLS for its clients."""
         protocols = (name for each in self._image().brokers.values() for _, name in each.secured_listeners)
         return self._listener not in self._tls.of_file and any(each.endswith("SSL") for each in protocols)
 
-    async def admit(self, request: web.Request) -> HttpCaller:
+    async def admit(self, request: web.Request, service: Service) -> HttpCaller:
         """Check origin and login, before the body is read. Raises HttpRefusalError: 401, 403, 429, 503."""
         if not self._has_started():  # until then, the cluster seems to have no logins, topics or schemas
             raise HttpRefusalError(503, "This broker is starting. Try another.", {"Retry-After": "1"})
@@ -88,7 +94,8 @@ class HttpCallers(HttpLogins):
             reason = f"The request comes from a page of another origin, which {_ORIGINS} does not name."
             raise HttpRefusalError(403, reason)
         address = peer_of(request)
-        if self.has_logins():  # a browser has no login for a name that another site has rebound
+        logs_in = self.needs_login(service) or (self.has_logins() and self._has_credentials(request))
+        if logs_in:  # a browser has no login for a name that another site has rebound
             try:
                 identity = await self._log_in(request, address)
             except web.HTTPError as error:

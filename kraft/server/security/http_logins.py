@@ -1,7 +1,8 @@
 """Admits the callers of `/status` and `/metrics`: a login, and then DESCRIBE on the cluster.
 
-A caller logs in with a SASL user's password (Basic), an OAuth token (Bearer) or a client certificate. There
-are no anonymous callers, whatever the ACLs grant `User:ANONYMOUS` for the sake of a plain listener.
+A caller logs in with a SASL user's password (Basic), an OAuth token (Bearer) or a client certificate. Only
+`anonymous.access` admits anonymous callers: the ACLs may grant `User:ANONYMOUS` much for the sake of a plain
+listener, which fewer machines reach.
 
 Users, tokens and ACLs are metadata. While its metadata may be missing or old, a node cannot know that a
 password is wrong or a permission absent. It then answers 503 in place of 401 and 403, and callers try again.
@@ -19,7 +20,7 @@ from typing import Final, NamedTuple
 
 from aiohttp import web
 
-from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
+from kafkawire.access.acls import ANONYMOUS, CLUSTER_NAME, AclOperation, ResourceType
 from kraft.process.clock import Clock
 from kraft.server.config import SecurityProtocol
 from kraft.server.security.access_control import AccessControl
@@ -88,10 +89,11 @@ class HttpLogins:
         self._checking: dict[bytes, asyncio.Event] = {}
         """Proofs under a check. A client's parallel first requests wait for one verdict."""
 
-    async def may_describe_cluster(self, request: web.Request) -> None:
-        """Raise status 401, 403, 429 or 503 unless the caller logs in and has the permission."""
+    async def may_describe_cluster(self, request: web.Request, *, admits_anonymous: bool = False) -> None:
+        """Raise status 401, 403, 429 or 503 unless the caller is admitted and has the permission."""
         address = peer_of(request)
-        identity = await self._log_in(request, address)
+        is_anonymous = admits_anonymous and not self._has_credentials(request)
+        identity = LoginIdentity(ANONYMOUS) if is_anonymous else await self._log_in(request, address)
         caller = AuditedCaller(
             identity.principal, address, self._listener, f"{request.method} {request.path}"
         )
@@ -99,9 +101,17 @@ class HttpLogins:
         if not is_allowed and not self._is_current():
             raise _undecided()
         if not self._control.allows(caller, _DESCRIBE_CLUSTER):
-            raise web.HTTPForbidden(
-                text=f"{identity.principal} needs the permission DESCRIBE on the cluster.\n"
-            )
+            text = f"{identity.principal} needs the permission DESCRIBE on the cluster.\n"
+            if is_anonymous:  # some clients send their password only after a challenge
+                raise web.HTTPUnauthorized(text=text, headers=_CHALLENGE)
+            raise web.HTTPForbidden(text=text)
+
+    def _has_credentials(self, request: web.Request) -> bool:
+        """Whether the caller tries to log in. A failed login never falls back to `User:ANONYMOUS`."""
+        try:
+            return bool(request.headers.get("Authorization") or self._certificate_user(request))
+        except RefusedClientError:
+            return True
 
     async def _log_in(self, request: web.Request, address: tuple[str, int]) -> LoginIdentity:
         # Before the look at remembered logins, which would otherwise confirm a guess without a delay.

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from kraft.process.events import Events
 from kraft.server.config import Address, NodeConfig
 from kraft.server.security.tls.node_tls import NodeTls
+from metadata.configs.node_keys import ANONYMOUS_ACCESS
 
 
 def without_login(config: NodeConfig, tls: NodeTls) -> dict[str, Address]:
@@ -17,7 +18,9 @@ def without_login(config: NodeConfig, tls: NodeTls) -> dict[str, Address]:
         for name, address in network.listeners
         if not network.protocols[name].uses_sasl and not tls.requires_certificate(name)
     }
-    return found if config.needs_login else found | {network.node_listener_name: network.node_listener}
+    if config.needs_login and not config.settings[ANONYMOUS_ACCESS]:
+        return found
+    return found | {network.node_listener_name: network.node_listener}
 
 
 def warn_if_reachable(listeners: Mapping[str, Address]) -> None:

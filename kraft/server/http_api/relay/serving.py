@@ -24,7 +24,7 @@ class RelayedCaller(NamedTuple):
 
 def accept(broker: BrokerServer, callers: HttpCallers, caller: RelayedCaller) -> ClientConnection:
     """Make the broker's protocol for a caller. Raises ConnectionRefusedError."""
-    if caller.principal == ANONYMOUS and callers.has_logins():
+    if caller.principal == ANONYMOUS and callers.needs_login("http"):
         raise ConnectionRefusedError(f"broker {broker.context.node_id} needs a login")
     return broker.listeners.relayed(*caller)
 
