@@ -30,6 +30,7 @@ from kraft.server.config.sources import from_assignments
 from kraft.server.transport.binding import LOOPBACKS, bind_addresses
 from logstore.checkpoints import META_PROPERTIES, MetaPropertiesError, read_meta_properties
 from logstore.disk.storage import LocalStorage
+from metadata.configs.node_keys import ANONYMOUS_ACCESS
 from metadata.configs.takeover_keys import TAKE_OVER
 
 CONSOLE_PORT_DISTANCE = 1000
@@ -68,7 +69,16 @@ def prepare_cluster(options: DevOptions, directory: Path, say: Say) -> LocalClus
     _check_security(plan, say, secure=options.secure, is_kept=bool(kept))
     plan.directory.mkdir(parents=True, exist_ok=True)
     forks = len(plan.nodes) > _MOST_UNFORKED
-    return LocalCluster(plan, {**_SETTINGS, **kept, **given}, secure=options.secure, forks=forks)
+    settings = {**_SETTINGS, **kept, **given}
+    if not options.secure:
+        settings.setdefault(ANONYMOUS_ACCESS, _anonymous_services(settings))
+    return LocalCluster(plan, settings, secure=options.secure, forks=forks)
+
+
+def _anonymous_services(settings: dict[str, str]) -> str:
+    """The services that Kafka and its registry offer without a login. A controller keeps its SASL logins."""
+    has_sasl = any(key.endswith("sasl.enabled.mechanisms") for key in settings)
+    return "metrics,status,registry" + ("" if has_sasl else ",controller")
 
 
 def has_data(directory: Path) -> bool:

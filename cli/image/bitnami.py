@@ -13,7 +13,7 @@ from typing import Final
 
 from cli.image.settings import Settings, controller_listeners, default, listener_protocols, text_of
 from kraft.server.config import ConfigError, Setting
-from kraft.server.config.values import parse_items
+from kraft.server.config.values import PUBLIC_SECRET, Role, Secret, parse_items
 from metadata.configs.foreign_keys import listener_key_name
 from metadata.configs.sasl_keys import JAAS_FILE
 
@@ -60,6 +60,14 @@ def client_users(variables: Mapping[str, str]) -> dict[str, str]:
     if len(users) != len(passwords):
         raise ConfigError(f"{PASSWORDS}: does not match {USERS}. Give one password for each user.")
     return dict(zip(users, passwords, strict=True))
+
+
+def node_passwords(variables: Mapping[str, str]) -> dict[Role, Secret]:
+    """The passwords with which nodes log in to each other. Bitnami's default password is public."""
+    names = {Role.CONTROLLER: "KAFKA_CONTROLLER_PASSWORD", Role.BROKER: "KAFKA_INTER_BROKER_PASSWORD"}
+    return {
+        role: Secret(variables[name]) if name in variables else PUBLIC_SECRET for role, name in names.items()
+    }
 
 
 def voter_defaults(variables: Mapping[str, str]) -> dict[str, Setting]:

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from cli.image import bitnami, membership
+from cli.image import bitnami, java, membership
 from cli.image.settings import (
     Settings,
     Sources,
@@ -61,13 +61,14 @@ class StartRequest(msgspec.Struct, frozen=True):
 
 
 class ContainerNode(msgspec.Struct, frozen=True):
-    """A container's node. `zookeeper` is set if only that service can tell whether the node is alone."""
+    """A container's node. `zookeeper` is set if only that service can tell which brokers there are."""
 
     start: Start
     users: Mapping[str, str] = {}
     zookeeper: str = ""
     has_default_listener: bool = False
     warnings: tuple[str, ...] = ()
+    is_zookeeper_guarded: bool = False
 
 
 def read_container(request: StartRequest, environment: Mapping[str, str]) -> ContainerNode:
@@ -81,19 +82,21 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
     zookeeper = membership.zookeeper_of(given)
     is_member = _is_member(start) or membership.founds_cluster(given)
     is_alone = not is_member and membership.is_alone_by_default(given)
-    if is_alone:
+    if is_alone and not zookeeper:
         membership.refuse_one_of_several(given)
     if not is_member:  # a member has the ports of `--init` and `--join`
         given = listener_defaults(given) | given
-        given = membership.quorum_defaults(given, _is_own_host) | given
+        given = membership.quorum_defaults(given, is_own_host) | given
     users = bitnami.client_users(of_bitnami)
+    machine = start.machine._replace(stands_in_for_kafka=not is_member)
     if bitnami.is_bitnami(environment):
+        machine = machine._replace(node_passwords=bitnami.node_passwords(of_bitnami))
         files = _bitnami_files(root)
         given |= _unless_given(bitnami.sasl_defaults(given, users, files), given)
         given |= _unless_given(bitnami.tls_defaults(given, of_bitnami, files, _read), given)
     if request.keeps_cluster_id and os.path.exists(f"{start.directory}/meta.properties"):
         given = {key: each for key, each in given.items() if each.origin != "CLUSTER_ID"}
-    warnings = []
+    warnings = java.ignored_options(environment, given)
     if replaced := replaced_variables(sources):
         warnings.append(f"{', '.join(replaced)}: ignored, as in Kafka, because a file has the settings.")
     if users and not bitnami.sasl_listeners(given) and text_of(given, "process.roles") != "controller":
@@ -102,13 +105,14 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
         msgspec.structs.replace(
             start,
             flags=StartFlags(init=is_member),
-            given=membership.without_zookeeper(given),
-            machine=start.machine._replace(stands_in_for_kafka=not is_member),
+            given=membership.without_zookeeper(java.without_reporters(given)),
+            machine=machine,
         ),
         users,
         zookeeper if is_alone else "",
         not any(text_of(given, key) for key in ("listeners", "advertised.listeners")),
         tuple(warnings),
+        text_of(given, "zookeeper.set.acl").lower() == "true",
     )
 
 
@@ -183,7 +187,8 @@ def _read(path: Path) -> str:
     return read_text(str(path))
 
 
-def _is_own_host(host: str) -> bool:
+def is_own_host(host: str) -> bool:
+    """Whether the name or address belongs to this machine."""
     try:
         family, kind, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_DGRAM)[0]
         with socket.socket(family, kind) as probe:

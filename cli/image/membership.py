@@ -22,11 +22,6 @@ _ZOOKEEPER: Final = "zookeeper.connect"
 _ID_KEYS: Final = ("node.id", "broker.id")
 _FACTOR_KEYS: Final = ("offsets.topic.replication.factor", "default.replication.factor")
 
-SEPARATE_CLUSTERS: Final = (
-    "Each broker would be a cluster of its own. List the brokers in KAFKA_CONTROLLER_QUORUM_VOTERS, as "
-    "docs/containers.md shows. For a single broker, set KAFKA_CONTROLLER_QUORUM_STANDALONE=true."
-)
-
 
 def founds_cluster(given: Settings) -> bool:
     """Whether a new node starts as with `--init`, because nothing says that it is a part of more."""
@@ -51,12 +46,11 @@ def refuse_one_of_several(given: Settings) -> None:
     """Raise ConfigError if a node that `is_alone_by_default` seems to be one of several brokers."""
     for key in (*_ID_KEYS, *_FACTOR_KEYS):
         if (text := text_of(given, key)).isdecimal() and int(text) > 1:
-            cause = (
-                "kraft-node does not use ZooKeeper" if zookeeper_of(given) else "no controller is configured"
-            )
             raise ConfigError(
-                f"{given[key].origin}: {key}={text} suggests several brokers, and {cause}. "
-                + SEPARATE_CLUSTERS
+                f"{given[key].origin}: {key}={text} suggests several brokers, and no controller is "
+                "configured. Each broker would be a cluster of its own. List the brokers in "
+                "KAFKA_CONTROLLER_QUORUM_VOTERS, as docs/containers.md shows. For a single broker, set "
+                "KAFKA_CONTROLLER_QUORUM_STANDALONE=true."
             )
 
 

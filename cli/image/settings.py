@@ -20,8 +20,11 @@ from kraft.server.config.sources import from_environment
 from kraft.server.config.values import parse_items, parse_listeners, parse_protocols, protocol_of
 from metadata.configs.foreign_keys import find_broker_key
 from metadata.configs.sasl_keys import JAAS_FILE
+from metadata.configs.types import checked_value
 
 Settings = Mapping[str, Setting]
+
+DEFAULT_ORIGIN: Final = "the image"
 
 _ADVERTISED: Final = "KAFKA_ADVERTISED_LISTENERS"
 _HOST_NAME: Final = "KAFKA_ADVERTISED_HOST_NAME"
@@ -32,6 +35,9 @@ _BESIDE_ANY_FILE: Final = frozenset({JAAS_FILE, "cluster.id"})
 """Kafka's images pass these values to Java and to `kafka-storage`, and not through the file."""
 _SECURITY_KEY: Final = re.compile(r"(^|\.)(ssl|sasl|authorizer|principal|acl|secret|super)(\.|$)")
 _SECURE_PROTOCOL: Final = re.compile(r"SSL|SASL", re.IGNORECASE)
+_NEVER_EMPTY: Final = frozenset(
+    {"cluster.id", "log.dir", "metadata.log.dir", "node.listener", "advertised.node.listener"}
+)
 
 
 class Sources(msgspec.Struct, frozen=True):
@@ -44,7 +50,7 @@ class Sources(msgspec.Struct, frozen=True):
     replaces_variables: bool = False
 
 
-def default(text: str, origin: str = "the image") -> Setting:
+def default(text: str, origin: str = DEFAULT_ORIGIN) -> Setting:
     """A value that the image supplies in place of a `KAFKA_…` variable."""
     return Setting(text, origin, SettingSource.KAFKA_VARIABLE)
 
@@ -88,7 +94,26 @@ def replaced_variables(sources: Sources) -> list[str]:
 
 
 def _variables(sources: Sources) -> dict[str, str]:
-    return {name: text for name, text in sources.environment.items() if name not in _OF_START_SCRIPTS}
+    return {
+        name: text
+        for name, text in sources.environment.items()
+        if name not in _OF_START_SCRIPTS and (text.strip() or _means_something_empty(name))
+    }
+
+
+def _means_something_empty(variable: str) -> bool:
+    """Whether an empty variable counts. Templates and `${NAME}` leave empty what they do not want to set.
+
+    A key for security always counts, so that a forgotten password opens nothing.
+    """
+    for name in from_environment({variable: ""}, for_broker=True):
+        if _SECURITY_KEY.search(name):
+            return True
+        if name not in _NEVER_EMPTY and (key := find_broker_key(name)):
+            with suppress(ValueError):
+                checked_value(key, "")
+                return True
+    return False
 
 
 def _is_replaced(key: str, setting: Setting) -> bool:

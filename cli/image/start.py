@@ -6,6 +6,7 @@ import os
 import signal
 import threading
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -45,7 +46,8 @@ def run_container(request: StartRequest) -> int:
         os.kill(os.getpid(), signal.SIGTERM)
 
     try:
-        status = run_configured(lambda: _configure(request, os.environ, stop))
+        with ExitStack() as at_end:
+            status = run_configured(lambda: _configure(request, os.environ, stop, at_end))
     except SystemExit:  # the signal has come before the node handles signals
         if not has_failed.is_set():
             raise
@@ -53,13 +55,16 @@ def run_container(request: StartRequest) -> int:
 
 
 def _configure(
-    request: StartRequest, environment: Mapping[str, str], stop: Callable[[ConfigError], None]
+    request: StartRequest,
+    environment: Mapping[str, str],
+    stop: Callable[[ConfigError], None],
+    at_end: ExitStack,
 ) -> NodeConfig:
     """Raises ConfigError, JoinError, FormatError."""
     topics = parse_topics(environment)
     node = read_container(request, environment)
-    config = node_config(single_by_default(node.start))
-    warnings = (*node.warnings, *_replace_zookeeper(node, config, stop), *_changed_users(node, config))
+    config = _node_config(node, stop, at_end)
+    warnings = (*node.warnings, *_changed_users(node, config))
     config = replace(config, warnings=(*config.warnings, *warnings))
     store_first_users(node, config)
     # In Kubernetes, nothing publishes a port.
@@ -68,21 +73,15 @@ def _configure(
     return announcing(config, topics)
 
 
-def _replace_zookeeper(
-    node: ContainerNode, config: NodeConfig, stop: Callable[[ConfigError], None]
-) -> list[str]:
-    """Make sure that the node is the only broker; returns the warnings. Raises ConfigError."""
+def _node_config(node: ContainerNode, stop: Callable[[ConfigError], None], at_end: ExitStack) -> NodeConfig:
     if not node.zookeeper:
-        return []
-    from cli.image.zookeeper import claim_only_broker
+        return node_config(single_by_default(node.start))
+    from cli.image.zookeeper.forming import form_cluster
+    from cli.image.zookeeper.meeting import Meeting
 
-    is_new = not os.path.exists(f"{config.metadata_dir}/meta.properties")
-    if claim_only_broker(node.zookeeper, stop, is_new=is_new):
-        return []
-    return [
-        f"zookeeper.connect: {node.zookeeper} does not respond, so the node assumes that it is the only "
-        "broker. The node keeps asking, and stops if it then finds another broker."
-    ]
+    meeting = Meeting(node.zookeeper)
+    at_end.callback(meeting.leave)
+    return form_cluster(node, meeting, stop)
 
 
 def _changed_users(node: ContainerNode, config: NodeConfig) -> list[str]:

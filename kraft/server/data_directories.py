@@ -194,7 +194,7 @@ def _cluster_id(config: NodeConfig, found: Mapping[str, MetaProperties | None]) 
                 "Correct cluster.id, or choose another directory."
             )
         cluster_id = meta.cluster_id
-    return derived_cluster_id(config.cluster.secret) if cluster_id is None else cluster_id
+    return derived_cluster_id(config.cluster.seed) if cluster_id is None else cluster_id
 
 
 def initial_records(storage: Storage, config: NodeConfig) -> tuple[UserScramCredentialRecord, ...]:
@@ -226,7 +226,7 @@ def deriving_cluster_id(config: NodeConfig) -> Iterator[None]:
     is_formatted = any(os.path.exists(f"{each}/{META_PROPERTIES}") for each in directories_of(config))
     with ThreadPoolExecutor(1) as thread:
         if config.cluster.cluster_id is None and not is_formatted:
-            thread.submit(derived_cluster_id, config.cluster.secret)
+            thread.submit(derived_cluster_id, config.cluster.seed)
         yield
 
 

@@ -70,13 +70,14 @@ from kraft.server.system.disks import name_rules, open_storage
 from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.client.client import Peer, PeerOptions
 from kraft.server.transport.clock_check import ClockCheck, last_write_ms
+from kraft.server.transport.link_gate import LinkGate
 from kraft.server.transport.node_security import link_security
 from kraft.server.transport.server.acceptor import AdmitKafka, refuse_kafka
 from kraft.server.transport.server.routes import PROBES
 from kraft.server.transport.server.server import NodeServer
 from logstore.disk.storage import Storage, StorageError
 from metadata.controller.decision import ControllerConfig
-from metadata.image import MetadataImage
+from metadata.image import EMPTY_IMAGE, MetadataImage
 from metadata.machines import machine_of
 
 if TYPE_CHECKING:
@@ -142,6 +143,13 @@ class Node:
         except TlsError as error:
             raise NodeFailureError(str(error)) from None
         self._security = link_security(config, self._tls)
+        self._roles: tuple[QuorumMember | None, BrokerServer | None] | None = None
+        self._gate = config.cluster.proofs and LinkGate(
+            config, config.cluster.proofs, self._tls, self._security, self._image, self._clock.monotonic
+        )
+
+    def _image(self) -> MetadataImage:
+        return EMPTY_IMAGE if self._roles is None else _newest_image(*self._roles)
 
     def stop(self) -> None:
         """Begin a controlled shutdown."""
@@ -202,15 +210,16 @@ class Node:
             if member is not None:
                 await self._check_no_original(member)
             server = self._server(member)
-            authenticator = Authenticator(
-                config.sasl, lambda: _newest_image(member, broker), self._clock, config.cluster.secret
-            )
+            authenticator = Authenticator(config.sasl, self._image, self._clock, config.cluster.seed)
             broker: BrokerServer | None = (
                 self._broker(stack, controllers, authenticator) if config.is_broker else None
             )
-            for role in (member, broker):
-                if role is not None:
-                    role.register(server.handlers)
+            self._roles = (member, broker)
+            if member is not None:
+                member.register(server.handlers)
+            server.end_controller_handlers()
+            if broker is not None:
+                broker.register(server.handlers)
             watch = next(role.loop_watch for role in (broker, member) if role is not None)
             self._spawn(stack, authenticator.run())
             starts = self._add_routes(stack, server, member, broker, watch, authenticator)
@@ -282,7 +291,7 @@ class Node:
             self._identity.cluster_id,
             config.cluster.secret.reveal(),
             on_link=None if member is None else member.link_opened,
-            security=self._security,
+            security=self._security if self._gate is None else self._gate.for_server(),
             incarnation=self._incarnation.hex,
         )
         if self._storage.exists(f"{config.metadata_dir}/{PLAN_FILE}"):
@@ -344,19 +353,26 @@ class Node:
         address: tuple[str, int],
         on_up: Callable[[], None] | None = None,
         on_down: Callable[[], None] | None = None,
+        *,
+        is_between_brokers: bool = False,
     ) -> Peer:
-        config = self._config
+        config, network = self._config, self._config.network
+        secret, security = config.cluster.secret.reveal(), self._security
+        if self._gate is not None:
+            own = (local_address(network.node_listener), network.advertised_node_listener)
+            is_own = node_id == config.node_id and address in own
+            secret, security = self._gate.for_peer(is_own=is_own, is_between_brokers=is_between_brokers)
         peer = Peer(
             config.node_id,
             self._identity.cluster_id,
-            config.cluster.secret.reveal(),
+            secret,
             node_id,
             address,
             on_up=on_up,
             on_down=on_down,
         )
         role = with_level(",".join(sorted(each.value for each in config.roles)))
-        options = PeerOptions(role, self._incarnation.hex, rng=self._rng, security=self._security)
+        options = PeerOptions(role, self._incarnation.hex, rng=self._rng, security=security)
         return peer.configure(replace(options, backoff_max=REDIAL_WITHIN) if config.is_member else options)
 
     def _add_operators(
@@ -443,9 +459,7 @@ class Node:
         else:
             control = broker.context.rights.control
         is_current = partial(self._has_current_metadata, member, broker)
-        may = operators_permissions(
-            config, authenticator, self._tls, image, is_current, control, self._clock
-        )
+        may = operators_permissions(config, authenticator, self._tls, image, is_current, control, self._clock)
         add_health_route(server.routes, config, broker, self._tls, self._further)
         add_status_routes(
             server.routes, may.status, config.node_id, cluster_id, member, broker, watch, self._further
@@ -507,6 +521,7 @@ class Node:
             auto_join=bool(config.settings["controller.quorum.auto.join.enable"]),
             is_standalone=bool(config.settings["controller.quorum.standalone"]),
             are_brokers_controllers=config.is_member,
+            keeps_voters_odd=config.cluster.keeps_voters_odd,
         )
         addresses = {node_id: (address.host, address.port) for node_id, address in voters.items()}
         setup = VoterSetup(
@@ -570,7 +585,12 @@ class Node:
                 expiry=self._clock_check.expiry,
             ),
             self._clock,
-            BrokerNetwork(self._peer, self._controllers(controllers), clients),
+            BrokerNetwork(
+                self._peer,
+                self._controllers(controllers),
+                clients,
+                make_broker_peer=partial(self._peer, is_between_brokers=True),
+            ),
             self._fail,
             self._format_marker.note,
         )

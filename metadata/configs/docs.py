@@ -88,8 +88,10 @@ Nodes authenticate each other with `cluster.secret`. If you do not set it, the f
    authenticated, as in Kafka, and warn of it at each start. Set `KAFKA_CLUSTER_SECRET` to change that.
 4. Otherwise the node refuses to start.
 
-Case 3 does not apply to a node with TLS, SASL or an authorizer. [Security](security.md) shows how to secure a
-cluster, and how to fill values from other files with `config.providers`.
+Case 3 does not apply to a node with TLS, SASL or an authorizer. The container image tries case 3 first, and
+secured nodes there [use the file's certificates or logins](containers.md#how-nodes-authenticate-each-other).
+[Security](security.md) shows how to secure a cluster, and how to fill values from other files with
+`config.providers`.
 
 ## Listeners
 

@@ -12,7 +12,8 @@ LINKS: Final = (
         "security.inter.broker.protocol",
         ConfigType.STRING,
         "PLAINTEXT",
-        "Brokers replicate over `node.listener`. With SSL or SASL_SSL, that listener must have TLS.",
+        "Brokers replicate over `node.listener`. With SSL or SASL_SSL, that listener must have TLS, "
+        "except in the container image.",
     ),
     node_setting(
         "inter.broker.protocol.version",

@@ -5,7 +5,8 @@
 - A node without an authorizer serves anybody, but only while nothing suggests that the cluster is secured.
   A controller's own file may lack all security, so the brokers' registrations, ACLs and users count too.
 - With `anonymous.access=controller`, the port is like a listener of Kafka with the same protocol. So it asks
-  for a SASL login only if its protocol has SASL, and the ACLs judge all others as `User:ANONYMOUS`.
+  for a SASL login only if its protocol has SASL, and the ACLs judge all others as `User:ANONYMOUS`. The same
+  holds in the container image if the file leaves its controllers open.
 """
 
 from __future__ import annotations
@@ -40,7 +41,8 @@ class Admission:
         self._tls = tls
         self._has_authorizer = bool(config.settings["authorizer.class.name"])
         has_sasl = config.network.node_protocol.uses_sasl
-        self._admits_anonymous = config.admits_anonymous("controller") and not has_sasl
+        is_open_in_file = config.cluster.is_secret_of_file and config.cluster.is_open
+        self._admits_anonymous = (config.admits_anonymous("controller") or is_open_in_file) and not has_sasl
         self.logins = self._logins() if self._has_authorizer and not self._admits_anonymous else None
 
     def refusal(self, caller: AdminCaller, image: MetadataImage) -> str | None:

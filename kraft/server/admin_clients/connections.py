@@ -89,7 +89,7 @@ class AdminClients:
         )
         logins = self._admission.logins
         sasl = replace(config.sasl, listeners={} if logins is None else {self._listener: logins})
-        self._authenticator = Authenticator(sasl, lambda: metadata.image, clock, config.cluster.secret)
+        self._authenticator = Authenticator(sasl, lambda: metadata.image, clock, config.cluster.seed)
         self._logins = Logins(
             self._authenticator,
             self._requests.dispatcher.dispatch,

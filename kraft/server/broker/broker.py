@@ -446,6 +446,8 @@ class BrokerNetwork(msgspec.Struct, frozen=True):
     """Parses for the registry. None stands for child processes."""
     open_store: OpenStore | None = None
     """Opens a bucket. None stands for the real stores."""
+    make_broker_peer: MakePeer | None = None
+    """Creates a link to another broker. None stands for `make_peer`."""
 
 
 class OpenDirectories(Protocol):
@@ -502,7 +504,9 @@ class BrokerServer:
             turns=turns,
             controller=ControllerClient(links.peers, clock.monotonic, turns, self._controller_replied),
             stalls=stalls,
-            broker_links=BrokerLinks(identity.node_id, make_peer, session_timeout, clock.monotonic),
+            broker_links=BrokerLinks(
+                identity.node_id, network.make_broker_peer or make_peer, session_timeout, clock.monotonic
+            ),
             replicas=Replicas(
                 identity.node_id,
                 directories,

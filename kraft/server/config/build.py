@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
 from kraft.credentials.secret_keys import is_secret_key, variable_of
@@ -11,6 +12,7 @@ from kraft.server.config.acls import check_acls
 from kraft.server.config.bucket import check_bucket
 from kraft.server.config.cluster import read_cluster, read_membership
 from kraft.server.config.cordons import check_cordoned
+from kraft.server.config.file_proofs import read_proofs
 from kraft.server.config.links import check_links, is_secured, needs_login
 from kraft.server.config.machine import MachineDefaults
 from kraft.server.config.model import NetworkConfig, NodeConfig, ProcessConfig
@@ -44,8 +46,9 @@ def build_config(
     membership = read_membership(reader)
     network = read_network(reader, membership, machine.host_name, machine.node_host)
     own, secured = network.advertised_node_listener, is_secured(reader, network)
-    cluster = read_cluster(reader, membership, own, machine, is_secured=secured)
-    check_links(reader, membership, network)
+    proofs_beside = partial(read_proofs, reader, membership, network, machine)
+    cluster = read_cluster(reader, membership, own, machine, proofs_beside, is_secured=secured)
+    check_links(reader, membership, network, cluster.proofs)
     named_dirs, named_metadata_dir = _read_directories(reader)
     log_dirs, metadata_dir = tuple(map(own_directory, named_dirs)), own_directory(named_metadata_dir)
     rack = reader.take("broker.rack", str) or None

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from kraft.server.config.machine import MachineDefaults, random_secret, read_secret
-from kraft.server.config.model import ClusterConfig
+from kraft.server.config.model import ClusterConfig, FileProofs
 from kraft.server.config.reader import SettingsReader
 from kraft.server.config.setting import SettingSource
 from kraft.server.config.values import (
@@ -107,18 +107,25 @@ def read_cluster(
     membership: NodeRoles,
     own: Address,
     machine: MachineDefaults,
+    proofs_beside: Callable[[Secret | None], FileProofs | None],
     *,
     is_secured: bool,
 ) -> ClusterConfig:
     """Read the cluster's id, its secret, and the first voters. `own` is this node's address.
 
-    A node that `is_secured` is refused a secret that everybody knows.
+    A node that `is_secured` is refused a secret that everybody knows, unless its file supplies the proofs.
+    `proofs_beside` reads them, and takes the given secret.
     """
     voters = _first_voters(reader, membership, own)
     secret = reader.take("cluster.secret", parse_secret, secret=True) or reader.take(
         "cluster.secret.file", read_secret
     )
-    if secret is None and reader.valid(*MEMBERSHIP_KEYS, "cluster.secret", "cluster.secret.file"):
+    is_valid = reader.valid(*MEMBERSHIP_KEYS, "cluster.secret", "cluster.secret.file")
+    proofs = proofs_beside(secret) if is_secured and is_valid else None
+    of_file = proofs.to_controllers if proofs is not None and secret is None else None
+    if of_file is not None and of_file.is_open:
+        _warn_of_open_nodes(reader)
+    elif of_file is None and secret is None and is_valid:
         secret = _default_secret(reader, membership, machine, is_secured=is_secured)
     cluster_id = reader.take("cluster.id", parse_text)
     previous = reader.take(_PREVIOUS, parse_secret, secret=True)
@@ -132,8 +139,16 @@ def read_cluster(
             _PREVIOUS,
             "still grants access to this node. Remove the setting once all nodes have the new secret",
         )
-    secret = secret or random_secret()
-    return ClusterConfig(voters, secret, cluster_id, membership.bootstrap_servers, previous)
+    return ClusterConfig(
+        voters,
+        of_file.secret if of_file is not None else secret or random_secret(),
+        cluster_id,
+        membership.bootstrap_servers,
+        previous,
+        proofs,
+        is_secret_of_file=of_file is not None,
+        keeps_voters_odd=machine.meets_in_zookeeper,
+    )
 
 
 def _first_voters(reader: SettingsReader, membership: NodeRoles, own: Address) -> tuple[VoterAddress, ...]:
@@ -161,34 +176,41 @@ def _default_secret(
 ) -> Secret | None:
     """The default of `cluster.secret`. None if the node needs no peer, or the configuration is refused."""
     why = "nodes need it to authenticate each other"
-    if membership.has_local_quorum:
+    may_be_open = is_of_image(reader, membership, machine) and not is_secured
+    # Containers share no home folder, even on the host's network. And a compose file may have further brokers
+    # beside its only controller.
+    is_open_container = may_be_open and machine.stands_in_for_kafka
+    if membership.has_local_quorum and not is_open_container and not machine.meets_in_zookeeper:
         try:
             return machine.local_secret()
         except (OSError, ValueError) as error:
-            why = f"a generated secret cannot be shared ({error})"
-    quorum = reader.given.get(_VOTERS if membership.voters else _BOOTSTRAP)
-    is_of_image = (
-        quorum is not None
-        and bool(membership.controllers)
-        and not membership.has_local_quorum
-        and (
-            quorum.source is SettingSource.KAFKA_VARIABLE
-            or (quorum.source is SettingSource.FILE and machine.stands_in_for_kafka)
-        )
-    )
-    # A compose file may have further brokers beside its only controller.
-    may_get_brokers = is_of_image and machine.stands_in_for_kafka and not is_secured
-    if membership.is_whole_cluster and not may_get_brokers:
+            why, may_be_open = f"a generated secret cannot be shared ({error})", False
+    if membership.is_whole_cluster and not is_open_container and not machine.meets_in_zookeeper:
         return None
-    if is_secured:
-        why = f"{why}: certificates and SASL logins do not replace the secret"
-    elif is_of_image:
-        # The compose files of Kafka's image ask for plaintext between nodes, and have no secret.
-        reader.warn(
-            "cluster.secret",
-            "not set, so NODES ARE NOT AUTHENTICATED: anyone who reaches node.listener can join the cluster "
-            f"and change its data. Set KAFKA_CLUSTER_SECRET {_SET_SECRET}",
-        )
+    if may_be_open:  # the compose files of Kafka's image ask for plaintext between nodes, and have no secret
+        _warn_of_open_nodes(reader)
         return PUBLIC_SECRET
+    if is_secured and machine.stands_in_for_kafka:
+        why = f"{why}: the listeners between nodes have no password or certificate that can replace it"
+    elif is_secured:
+        why = f"{why}: certificates and SASL logins do not replace the secret"
     reader.refuse("cluster.secret", f"not set, and {why}. Set it {_SET_SECRET}, or use cluster.secret.file")
     return None
+
+
+def is_of_image(reader: SettingsReader, membership: NodeRoles, machine: MachineDefaults) -> bool:
+    """Whether the node's peers are named as for Kafka's image: by its variables, or by a file in ours."""
+    quorum = reader.given.get(_VOTERS if membership.voters else _BOOTSTRAP)
+    if machine.meets_in_zookeeper or quorum is None or not membership.controllers:
+        return machine.meets_in_zookeeper
+    return quorum.source is SettingSource.KAFKA_VARIABLE or (
+        quorum.source is SettingSource.FILE and machine.stands_in_for_kafka
+    )
+
+
+def _warn_of_open_nodes(reader: SettingsReader) -> None:
+    reader.warn(
+        "cluster.secret",
+        "not set, so NODES ARE NOT AUTHENTICATED: anyone who reaches node.listener can join the cluster "
+        f"and change its data. Set KAFKA_CLUSTER_SECRET {_SET_SECRET}",
+    )

@@ -2,6 +2,7 @@
 
 Kafka's brokers replicate over a client listener. Here they replicate over `node.listener`, so that listener
 must keep the promises of Kafka's inter-broker listener. `cluster.secret` stands in for SASL between nodes.
+The container image can also take both from the file; see `file_proofs`.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from kraft.server.config.cluster import NodeRoles
-from kraft.server.config.model import NetworkConfig
+from kraft.server.config.model import FileProofs, NetworkConfig
 from kraft.server.config.reader import SettingsReader
 from kraft.server.config.values import SecurityProtocol
 from metadata.configs.foreign_keys import listener_key_name
@@ -43,7 +44,9 @@ def needs_login(reader: SettingsReader, network: NetworkConfig) -> bool:
     )
 
 
-def check_links(reader: SettingsReader, membership: NodeRoles, network: NetworkConfig) -> None:
+def check_links(
+    reader: SettingsReader, membership: NodeRoles, network: NetworkConfig, proofs: FileProofs | None
+) -> None:
     """Refuse links that are weaker than the configuration asks for, and warn of all other weak links."""
     if _text(reader, _INTER_BROKER) not in {"", *SecurityProtocol.__members__}:
         reader.refuse(_INTER_BROKER, f"not a protocol. Use one of {', '.join(SecurityProtocol.__members__)}")
@@ -58,6 +61,8 @@ def check_links(reader: SettingsReader, membership: NodeRoles, network: NetworkC
             reader.warn(
                 _OPTIONAL, "links without TLS are still accepted. Remove the setting once all nodes have TLS"
             )
+    elif proofs is not None and proofs.between_brokers.tls_listener:
+        return  # each kind of link is encrypted if Kafka's would be
     elif (key := _asks_for_tls(reader, network)) and not _is_on_one_machine(membership, network):
         reader.refuse(key, f"requires TLS between brokers, which replicate over node.listener. {remedy}")
     elif is_optional:

@@ -12,7 +12,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from kraft.server.config.values import Secret, parse_secret
+from kraft.server.config.values import Role, Secret, parse_secret
 from kraft.system import files
 
 _LOOKUP_TIMEOUT: Final = 1.0
@@ -79,3 +79,7 @@ class MachineDefaults(NamedTuple):
     """The host to advertise for a `node.listener` on all interfaces, instead of the usual choice."""
     stands_in_for_kafka: bool = False
     """Whether the node runs in place of Kafka's image, whose controllers admit brokers without a secret."""
+    meets_in_zookeeper: bool = False
+    """Whether further brokers may come at any time, and take their voters from among themselves."""
+    node_passwords: Mapping[Role, Secret] = {}
+    """The passwords for controllers and between brokers that an image's start script would put into JAAS."""

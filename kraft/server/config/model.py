@@ -26,6 +26,26 @@ Service = Literal["metrics", "status", "registry", "http", "controller"]
 """The services that `anonymous.access` can name."""
 
 
+class LinkProof(msgspec.Struct, frozen=True):
+    """What one kind of link must prove: a secret, the TLS of a listener, and a certificate for it."""
+
+    secret: Secret
+    tls_listener: str | None = None
+    needs_certificate: bool = False
+
+    @property
+    def is_open(self) -> bool:
+        """Whether anybody can give the proof."""
+        return self.secret == PUBLIC_SECRET and not self.needs_certificate
+
+
+class FileProofs(msgspec.Struct, frozen=True):
+    """The proofs that a file for Kafka supplies; see `kraft.server.config.file_proofs`."""
+
+    to_controllers: LinkProof
+    between_brokers: LinkProof
+
+
 class ClusterConfig(msgspec.Struct, frozen=True):
     """The settings that all nodes share. `data_directories` supplies a missing `cluster_id`."""
 
@@ -35,11 +55,22 @@ class ClusterConfig(msgspec.Struct, frozen=True):
     bootstrap_servers: tuple[Address, ...] = ()
     """Controllers that a node asks for the voters. A controller with empty `voters` starts as a learner."""
     previous_secret: Secret | None = None
+    proofs: FileProofs | None = None
+    is_secret_of_file: bool = False
+    """Whether `secret` comes from `proofs`, and not from `cluster.secret`."""
+    keeps_voters_odd: bool = False
+    """Whether learners that ask to vote must wait until they make three or five voters."""
 
     @property
     def is_open(self) -> bool:
         """Whether anybody can pass for a node."""
-        return PUBLIC_SECRET in (self.secret, self.previous_secret)
+        needs_certificate = self.proofs is not None and self.proofs.to_controllers.needs_certificate
+        return PUBLIC_SECRET in (self.secret, self.previous_secret) and not needs_certificate
+
+    @property
+    def seed(self) -> Secret:
+        """The source of values that strangers see, such as the cluster id. They must reveal no password."""
+        return PUBLIC_SECRET if self.is_secret_of_file else self.secret
 
 
 PUBLISHED_LISTENER: Final = "PUBLISHED_PORT"

@@ -32,7 +32,7 @@ DEFAULT_KAFKA_PORT: Final = 9092
 DEFAULT_NODE_PORT: Final = 9093
 _PROTOCOLS: Final = "listener.security.protocol.map"
 _NEW_SECURITY: Final = ("store.location", "keystore.key", "truststore.certificates", "authorizer.class.name")
-_NODE: Final = "NODE"
+NODE: Final = "NODE"
 """The name of `node.listener` without `controller.listener.names`."""
 
 _Named = Mapping[str, Address]
@@ -51,7 +51,7 @@ def read_network(
         listeners = listeners or {"PLAINTEXT": Address("", DEFAULT_KAFKA_PORT)}
         clients = {name: address for name, address in listeners.items() if name not in controller_names}
         _check_names(reader, clients, advertised.keys() - controller_names, inter_broker)
-    node_name = next((name for name in (*listeners, *controller_names) if name in controller_names), _NODE)
+    node_name = next((name for name in (*listeners, *controller_names) if name in controller_names), NODE)
     protocols = _read_protocols(reader, clients, node_name)
     has_plain_clients = all(protocols[name] is SecurityProtocol.PLAINTEXT for name in clients)
     may_be_old = has_plain_clients and node_name not in listeners
@@ -62,6 +62,12 @@ def read_network(
     }
 
     own_name, own = _node_listener(reader, membership, listeners, controller_names)
+    if (
+        own_name not in listeners
+        and "node.listener" not in reader.given
+        and not protocols[node_name].uses_tls
+    ):
+        own = own._replace(host=_local_host(membership, clients))
     registry, http_api = (
         reader.take(key, _optional_address) for key in (REGISTRY_LISTENER, "http.api.listener")
     )
@@ -134,12 +140,7 @@ def _relies_on_secret(
         for key, setting in reader.given.items()
         if setting.source is not SettingSource.STRAY_VARIABLE
     )
-    if (
-        name == _NODE
-        or protocol is SecurityProtocol.PLAINTEXT
-        or membership.written_for_kafka
-        or has_security
-    ):
+    if name == NODE or protocol is SecurityProtocol.PLAINTEXT or membership.written_for_kafka or has_security:
         return False
     reader.warn(
         "controller.listener.names",
@@ -176,6 +177,18 @@ def _node_listener(
         key = "node.listener" if given else "listeners"
         reader.refuse(key, "brokers cannot find a controller on port 0. Choose a fixed port")
     return own
+
+
+def _local_host(membership: NodeRoles, clients: _Named) -> str:
+    """The host of a broker that Kafka would keep on loopback, or else the wildcard."""
+    is_local = membership.written_for_kafka and membership.has_local_quorum
+    if (
+        is_local
+        and Role.CONTROLLER not in membership.roles
+        and all(each.is_loopback for each in clients.values())
+    ):
+        return next((each.host for each in clients.values()), "")
+    return ""
 
 
 def _default_node_port(membership: NodeRoles, listeners: _Named) -> int:

@@ -72,7 +72,7 @@ def from_environment(environment: Mapping[str, str], *, for_broker: bool = False
             if source is SettingSource.KAFKA_VARIABLE and not of_image:
                 settings[name] = Setting("", "environment", SettingSource.STRAY_VARIABLE)
             elif name in _SECRET_FILES and "SSL://" in environment.get("KAFKA_ADVERTISED_LISTENERS", ""):
-                settings.setdefault(_SECRET_FILES[name], _from_secret_file(name, value))
+                settings.setdefault(_SECRET_FILES[name], _from_secret_file(name, value, environment))
             else:
                 settings[_key_of(name, prefix)] = Setting(value, name, source)
     return settings
@@ -88,9 +88,10 @@ def _key_of(variable: str, prefix: str) -> str:
     return key
 
 
-def _from_secret_file(name: str, file: str) -> Setting:
+def _from_secret_file(name: str, file: str, environment: Mapping[str, str]) -> Setting:
     """The path of a store, or the password that a file holds."""
-    path, source = os.path.join(_IMAGE_SECRETS, file), SettingSource.KAFKA_VARIABLE
+    folder = environment.get(IMAGE_ROOT, "").rstrip("/") + _IMAGE_SECRETS
+    path, source = os.path.join(folder, file), SettingSource.KAFKA_VARIABLE
     if name.endswith("_FILENAME"):
         return Setting(path, name, source)
     try:

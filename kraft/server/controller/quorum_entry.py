@@ -54,6 +54,7 @@ class EntrySettings(msgspec.Struct, frozen=True):
     is_standalone: bool = False
     are_brokers_controllers: bool = False
     """Whether each node has both roles, as after `--init` and `--join`."""
+    keeps_voters_odd: bool = False
 
 
 async def known_quorum(peer: Peer) -> KnownQuorum | None:

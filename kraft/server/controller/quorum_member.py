@@ -90,7 +90,13 @@ class QuorumMember:
         self.driver = QuorumDriver(setup.quorum, self._store, events, self.links, setup.disk, now, rng)
         _check_addresses(setup, self.driver.voters)
         self._levels = ControllerLevels(self.service, lambda: self.driver.voters.ids)
-        self.voters = VoterManager(self.driver, self.service, now, is_standalone=setup.entry.is_standalone)
+        self.voters = VoterManager(
+            self.driver,
+            self.service,
+            now,
+            is_standalone=setup.entry.is_standalone,
+            keeps_odd=setup.entry.keeps_voters_odd,
+        )
         self.autopilot = Autopilot(self.service, self.voters, controller, clock)
         self._entry = QuorumEntry(setup.entry, self.driver, self.service, self.links, make_peer, now)
         self._describer = QuorumDescriber(

@@ -26,6 +26,7 @@ from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from metadata.autopilot import settings as autopilot
+from metadata.autopilot.votes import quorum_size
 from metadata.calls import ADD_VOTER, REMOVE_VOTER, UNREGISTER_CONTROLLER, VoterChange
 from metadata.controller import voter_rules
 from metadata.controller.commands.feature_commands import FeatureUpdate, UpdateFeatures
@@ -52,7 +53,11 @@ _Step = Callable[[], Awaitable[None]]
 
 
 class VoterManager:
-    """Adds and removes voters. With `is_standalone`, a static quorum of one becomes dynamic."""
+    """Adds and removes voters. With `is_standalone`, a static quorum of one becomes dynamic.
+
+    With `keeps_odd`, learners that ask to vote wait until they make three or five voters. A quorum of two
+    would stop whenever either node does.
+    """
 
     def __init__(
         self,
@@ -61,11 +66,13 @@ class VoterManager:
         monotonic: Callable[[], float],
         *,
         is_standalone: bool = False,
+        keeps_odd: bool = False,
     ) -> None:
         self._driver = driver
         self._service = service
         self._monotonic = monotonic
         self._is_standalone = is_standalone
+        self._keeps_odd = keeps_odd
         self._changing = asyncio.Lock()
         self._has_work = asyncio.Event()
         self._applied_at: dict[int, float] = {}
@@ -302,7 +309,10 @@ class VoterManager:
         if autopilot.is_enabled(self._service.image):
             return []
         now = self._monotonic()
-        return [each for each, at in self._applied_at.items() if now - at < APPLICATION_LASTS]
+        applicants = [each for each, at in self._applied_at.items() if now - at < APPLICATION_LASTS]
+        voters = self._driver.voters.ids
+        is_complete = self._keeps_odd and len(voters) >= quorum_size(len({*voters, *applicants}))
+        return [] if is_complete else applicants
 
     def _note_failure(self, error: KafkaError) -> float:
         """Log a lasting failure once. Returns the seconds until the next attempt."""

@@ -139,7 +139,9 @@ class RestCatalog:
 
     def _by_token(self, request: web.Request, token: str, scope: str) -> tuple[HttpCaller, tokens.Login]:
         login = self._tokens.login_in(token, scope)
-        if login is not None and (login.identity.principal != ANONYMOUS or not self._callers.needs_login("http")):
+        if login is not None and (
+            login.identity.principal != ANONYMOUS or not self._callers.needs_login("http")
+        ):
             identity = login.identity
             audited = AuditedCaller(
                 identity.principal, peer_of(request), "iceberg", f"{request.method} {request.path}"

@@ -1,8 +1,8 @@
 """Admits the HTTP callers of a broker's data: its schemas, records and queues.
 
 A caller gets the principal that the same proof gets on the Kafka port. A proof that no client listener takes
-is no login here. Callers are anonymous only if the cluster has no logins at all, or `anonymous.access` says so,
-since a listener without a login may be reachable for fewer machines than the HTTP port.
+is no login here. Callers are anonymous only if the cluster has no logins at all, or `anonymous.access` says
+so, since a listener without a login may be reachable for fewer machines than the HTTP port.
 """
 
 from __future__ import annotations

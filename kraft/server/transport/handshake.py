@@ -190,6 +190,8 @@ class PeerSession(msgspec.Struct):
     key: bytes
     client: Identity
     window: ReplayWindow = msgspec.field(default_factory=ReplayWindow)
+    secret: bytes = b""
+    """The secret that the client has proven."""
 
     def verify(self, path: str, counter: int, proof: bytes, body: Buffer) -> None:
         """Raise AuthenticationError unless the signature is valid and the counter is unused."""
@@ -220,7 +222,7 @@ class ServerHandshake:
         security: LinkSecurity = SECRET_ONLY,
     ) -> None:
         self._identity = identity
-        self._secrets = security.secrets(secret)
+        self._secrets = (*security.secrets(secret), *security.further_secrets())
         self._limits = limits
         self._random_bytes = random_bytes
         self._challenges: OrderedDict[bytes, tuple[float, Transcript]] = OrderedDict()
@@ -262,7 +264,7 @@ class ServerHandshake:
                 f"{transcript.client} does not hold this cluster's secret. {SAME_SECRET}"
             )
         session_id = self._random_bytes(SESSION_ID_SIZE)
-        session = PeerSession(session_id, transcript.session_key(secret), transcript.client)
+        session = PeerSession(session_id, transcript.session_key(secret), transcript.client, secret=secret)
         self._keep(self._waiting, session_id, session, now)
         return cbor2.dumps([session_id, transcript.server_proof(secret, session_id)])
 

@@ -21,11 +21,12 @@ _FLIGHTS = 3
 class _NodeListenerTls:
     """The `LinkTls` of a node's settings and current stores."""
 
-    def __init__(self, config: NodeConfig, tls: NodeTls) -> None:
+    def __init__(self, config: NodeConfig, tls: NodeTls, listener: str | None = None) -> None:
         self._tls = tls
-        self._name = config.network.node_listener_name
+        self._name = listener or config.network.node_listener_name
         self._host = config.network.advertised_node_listener.host
-        self.is_optional = bool(config.settings["node.tls.optional"])
+        self._latest = tls.serving(self._name)
+        self.is_optional = listener is None and bool(config.settings["node.tls.optional"])
 
     def server_context(self) -> ssl.SSLContext:
         context = self._current().server
@@ -43,9 +44,15 @@ class _NodeListenerTls:
         return min(self._current().certificates[0].hosts, default=self._host).replace("*", "self")
 
     def _current(self) -> ListenerTls:
-        current = self._tls.current(self._name)
-        assert current is not None
-        return current
+        self._latest = self._tls.current(self._name) or self._latest  # a client listener can be removed
+        return self._latest
+
+
+class LentTls(_NodeListenerTls):
+    """The TLS of the inter-broker listener. Its clients share the contexts, which must stay as they are."""
+
+    def server_context(self) -> ssl.SSLContext:
+        return self._current().server
 
 
 def link_security(config: NodeConfig, tls: NodeTls) -> LinkSecurity:
@@ -59,10 +66,13 @@ def link_security(config: NodeConfig, tls: NodeTls) -> LinkSecurity:
 
 def warning_about_peers(config: NodeConfig, tls: NodeTls) -> str | None:
     """The warning, if other nodes with the same settings would refuse this node's certificate."""
-    if not config.network.node_protocol.uses_tls:
+    proofs, address = config.cluster.proofs, config.network.advertised_node_listener
+    if config.network.node_protocol.uses_tls:
+        problem = problem_with_peers(_NodeListenerTls(config, tls), address.host)
+    elif proofs is not None and (listener := proofs.between_brokers.tls_listener):
+        problem = problem_with_peers(LentTls(config, tls, listener), address.host)
+    else:
         return None
-    address = config.network.advertised_node_listener
-    problem = problem_with_peers(_NodeListenerTls(config, tls), address.host)
     return problem and f"other nodes may refuse this node at {address}: {problem}"
 
 

@@ -4,9 +4,14 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
+
+if TYPE_CHECKING:
+    from aiohttp import web
+
+    from kraft.server.transport.handshake import PeerSession
 
 TLS_ON_ALL_NODES: Final = (
     "Give node.listener the same protocol on all nodes; "
@@ -43,6 +48,12 @@ class LinkSecurity(msgspec.Struct, frozen=True):
     tls: LinkTls | None = None
     previous_secret: Callable[[], bytes] | None = None
     """Reveals a second secret that is accepted and tried, while a cluster changes its secret."""
+    further_secrets: Callable[[], tuple[bytes, ...]] = tuple
+    """Reveals secrets that only the server accepts. `admit` decides what they are good for."""
+    lent_tls: LinkTls | None = None
+    """The TLS of another listener, which a plain port serves for links alone."""
+    admit: Callable[[web.Request, PeerSession], bool] | None = None
+    """Whether a new link gets all handlers, or only the controller's. Raises AuthenticationError for none."""
 
     def secrets(self, current: bytes) -> tuple[bytes, ...]:
         """The secrets to accept, and to try in this order."""

@@ -1,19 +1,73 @@
-"""Stands in for ZooKeeper's image, which would need a registry. It grants each claim of a broker."""
+"""Stands in for ZooKeeper's image, which would need a registry. A session ends with its connection."""
 
+import contextlib
 import socketserver
 import struct
+import threading
 
-SESSION_MS = 4000
-RESPONSE = struct.pack(">6i", 20, 0, SESSION_MS, 0, 0, 0)
-"""The same bytes accept a session, list no brokers, and confirm a new znode."""
+CREATE, DELETE, GET_DATA, SET_DATA, GET_CHILDREN, CLOSE = 1, 2, 4, 5, 8, -11
+NO_NODE, NODE_EXISTS = -101, -110
+
+
+def sized(data: bytes) -> bytes:
+    return len(data).to_bytes(4, "big") + data
+
+
+def split(data: bytes) -> tuple[bytes, bytes]:
+    end = 4 + int.from_bytes(data[:4], "big")
+    return data[4:end], data[end:]
+
+
+class StandIn(socketserver.ThreadingTCPServer):
+    daemon_threads = allow_reuse_address = True
+
+    def __init__(self, address: tuple[str, int], session_ms: int = 4000) -> None:
+        super().__init__(address, Session)
+        self.session_ms = session_ms
+        self.znodes: dict[bytes, bytes] = {}
+        self.owners: dict[bytes, Session] = {}
+        self.lock = threading.Lock()
 
 
 class Session(socketserver.StreamRequestHandler):
+    server: StandIn
+
     def handle(self) -> None:
-        while size := self.rfile.read(4):
-            self.rfile.read(int.from_bytes(size))
-            self.wfile.write(RESPONSE)
+        with contextlib.suppress(OSError):
+            self.read()
+            self.wfile.write(sized(struct.pack(">iiq", 0, self.server.session_ms, 1) + sized(bytes(16))))
+            while request := self.read():
+                number, operation = struct.unpack_from(">ii", request)
+                with self.server.lock:
+                    error, body = self.answer(operation, *split(request[8:]))
+                self.wfile.write(sized(struct.pack(">iqi", number, 1, error) + body))
+        with self.server.lock:
+            self.answer(CLOSE, b"", b"")
+
+    def read(self) -> bytes:
+        return self.rfile.read(int.from_bytes(self.rfile.read(4), "big"))
+
+    def answer(self, operation: int, path: bytes, rest: bytes) -> tuple[int, bytes]:
+        znodes, owners = self.server.znodes, self.server.owners
+        if operation == CLOSE:
+            for each in [each for each, owner in owners.items() if owner is self]:
+                del znodes[each], owners[each]
+        elif (path in znodes) == (operation == CREATE):
+            return NODE_EXISTS if operation == CREATE else NO_NODE, b""
+        elif operation in {CREATE, SET_DATA}:
+            znodes[path] = split(rest)[0]
+            if operation == CREATE and rest[-1]:
+                owners[path] = self
+        elif operation == DELETE:
+            del znodes[path]
+            owners.pop(path, None)
+        elif operation == GET_DATA:
+            return 0, sized(znodes[path])
+        elif operation == GET_CHILDREN:
+            names = [name for parent, _, name in (each.rpartition(b"/") for each in znodes) if parent == path]
+            return 0, len(names).to_bytes(4, "big") + b"".join(map(sized, names))
+        return 0, b""
 
 
 if __name__ == "__main__":
-    socketserver.ThreadingTCPServer(("", 2181), Session).serve_forever()
+    StandIn(("", 2181)).serve_forever()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,7 @@ from cli.image.container import ContainerNode, StartRequest, read_container
 from cli.image.first_topics import FirstTopic, open_listener, parse_topics
 from cli.image.programs import command_of
 from cli.image.published_port import published_port
-from cli.image.zookeeper import parse_connect
+from cli.image.zookeeper.session import parse_connect
 from cli.kafka_data import refuse_kafka_data
 from cli.plain_arguments import read_arguments
 from cli.run import read_start
@@ -19,6 +20,7 @@ from kraft.server.config import Address, ConfigError, NodeConfig, Secret, build_
 from kraft.server.config.values import PUBLIC_SECRET
 from kraft.server.data_directories import FormatError
 from kraft.server.security.tls.node_tls import NodeTls
+from metadata.configs.keys import BROKER_KEYS
 from tests.deploy.machine import ROOT
 from tests.sdk.servers.certificates import write_certificates
 
@@ -127,11 +129,78 @@ def test_a_broker_shares_the_secret_of_the_only_controller(tmp_path: Path) -> No
     assert [config_of(tmp_path, each).cluster.secret for each in (SINGLE, broker)] == [PUBLIC_SECRET] * 2
 
 
-def test_a_secured_node_never_has_the_public_secret(tmp_path: Path) -> None:
+def test_a_secured_node_stays_closed_while_nothing_suggests_further_nodes(tmp_path: Path) -> None:
     secured = WITH_SASL | {"KAFKA_CLIENT_PASSWORDS": "secret"}
+    secured |= {"KAFKA_CFG_INTER_BROKER_LISTENER_NAME": "SASL_PLAINTEXT"}
     assert not config_of(tmp_path, secured).cluster.is_open
-    with pytest.raises(ConfigError, match=r"cluster\.secret: not set"):
-        config_of(tmp_path, secured | {"KAFKA_CFG_CONTROLLER_QUORUM_VOTERS": "1@a:9093,2@b:9093"})
+    for more in (
+        {"KAFKA_CFG_CONTROLLER_QUORUM_VOTERS": "1@a:9093,2@b:9093"},
+        {"KAFKA_CFG_DEFAULT_REPLICATION_FACTOR": "2"},
+    ):
+        config = config_of(tmp_path, secured | more)
+        assert config.cluster.is_open
+        assert "NODES ARE NOT AUTHENTICATED" in "".join(config.warnings)
+
+
+def test_bitnamis_passwords_authenticate_its_nodes(tmp_path: Path) -> None:
+    variables = BITNAMI | {
+        "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS": "1@a:9093,2@b:9093",
+        "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP": "CONTROLLER:SASL_PLAINTEXT",
+    }
+    assert config_of(tmp_path, variables).cluster.is_open  # the default password is public
+    first, again, other = (
+        config_of(tmp_path, variables | {"KAFKA_CONTROLLER_PASSWORD": each}).cluster for each in "aab"
+    )
+    assert not first.is_open
+    assert first.secret == again.secret != other.secret
+    assert first.seed == other.seed
+
+
+def test_containers_on_the_hosts_network_share_a_secret_and_stay_on_loopback(tmp_path: Path) -> None:
+    voters = {"KAFKA_CONTROLLER_QUORUM_VOTERS": "1@localhost:9093"}
+    controller = {"KAFKA_PROCESS_ROLES": "controller", "KAFKA_LISTENERS": "CONTROLLER://localhost:9093"}
+    broker = {"KAFKA_NODE_ID": "2", "KAFKA_PROCESS_ROLES": "broker"}
+    broker["KAFKA_LISTENERS"] = "PLAINTEXT://localhost:9092"
+    configs = [
+        config_of(tmp_path, SINGLE | voters | each | {"HOME": f"{tmp_path}/{number}"})
+        for number, each in enumerate((controller, broker))
+    ]
+    assert configs[0].cluster.secret == configs[1].cluster.secret
+    assert all(each.network.node_listener.is_loopback for each in configs)
+
+
+def test_no_empty_variable_stops_a_node_unless_it_is_about_security(tmp_path: Path) -> None:
+    empty = {f"KAFKA_{name.upper().replace('.', '_')}": "" for name in BROKER_KEYS}
+    harmless = {name: "" for name in empty if not re.search("SSL|SASL|SECRET|ACL|PRINCIPAL", name)}
+    config = config_of(tmp_path, harmless | SINGLE | {"CLUSTER_ID": "kept"})
+    assert (config.cluster.cluster_id, config.settings["num.partitions"]) == ("kept", 1)
+    name = "ssl.endpoint.identification.algorithm"
+    assert (
+        config_of(tmp_path, SINGLE | {"KAFKA_SSL_ENDPOINT_IDENTIFICATION_ALGORITHM": ""}).static[name] == ""
+    )
+    with pytest.raises(ConfigError, match="the secret is too short"):
+        config_of(tmp_path, SINGLE | {"KAFKA_CLUSTER_SECRET": ""})
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "remedy"),
+    [
+        ("KAFKA_JMX_PORT", "9101", "/metrics"),
+        ("JMX_PORT", "9101", "/metrics"),
+        ("KAFKA_OPTS", "-javaagent:/agent.jar=7071:/kafka.yml", "/metrics"),
+        ("EXTRA_ARGS", "-javaagent:/agent.jar", "/metrics"),
+        ("KAFKA_METRIC_REPORTERS", "io.confluent.metrics.reporter.ConfluentMetricsReporter", "/metrics"),
+        ("KAFKA_HEAP_OPTS", "-Xmx1g", "Remove"),
+    ],
+)
+def test_what_only_java_does_is_named_once(name: str, text: str, remedy: str, tmp_path: Path) -> None:
+    assert node_of(tmp_path, SINGLE).warnings == ()
+    warnings = (
+        *node_of(tmp_path, SINGLE | {name: text}).warnings,
+        *config_of(tmp_path, SINGLE | {name: text}).warnings,
+    )
+    (line,) = (each for each in warnings if name in each)
+    assert remedy in line
 
 
 def test_the_only_controller_of_a_dynamic_quorum_founds_it(tmp_path: Path) -> None:
@@ -157,9 +226,8 @@ def test_a_single_broker_with_zookeeper_is_its_own_controller(tmp_path: Path) ->
 @pytest.mark.parametrize(
     "variables",
     [
-        ZOOKEEPER | {"KAFKA_BROKER_ID": "2"},
-        ZOOKEEPER | {"KAFKA_BROKER_ID": "1", "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR": "3"},
-        {"KAFKA_CFG_ZOOKEEPER_CONNECT": "zookeeper", "KAFKA_CFG_DEFAULT_REPLICATION_FACTOR": "2"},
+        {"KAFKA_BROKER_ID": "2"},
+        {"KAFKA_BROKER_ID": "1", "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR": "3"},
         {"KAFKA_NODE_ID": "2", "KAFKA_PROCESS_ROLES": "broker,controller"},
     ],
 )

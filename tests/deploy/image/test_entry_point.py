@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import re
-import socket
-import struct
 from pathlib import Path
 
 import pytest
 
 import kraft
-from kraft.launch.children import reserve_port
 from tests.deploy.image.image_files import ENTRY_POINT, Image, single_node
-from tests.waiting import PATIENCE, eventually
 
 pytestmark = [pytest.mark.cluster, pytest.mark.linux]
 
@@ -56,31 +52,6 @@ def test_a_start_script_takes_variables_from_arguments_and_from_bash_config(
     with (image.root / folder / "bash-config").open("a") as script:
         script.write("exit 0\n")
     assert "ended early" in image.run(ENTRY_POINT).stderr
-
-
-def test_a_node_stops_when_a_late_zookeeper_has_another_broker(image: Image) -> None:
-    with socket.socket() as zookeeper:
-        zookeeper.bind(("127.0.0.1", 0))
-        zookeeper.settimeout(PATIENCE)
-        variables = {
-            "KAFKA_ZOOKEEPER_CONNECT": f"127.0.0.1:{zookeeper.getsockname()[1]}",
-            "KAFKA_LISTENERS": f"PLAINTEXT://127.0.0.1:{reserve_port()}",
-            "KAFKA_NODE_LISTENER": f"127.0.0.1:{reserve_port()}",
-        }
-        with image.serving(ENTRY_POINT, variables=variables, status=1) as log:
-            assert "does not respond" in log
-            zookeeper.listen()
-            answer_that_the_znode_exists(zookeeper)
-            eventually((image.root / "node.log").read_text, lambda seen: "error: another broker uses" in seen)
-
-
-def answer_that_the_znode_exists(zookeeper: socket.socket) -> None:
-    """Serve one session of 100 ms. The same bytes are a response to the handshake and to each request."""
-    connection, _ = zookeeper.accept()
-    with connection, connection.makefile("rb") as requests:
-        while size := requests.read(4):
-            requests.read(int.from_bytes(size))
-            connection.sendall(struct.pack(">5i", 16, 0, 100, 0, -110))
 
 
 def test_bitnamis_users_log_in(image: Image) -> None:

@@ -1,16 +1,23 @@
-"""A broker whose ZooKeeper does not respond. `tmp_path` is the container's root."""
+"""Brokers that meet in ZooKeeper, or whose ZooKeeper does not respond. Each has a folder as its root."""
 
 from __future__ import annotations
 
+import contextlib
+import re
 import socket
 import sys
-from collections.abc import Iterator
+import threading
+from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
+import kraft
 from kraft.launch.children import reserve_port
-from tests.deploy.image.image_files import Image
+from tests.containers.compose.zookeeper_stand_in import StandIn
+from tests.deploy.image.image_files import ENTRY_POINT, Image
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.cluster, pytest.mark.linux]
 
@@ -19,8 +26,8 @@ NO_SUCH_HOST = "removed..service:2181"
 IMPATIENT_NODE = (
     sys.executable,
     "-c",
-    "import sys; from cli.image import programs, zookeeper\n"
-    "zookeeper._START_SECONDS, zookeeper._SESSION_MS = 0.1, 100\n"
+    "import sys; from cli.image import programs; from cli.image.zookeeper import meeting\n"
+    "meeting._START_SECONDS, meeting._SESSION_MS = 0.1, 100\n"
     "sys.exit(programs.main([programs.ENTRY_POINT]))",
 )
 
@@ -85,7 +92,53 @@ def test_only_one_broker_does_without_a_zookeeper_on_loopback(tmp_path: Path) ->
     with first.serving(*IMPATIENT_NODE, variables=broker(connect, -1)) as log:
         assert "does not respond" in log
         (line,) = second.run(*IMPATIENT_NODE, variables=broker(connect, -1)).stderr.splitlines()
-        assert line.startswith(f"error: another broker on this machine names the ZooKeeper at {connect}")
+        assert line.startswith(
+            f"error: the ZooKeeper at {connect} does not respond, so this node cannot meet"
+        )
         assert not list(second.root.rglob("meta.properties"))
         with second.serving(*IMPATIENT_NODE, variables=broker(f"{connect}/other", -1)):
             pass
+
+
+@contextlib.contextmanager
+def zookeeper(port: int, znodes: Mapping[bytes, bytes] = {}) -> Iterator[None]:
+    """A ZooKeeper that tells its clients of short sessions."""
+    with StandIn(("127.0.0.1", port), session_ms=100) as server:
+        server.znodes |= znodes
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        try:
+            yield
+        finally:
+            server.shutdown()
+
+
+def test_brokers_form_one_cluster_which_outlives_zookeepers_data_and_its_founder(tmp_path: Path) -> None:
+    port = reserve_port()
+    images = [Image(tmp_path / name) for name in "abc"]
+    files = [broker(f"127.0.0.1:{port}", -1) for _ in images]
+    last = files[-1]["KAFKA_LISTENERS"].removeprefix("PLAINTEXT://")
+
+    def voters() -> list[str]:
+        shown = images[0].run("kafka-metadata-quorum", "--bootstrap-server", last, "describe", "--status")
+        return re.findall(r'"id": (\d+)', "".join(re.findall("CurrentVoters.*", shown.stdout)))
+
+    with zookeeper(port), contextlib.ExitStack() as running:
+        for image, variables in zip(images, files, strict=True):
+            running.enter_context(image.serving(ENTRY_POINT, variables=variables))
+        eventually(voters, lambda seen: seen == ["1001", "1002", "1003"])
+        with kraft.sync.connect(last) as client:
+            client.topic("orders").create(replication_factor=3)
+    with zookeeper(port), ThreadPoolExecutor() as threads, contextlib.ExitStack() as running:
+        starts = [
+            image.serving(ENTRY_POINT, variables=each) for image, each in zip(images, files, strict=True)
+        ]
+        list(threads.map(running.enter_context, starts[1:]))
+        assert "orders" in images[0].run("kafka-topics", "--list", "--bootstrap-server", last).stdout
+
+
+def test_a_node_stops_when_a_late_zookeeper_has_brokers_of_kafka(image: Image) -> None:
+    port = reserve_port()
+    with image.serving(ENTRY_POINT, variables=broker(f"127.0.0.1:{port}", 1), status=1) as log:
+        assert "does not respond" in log
+        with zookeeper(port, {b"/brokers/ids": b"", b"/brokers/ids/2": b"{}"}):
+            eventually((image.root / "node.log").read_text, lambda seen: "a broker of Apache Kafka" in seen)

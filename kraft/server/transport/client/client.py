@@ -519,12 +519,18 @@ class Peer:
         _, authorization = signer.sign(handshake.LINK_PATH, b"")
         limits = self._options.limits
         query = {handshake.FRAMES_QUERY: handshake.FRAMES_VERSION} if is_framed else {}
-        socket = await http.ws_connect(
-            url.with_path(handshake.LINK_PATH).with_query(query),
-            headers={"Authorization": authorization},
-            max_msg_size=limits.frame_for(transcript.server.incarnation),
-            **connector.tls,
-        )
+        try:
+            socket = await http.ws_connect(
+                url.with_path(handshake.LINK_PATH).with_query(query),
+                headers={"Authorization": authorization},
+                max_msg_size=limits.frame_for(transcript.server.incarnation),
+                **connector.tls,
+            )
+        except aiohttp.WSServerHandshakeError as error:
+            if error.status != 401:
+                raise
+            reason = f"{url.authority} rejected node {self._self_id}. Its log has the reason in peer.refused."
+            raise AuthenticationError(reason) from None
         kind = PeerConnection if is_framed else before_0_5.WebSocketConnection
         connection = kind(socket, http, connector, signer, url, limits, transcript.server)
         connection.may_rest = CAN_PROBE and is_framed and handshake.REST_HEADER in offers

@@ -50,6 +50,11 @@ class Handlers(msgspec.Struct, frozen=True):
     notifications: dict[str, NotifyHandler] = msgspec.field(default_factory=dict)
     channels: dict[str, ChannelHandler] = msgspec.field(default_factory=dict)
 
+    def copy(self) -> Handlers:
+        """The handlers that are registered so far."""
+        tables = (self.calls, self.streams, self.notifications, self.channels)
+        return Handlers(self.limits, self.on_bug, *(dict[str, Any](each) for each in tables))
+
     def check_name(self, method: str) -> None:
         """Raise ValueError for a name that is taken or does not fit into a URL."""
         if not METHOD_NAME.fullmatch(method):

@@ -53,6 +53,8 @@ class Routes:
             return
         if self._tls is not None:
             self._check_connection(request, self._tls)
+        elif request.secure and permission is not NODES:  # see `LinkSecurity.lent_tls`
+            raise web.HTTPBadRequest(text="This port has TLS only between nodes. Use http.\n")
         if permission is not None and permission.check is not None:
             await permission.check(request)
 

@@ -96,17 +96,21 @@ class NodeServer:
         self._limits = limits
         self._on_link = on_link
         self._tls = security.tls
+        self._link_tls = security.tls or security.lent_tls
+        self._admit = security.admit
         self._clock = SystemClock()
         identity = Identity(node_id, cluster_id, "", incarnation)
         self._handshake = ServerHandshake(identity, secret, limits, security=security)
         self._most_anonymous = limits.anonymous_connections
-        if security.tls is not None:
+        if self._link_tls is not None:
             self._most_anonymous = min(self._most_anonymous, limits.tls_connections)
         self._links: dict[bytes, Link] = {}
+        self._bulk_links: dict[bytes, Link] = {}
         self._keepalives: dict[Link, Keepalive] = {}
         self._events = Events("transport", node=node_id)
         self.handlers = Handlers(limits, on_bug or BugLog(self._events))
         self.handlers.handle_notify(REST, lambda link, _: self._keepalives[link].rest(SERVER_PROBES_AFTER))
+        self._controller_handlers = self.handlers.copy()
         self.failures = AuthenticationFailures(self._events, self._clock.monotonic)
         self._ports: list[HttpPort] = []
         self._acceptors: list[Acceptor] = []
@@ -114,13 +118,17 @@ class NodeServer:
         self.routes.add("POST", handshake.HELLO_PATH, self._hello, NODES)
         self.routes.add("POST", handshake.PROOF_PATH, self._proof, NODES)
         self.routes.add("GET", handshake.LINK_PATH, self._link, NODES)
-        bulk = before_0_5.BulkServer(self._links, self.handlers, self._body, self._events)
+        bulk = before_0_5.BulkServer(self._bulk_links, self.handlers, self._body, self._events)
         self.routes.add("POST", handshake.RPC_PATH + "{method}", bulk.handle, NODES)
 
     @property
     def links(self) -> tuple[Link, ...]:
         """The links that are open, oldest first."""
         return tuple(self._links.values())
+
+    def end_controller_handlers(self) -> None:
+        """Keep the handlers that are registered from now on from the links that only reach the controller."""
+        self._controller_handlers = self.handlers.copy()
 
     async def start(self, host: str, port: int, admit_kafka: AdmitKafka = refuse_kafka) -> int:
         """Listen and return the bound port; `port` 0 picks a free port. Raises OSError."""
@@ -144,7 +152,8 @@ class NodeServer:
         await served.start()
         sockets = await bind_host(host, port)
         port = int(sockets[0].getsockname()[1])
-        acceptor = Acceptor(served.accept, admit_kafka, self.failures.add, self._tls, self._limits)
+        tls = self._link_tls if served is self._port else self._tls
+        acceptor = Acceptor(served.accept, admit_kafka, self.failures.add, tls, self._limits)
         self._acceptors.append(acceptor)
         for bound in sockets:
             start_listening(bound, _BACKLOG)
@@ -214,6 +223,8 @@ class NodeServer:
 
     async def _link(self, request: web.Request) -> web.StreamResponse:
         session = self._handshake.open(request.headers.get("Authorization", ""), self._clock.monotonic())
+        has_all_handlers = self._admit is None or self._admit(request, session)
+        handlers = self.handlers if has_all_handlers else self._controller_handlers
         trust(request)
         max_frame, max_queued = (
             self._limits.frame_for(session.client.incarnation),
@@ -232,6 +243,8 @@ class NodeServer:
             frames = FramedSocket(request.transport, max_frame, max_queued, abort)
         outbox = frames or before_0_5.SendQueue(socket.send_bytes, max_queued, abort)
         self._links[session.id] = link
+        if has_all_handlers:
+            self._bulk_links[session.id] = link
         keepalive = Keepalive(
             lambda: None if request.transport is None else request.transport.get_extra_info("socket"),
             frames or socket,
@@ -242,7 +255,7 @@ class NodeServer:
         try:
             if self._on_link is not None:
                 self._on_link(link)
-            dispatcher = LinkDispatcher(link, self.handlers, outbox)
+            dispatcher = LinkDispatcher(link, handlers, outbox)
             if frames is None:
                 await before_0_5.serve_websocket(socket, dispatcher)
             else:
@@ -255,6 +268,7 @@ class NodeServer:
         finally:
             self._keepalives.pop(link).stop()
             del self._links[session.id]
+            self._bulk_links.pop(session.id, None)
             outbox.close()
             abort()  # a plain close would hang on a peer that does not read
             await link.ended(self.handlers.on_bug)

@@ -1,0 +1,152 @@
+"""Builds the configuration of a broker whose file names a ZooKeeper, and no controller."""
+
+from __future__ import annotations
+
+import os
+import socket
+import uuid
+from collections.abc import Callable
+from itertools import count
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from cli.image.container import ContainerNode, is_own_host
+from cli.image.settings import DEFAULT_ORIGIN, default
+from cli.image.zookeeper.meeting import Meeting
+from cli.image.zookeeper.seating import Broker, Seat
+from cli.run import node_config
+from kraft.server.config import Address, ConfigError, NodeConfig, build_config
+from kraft.server.config.network import DEFAULT_NODE_PORT
+from kraft.server.config.start import Start
+from kraft.server.data_directories import FormatError, id_text
+from kraft.server.system.disks import open_storage
+from logstore.checkpoints import META_PROPERTIES
+from logstore.disk.storage import StorageError
+
+SEAT_FILE: Final = "zookeeper-seat.json"
+"""In the metadata directory. The file is written before the directory is formatted."""
+_SHARED_PORTS: Final = range(21000, 21997)
+"""Node ports of brokers that share their addresses, where 9093 is often another broker's client port."""
+
+
+def form_cluster(node: ContainerNode, meeting: Meeting, stop: Callable[[ConfigError], None]) -> NodeConfig:
+    """Meet the other brokers. `stop` gets a later conflict. Raises ConfigError, FormatError."""
+    start = node.start
+    alone = node_config(start)  # reports all mistakes before the broker registers
+    stored = _read_seat(start)
+    has_data = any(os.path.exists(f"{each}/{META_PROPERTIES}") for each in (start.directory, *start.log_dirs))
+    draft = Seat(uuid.uuid4().hex, start.text("cluster.id") or id_text(uuid.uuid4().bytes), alone.node_id)
+    meeting.connect(is_new=not has_data and stored is None)
+    start, address = _reachable(start, alone, meeting)
+    if reason := "" if stored else _reason_to_stay_alone(node, start, draft, address, has_data=has_data):
+        own, config = Broker(alone.network.advertised_node_listener, alone.node_id, draft, reason), alone
+        seat = meeting.take_seat(own, draft)
+    else:
+        if stored is not None:
+            _check_same_id(start, stored)
+        own = Broker(address, stored.node_id if stored else _given_id(start), stored)
+        seat = meeting.take_seat(own, draft)
+        if seat != stored:
+            _write_seat(start, seat)
+        config = node_config(_seated(start, seat, address))
+    is_silent = meeting.session is None
+    meeting.stay(replace(own, node_id=seat.node_id, seat=seat), stop)
+    warning = (
+        f"zookeeper.connect: {node.zookeeper} does not respond, so no new broker can join. The node keeps "
+        "asking, and stops if it then finds another cluster."
+    )
+    return replace(config, warnings=(*config.warnings, warning)) if is_silent else config
+
+
+def _reason_to_stay_alone(
+    node: ContainerNode, start: Start, draft: Seat, address: Address, *, has_data: bool
+) -> str:
+    """Why a broker without a seat keeps a quorum of its own, as a predicate; empty if it need not."""
+    if has_data:
+        return "has the volume of a single node. Give all brokers new volumes; `kraft copy` keeps records"
+    remedy = "Give all brokers the same KAFKA_CLUSTER_SECRET, and new volumes"
+    if node.is_zookeeper_guarded and not start.given.keys() & {"cluster.secret", "cluster.secret.file"}:
+        return f"cannot guard its znodes, as zookeeper.set.acl asks. {remedy}"
+    seated = _seated(start, draft, address)
+    try:
+        build_config(seated.given, seated.process, seated.machine)
+    except ConfigError:
+        return f"has no inter-broker password or certificate that can authenticate nodes. {remedy}"
+    return ""
+
+
+def _given_id(start: Start) -> int | None:
+    is_default = "node.id" in start.given and start.given["node.id"].origin == DEFAULT_ORIGIN
+    return None if is_default else start.node_id
+
+
+def _check_same_id(start: Start, seat: Seat) -> None:
+    if _given_id(start) not in {None, seat.node_id}:
+        raise FormatError(
+            f"{start.directory}: belongs to node {seat.node_id}, this is node {start.node_id}. "
+            "Correct KAFKA_BROKER_ID, or choose another directory."
+        )
+
+
+def _reachable(start: Start, alone: NodeConfig, meeting: Meeting) -> tuple[Start, Address]:
+    """The start with a `node.listener` that the same machines reach as Kafka's inter-broker listener.
+
+    An advertised host may stand for a published port. Brokers then use the container's address instead.
+    """
+    network = alone.network
+    if "node.listener" not in start.given or start.given["node.listener"].origin != DEFAULT_ORIGIN:
+        return start, network.advertised_node_listener
+    listeners, advertised = dict(network.listeners), dict(network.advertised_listeners)
+    name = (start.text("inter.broker.listener.name") or start.text("security.inter.broker.protocol")).upper()
+    name = next(each for each in (name, "PLAINTEXT", *listeners) if each in listeners)
+    bound, host = listeners[name], advertised[name].host
+    if not is_own_host(host):
+        own_host = meeting.session.own_host if meeting.session else socket.gethostname()
+        host = own_host if bound.is_wildcard else bound.host
+    first = _SHARED_PORTS[bound.port % len(_SHARED_PORTS)] if meeting.shares_network else DEFAULT_NODE_PORT
+    port = next(each for each in count(first) if all(each != at.port for at in listeners.values()))
+    address = Address(host, port)
+    listener = address if address.is_loopback else bound._replace(port=port)
+    given = {"advertised.node.listener": default(str(address)), **start.given}
+    given["node.listener"] = default(str(listener))
+    return replace(start, given=given), address
+
+
+def _seated(start: Start, seat: Seat, address: Address) -> Start:
+    """The start of a controller of the seat's dynamic quorum."""
+    own = {
+        "node.id": str(seat.node_id),
+        "cluster.id": seat.cluster_id,
+        "controller.quorum.standalone": str(seat.is_founder).lower(),
+        "controller.quorum.auto.join.enable": "true",
+    }
+    if seat.others:
+        own["controller.quorum.bootstrap.servers"] = ",".join(
+            map(str, dict.fromkeys((*seat.others, address)))
+        )
+    given = {**start.given, **{key: default(text, "ZooKeeper") for key, text in own.items()}}
+    return replace(start, given=given, machine=start.machine._replace(meets_in_zookeeper=True))
+
+
+def _read_seat(start: Start) -> Seat | None:
+    path = Path(start.directory, SEAT_FILE)
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=Seat)
+    except FileNotFoundError:
+        return None
+    except (OSError, msgspec.DecodeError) as error:
+        raise FormatError(
+            f"{path}: cannot be read: {error}. Restore the file, or use a new volume."
+        ) from None
+
+
+def _write_seat(start: Start, seat: Seat) -> None:
+    storage = open_storage(None)
+    try:
+        storage.make_directory(start.directory)
+        storage.write_text_atomically(f"{start.directory}/{SEAT_FILE}", msgspec.json.encode(seat).decode())
+    except StorageError as error:
+        raise FormatError(str(error)) from error

@@ -1,0 +1,229 @@
+"""Gets a broker its seat in ZooKeeper, and stays registered there while the broker runs.
+
+    /kraft-node-cluster          the roll
+    /kraft-node-cluster/lock     ephemeral; held for each decision
+    /kraft-node-cluster/TOKEN    ephemeral; one for each process
+    /kraft-node                  ephemeral; the claim of a single broker before 0.20.0, which is empty
+
+A chroot becomes a suffix of the first step, since nobody creates the chroot's znode.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import socket
+import sys
+import threading
+import time
+import zlib
+from collections.abc import Callable
+from contextlib import suppress
+from math import inf
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from cli.image.zookeeper.seating import Broker, Roll, Seat, Wait, seat_of, with_seat
+from cli.image.zookeeper.session import Session, Silence, first_session, parse_connect
+from kraft.process.printable import printable
+from kraft.server.config import Address, ConfigError
+from kraft.system import IS_LINUX, posix
+
+_START_SECONDS: Final = 18.0
+"""The wait for a ZooKeeper that is still starting; Kafka's `zookeeper.connection.timeout.ms`."""
+_SESSION_MS: Final = 4000
+_PAUSE: Final = 0.25
+_RETRY_SECONDS: Final = 2.0
+_REPORT_AFTER: Final = 10.0
+_REPORT_INTERVAL: Final = 60.0
+_LOCK: Final = "lock"
+_WITHOUT_ZOOKEEPER: Final = (
+    "Start ZooKeeper, or list the brokers in KAFKA_CONTROLLER_QUORUM_VOTERS, as docs/containers.md shows. "
+    "For a single broker, set KAFKA_CONTROLLER_QUORUM_STANDALONE=true."
+)
+
+
+class Meeting:
+    """One process's part in the meeting. Call `connect`, `take_seat` and `stay`, and `leave` at the end."""
+
+    def __init__(self, connect: str) -> None:
+        self._connect = connect
+        self._servers, self._chroot = parse_connect(connect)
+        suffix = self._chroot.replace("/", "-")
+        self._root, self._old_claim = f"/kraft-node-cluster{suffix}", f"/kraft-node{suffix}"
+        self._token = secrets.token_hex(8)
+        self._has_left = threading.Event()
+        self._is_first = False
+        self.session: Session | None = None
+
+    @property
+    def shares_network(self) -> bool:
+        """Whether all brokers have this machine's addresses, as on the host's network."""
+        return self.session.is_local if self.session else all(each.is_loopback for each in self._servers)
+
+    def connect(self, *, is_new: bool) -> None:
+        """Wait for a session. Raises ConfigError if the broker cannot do without ZooKeeper."""
+        self._is_first = self._claim_loopback()
+        deadline = time.monotonic() + _START_SECONDS
+        while isinstance(outcome := first_session(self._servers, _SESSION_MS), Silence):
+            may_do_without = self._is_first and (outcome is Silence.NOT_IN_CONTAINER or not is_new)
+            is_late = time.monotonic() > deadline
+            if may_do_without and (is_late or outcome is not Silence.NO_RESPONSE):
+                return
+            if is_late:
+                raise self._silence_error(outcome)
+            time.sleep(_PAUSE)
+        self.session = outcome
+
+    def take_seat(self, own: Broker, draft: Seat) -> Seat:
+        """Wait for the broker's seat. `draft` is the cluster that it would found. Raises ConfigError."""
+        deadline = time.monotonic() + _START_SECONDS
+        while self.session is not None:
+            try:
+                return self._wait_for_seat(self.session, own, draft if self._is_first else None)
+            except OSError as error:
+                self.session.close()
+                self.session = None
+                if own.seat is None and time.monotonic() > deadline:
+                    raise ConfigError(
+                        f"the ZooKeeper at {self._connect} fails: {error}. {_WITHOUT_ZOOKEEPER}"
+                    ) from None
+                if time.monotonic() <= deadline:
+                    time.sleep(_PAUSE)
+                    self.connect(is_new=own.seat is None)
+        seat = seat_of(own, (), Roll(), draft, _responds)
+        assert isinstance(seat, Seat), "nothing is known that the broker could wait for"
+        return seat
+
+    def stay(self, own: Broker, on_conflict: Callable[[ConfigError], None]) -> None:
+        """Keep the broker registered, on a thread. A later session may find a conflict."""
+        threading.Thread(target=self._hold, args=(own, on_conflict), name="zookeeper", daemon=True).start()
+
+    def leave(self) -> None:
+        """End the session, so that the broker's next start need not wait until the session expires."""
+        self._has_left.set()
+        if (session := self.session) is not None:
+            session.close()
+
+    def _hold(self, own: Broker, on_conflict: Callable[[ConfigError], None]) -> None:
+        while not self._has_left.is_set():
+            session = self.session or first_session(self._servers, _SESSION_MS)
+            if isinstance(session, Session):
+                try:
+                    if self.session is None:
+                        self.session = session
+                        self._wait_for_seat(session, own, None)
+                    self._keep_alive(session)
+                except OSError:
+                    session.close()
+                except ConfigError as error:
+                    on_conflict(error)
+                    return
+            self.session = None
+            self._has_left.wait(_RETRY_SECONDS)
+
+    def _keep_alive(self, session: Session) -> None:
+        """Repeat the claims, whose holder may have ended. Raises OSError."""
+        while True:
+            session.create(self._old_claim, b"cluster", is_ephemeral=True)
+            self._is_first = self._is_first or self._claim_loopback()
+            if self._has_left.wait(max(_PAUSE, session.timeout / 4)):
+                return
+
+    def _wait_for_seat(self, session: Session, own: Broker, draft: Seat | None) -> Seat:
+        """Raises ConfigError, OSError."""
+        report_at, fail_at = time.monotonic() + _REPORT_AFTER, inf
+        while isinstance(outcome := self._decide(session, own, draft), Wait):
+            now = time.monotonic()
+            # A dead broker's session outlives its connection by up to a timeout and a tick.
+            patience = 2 * min(session.timeout, _START_SECONDS)
+            fail_at = min(fail_at, now + patience) if outcome.is_conflict else inf
+            line = f"zookeeper.connect={self._connect}: {outcome.reason}."
+            if now > fail_at:
+                raise ConfigError(line)
+            if now > report_at and not outcome.is_conflict:
+                report_at = now + _REPORT_INTERVAL
+                print(printable(f"warning: this broker waits for its cluster. {line}"), file=sys.stderr)
+            time.sleep(_PAUSE)
+        return outcome
+
+    def _decide(self, session: Session, own: Broker, draft: Seat | None) -> Seat | Wait:
+        """Decide under the lock. A session that has lost the lock has expired, and so writes nothing."""
+        if session.children(f"{self._chroot}/brokers/ids") or session.read(self._old_claim) == b"":
+            reason = "a broker of Apache Kafka or of an older image runs. Give all brokers the same image"
+            return Wait(reason, is_conflict=True)
+        session.create(self._root, msgspec.json.encode(Roll()), is_ephemeral=False)
+        lock, entry = f"{self._root}/{_LOCK}", f"{self._root}/{self._token}"
+        deadline = time.monotonic() + _REPORT_AFTER
+        while not session.create(lock, is_ephemeral=True):
+            if time.monotonic() > deadline:
+                return Wait(f"another broker holds the znode {lock}. Check whether that broker hangs")
+            time.sleep(_PAUSE / 10)
+        roll, others = self._read(session)
+        outcome = self._unreachable(session, own, others) or seat_of(own, others, roll, draft, _responds)
+        if isinstance(outcome, Seat):
+            session.write(self._root, msgspec.json.encode(with_seat(roll, own, outcome, others)))
+            own = replace(own, node_id=outcome.node_id, seat=replace(outcome, others=()))
+        session.delete(entry)
+        if isinstance(outcome, Seat) or own.seat is None:
+            session.create(entry, msgspec.json.encode(own), is_ephemeral=True)
+        session.delete(lock)
+        return outcome
+
+    def _read(self, session: Session) -> tuple[Roll, list[Broker]]:
+        """The roll and the other brokers. Raises ConfigError, OSError."""
+        names = sorted(set(session.children(self._root)) - {_LOCK, self._token})
+        entries = filter(None, (session.read(f"{self._root}/{name}") for name in names))
+        try:
+            roll = msgspec.json.decode(session.read(self._root) or b"{}", type=Roll)
+            return roll, [msgspec.json.decode(each, type=Broker) for each in entries]
+        except msgspec.DecodeError:
+            reason = f"the znode {self._root} has foreign data. Remove the znode"
+            raise ConfigError(f"zookeeper.connect={self._connect}: {reason}.") from None
+
+    def _unreachable(self, session: Session, own: Broker, others: list[Broker]) -> Wait | None:
+        """The conflict if brokers in separate containers would look for each other on loopback."""
+        brokers = [own, *(each for each in others if each.seat is not None)]
+        if session.is_local or len(brokers) == 1 or any(each.alone_because for each in brokers):
+            return None
+        if not any(each.address.is_loopback for each in brokers):
+            return None
+        reason = (
+            "another broker runs, and an inter-broker listener is at localhost, which no other container "
+            "reaches. Advertise each container's name in the listener of KAFKA_INTER_BROKER_LISTENER_NAME"
+        )
+        return Wait(reason, is_conflict=True)
+
+    def _claim_loopback(self) -> bool:
+        """False if ZooKeeper is on loopback, and another broker has claimed it.
+
+        Such a ZooKeeper may never start, so one broker may do without it. All its brokers share a network
+        namespace, and with it the names of abstract sockets.
+        """
+        if self._is_first or not IS_LINUX or not all(each.is_loopback for each in self._servers):
+            return True
+        cluster = f"{min(each.port for each in self._servers)}{self._chroot}"
+        with posix.socket.socket(posix.socket.AF_UNIX) as claim, suppress(OSError):
+            claim.bind(f"\0kraft-node-zookeeper-{zlib.crc32(os.fsencode(cluster))}")
+            claim.detach()  # stays bound until the process ends
+            return True
+        return False
+
+    def _silence_error(self, silence: Silence) -> ConfigError:
+        cause = " (its host name is unknown)" if silence is Silence.NO_HOST else ""
+        effect = "this new node cannot tell whether there are further brokers"
+        if not self._is_first:
+            effect = "this node cannot meet the other broker on this machine"
+        return ConfigError(
+            f"the ZooKeeper at {self._connect} does not respond{cause}, so {effect}. {_WITHOUT_ZOOKEEPER}"
+        )
+
+
+def _responds(address: Address) -> bool:
+    try:
+        socket.create_connection(address, _PAUSE).close()
+    except (OSError, UnicodeError):
+        return False
+    return True

@@ -1,0 +1,116 @@
+"""Decides whether a broker founds a cluster, joins one, waits or stops. Changes nothing.
+
+Brokers of two clusters never run beside one ZooKeeper. A new broker also founds no cluster while the disks of
+absent brokers may hold one, since those brokers could then not return.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from kraft.server.config import Address
+
+FIRST_GENERATED_ID: Final = 1001
+"""As in Kafka, one above `reserved.broker.max.id`."""
+
+
+class Seat(msgspec.Struct, frozen=True):
+    """A broker's place in a cluster. `origin` tells clusters apart, even if the file gives them one id.
+
+    `others` are addresses of further brokers. A broker that is not the founder always has some, because a
+    controller that names no other would create a quorum of its own.
+    """
+
+    origin: str
+    cluster_id: str
+    node_id: int
+    is_founder: bool = True
+    others: tuple[Address, ...] = ()
+
+
+class Broker(msgspec.Struct, frozen=True):
+    """A broker that runs. It is new while it has no `seat`. `alone_because` is set if no other may run."""
+
+    address: Address
+    node_id: int | None
+    seat: Seat | None = None
+    alone_because: str = ""
+
+
+class Roll(msgspec.Struct, frozen=True):
+    """The brokers that have ever had a seat in the latest cluster."""
+
+    origin: str = ""
+    node_ids: frozenset[int] = frozenset()
+
+
+class Wait(msgspec.Struct, frozen=True):
+    """No seat yet. A conflict ends only if the other broker is dead, and its session expires."""
+
+    reason: str
+    is_conflict: bool = False
+
+
+def seat_of(
+    own: Broker, others: Sequence[Broker], roll: Roll, draft: Seat | None, responds: Callable[[Address], bool]
+) -> Seat | Wait:
+    """The seat of `own`. `draft` has the ids of the cluster that it would found; None if it must not."""
+    seated = [(each.seat, each.address) for each in others if each.seat is not None]
+    if conflict := _conflict(own, [each for each in others if each.seat is not None]):
+        return Wait(conflict, is_conflict=True)
+    addresses = tuple(sorted(address for _, address in seated))
+    if own.seat is not None:
+        return replace(own.seat, others=addresses or own.seat.others)
+    if seated:
+        if not any(map(responds, addresses)):  # sessions outlive their brokers by some seconds
+            return Wait(f"no broker responds at {', '.join(map(str, addresses))}. Check the network")
+        taken = (FIRST_GENERATED_ID - 1, *roll.node_ids, *(each.node_id or 0 for each in others))
+        node_id = max(taken) + 1 if own.node_id is None else own.node_id
+        return replace(seated[0][0], node_id=node_id, is_founder=False, others=addresses)
+    if draft is None:
+        return Wait("another broker on this machine has yet to create the cluster")
+    if absent := _absent(roll, [own, *others]):
+        return Wait(
+            f"the cluster's data may be on the brokers {', '.join(map(str, absent))}, which do not run. "
+            "Start them. For a new cluster, remove ZooKeeper's data too"
+        )
+    return replace(draft, node_id=FIRST_GENERATED_ID if own.node_id is None else own.node_id)
+
+
+def with_seat(roll: Roll, own: Broker, seat: Seat, others: Sequence[Broker]) -> Roll:
+    """The roll after `own` has got its seat. A new broker without an id replaces an absent one."""
+    node_ids = roll.node_ids if roll.origin == seat.origin else frozenset()
+    if own.node_id is None:
+        absent = node_ids - {each.node_id for each in others}
+        node_ids -= set(sorted(each for each in absent if each >= FIRST_GENERATED_ID)[:1])
+    return Roll(seat.origin, node_ids | {seat.node_id})
+
+
+def _conflict(own: Broker, seated: Sequence[Broker]) -> str | None:
+    for other in seated:
+        assert other.seat is not None
+        name = f"broker {other.seat.node_id}"
+        if own.alone_because:
+            return f"{name} runs too, and this broker {own.alone_because}"
+        if other.alone_because:
+            return f"{name} {other.alone_because}"
+        if own.seat is not None and own.seat.origin != other.seat.origin:
+            return f"{name} belongs to another cluster than this broker's volume. Remove the volumes of one"
+        if own.node_id == other.seat.node_id:
+            return f"{name} runs already, at {other.address}. Give each broker its own KAFKA_BROKER_ID"
+    return None
+
+
+def _absent(roll: Roll, new: Sequence[Broker]) -> list[int]:
+    """The brokers of the roll that have not come back with an empty disk.
+
+    A generated id is lost with the disk, so each new broker without an id counts for one such id.
+    """
+    absent = sorted(roll.node_ids - {each.node_id for each in new})
+    generated = [each for each in absent if each >= FIRST_GENERATED_ID]
+    replaced = generated[: sum(each.node_id is None for each in new)]
+    return [each for each in absent if each not in replaced]

@@ -1,0 +1,90 @@
+"""The decisions of brokers that meet in ZooKeeper."""
+
+from __future__ import annotations
+
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from cli.image.zookeeper.seating import Broker, Roll, Seat, Wait, seat_of, with_seat
+from kraft.server.config import Address
+from tests.example_counts import scaled
+
+DRAFT = Seat("new", "id", 0)
+
+
+def broker(node_id: int | None, origin: str = "") -> Broker:
+    return Broker(
+        Address(f"kafka{node_id}", 9093), node_id, Seat(origin, "id", node_id or 0) if origin else None
+    )
+
+
+def decide(own: Broker, others: list[Broker], *listed: int, responds: bool = True) -> Seat | Wait:
+    return seat_of(own, others, Roll("old", frozenset(listed)), DRAFT, lambda _: responds)
+
+
+def test_the_first_broker_founds_and_the_next_joins() -> None:
+    assert decide(broker(None), []) == Seat("new", "id", 1001)
+    joined = decide(broker(None), [broker(1001, "old")], 1001, 1002)
+    assert joined == Seat("old", "id", 1003, is_founder=False, others=(Address("kafka1001", 9093),))
+
+
+def test_a_new_broker_founds_nothing_while_absent_brokers_may_have_the_data() -> None:
+    waiting = decide(broker(1), [broker(2)], 1, 2, 3)
+    assert isinstance(waiting, Wait)
+    assert "the brokers 3, which do not run" in waiting.reason
+    assert isinstance(decide(broker(None), [], 1001, 1002), Wait)
+
+
+def test_brokers_that_have_all_lost_their_disks_begin_anew() -> None:
+    assert decide(broker(1), [broker(2)], 1, 2) == Seat("new", "id", 1)
+    assert decide(broker(None), [broker(None)], 1001, 1005) == Seat("new", "id", 1001)
+
+
+def test_nobody_joins_a_dead_broker_whose_session_has_yet_to_expire() -> None:
+    assert isinstance(decide(broker(None), [broker(1001, "old")], 1001, responds=False), Wait)
+
+
+def test_a_broker_that_must_stay_alone_runs_beside_no_other() -> None:
+    alone = replace(broker(1, "old"), alone_because="has a reason")
+    for own, other in ((alone, broker(2, "old")), (broker(2), alone)):
+        outcome = decide(own, [other])
+        assert isinstance(outcome, Wait)
+        assert (outcome.is_conflict, "has a reason" in outcome.reason) == (True, True)
+
+
+@settings(max_examples=scaled(200))
+@given(
+    st.lists(st.sampled_from([None, 1, 2, 1001]), min_size=4, max_size=4),
+    st.lists(
+        st.tuples(st.sampled_from(["start", "start", "stop", "wipe", "forget"]), st.integers(0, 3)),
+        min_size=10,
+    ),
+)
+def test_no_history_runs_two_clusters_or_one_id_twice(
+    ids: list[int | None], steps: list[tuple[str, int]]
+) -> None:
+    disks: dict[int, Seat] = {}
+    running: dict[int, Broker] = {}
+    roll = Roll()
+    for number, (step, index) in enumerate(steps):
+        running.pop(index, None)
+        if step == "wipe":
+            disks.pop(index, None)
+        elif step == "forget":
+            roll = Roll()
+        elif step == "start":
+            stored, others = disks.get(index), list(running.values())
+            own = Broker(Address(str(index), 1), stored.node_id if stored else ids[index], stored)
+            seat = seat_of(own, others, roll, replace(DRAFT, origin=str(number)), lambda _: True)
+            if isinstance(seat, Seat):
+                roll, disks[index] = with_seat(roll, own, seat, others), seat
+                running[index] = replace(own, node_id=seat.node_id, seat=seat)
+                assert seat.is_founder or seat.others
+            elif stored is None:
+                running[index] = own
+        seats = [each.seat for each in running.values() if each.seat]
+        assert len({each.origin for each in seats}) <= 1
+        assert len({each.node_id for each in seats}) == len(seats)
+        founders = [each.origin for each in disks.values() if each.is_founder]
+        assert len(set(founders)) == len(founders)

@@ -1,0 +1,193 @@
+"""A node of the image admits on its links whom Kafka admits with the same file, and nobody else.
+
+`KAFKA` has the rule of each kind of listener, from `SslFactory`, `SaslChannelBuilder` and `ChannelBuilders`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ssl
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+from msgspec.structs import replace
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.launch.children import reserve_port
+from kraft.server.config import ConfigError, NodeConfig, Setting, build_config
+from kraft.server.config.file_proofs import _stretched
+from kraft.server.config.machine import MachineDefaults
+from kraft.server.config.setting import SettingSource
+from kraft.server.config.values import PUBLIC_SECRET
+from kraft.server.http_api import FINISH_CALL
+from kraft.server.transport.client.client import Peer, PeerOptions
+from kraft.server.transport.security import LinkSecurity
+from metadata.calls import QUORUM_VOTERS
+from metadata.configs.acl_keys import STANDARD_AUTHORIZER
+from tests.security.links.test_http_logins import STORES, caller
+from tests.security.sasl.logins import TIMEOUT, running
+from tests.waiting import until
+
+LOGIN = 'PlainLoginModule required username="node" password="hush" user_node="hush" user_ann="a";'
+
+
+class Caller(NamedTuple):
+    has_tls: bool = False
+    certificate: str | None = None
+    password: str | None = None
+
+
+CALLERS = [
+    Caller(*tls, password)
+    for tls in ((False, None), (True, None), (True, "node"))
+    for password in (None, "a", "hush")
+]
+KAFKA = {
+    "PLAINTEXT": lambda who: not who.has_tls and not who.password,
+    "SSL": lambda who: who.has_tls and not who.password,
+    "SSL required": lambda who: bool(who.certificate) and not who.password,
+    "SASL_PLAINTEXT": lambda who: not who.has_tls and who.password == "hush",
+    "SASL_SSL": lambda who: who.has_tls and who.password == "hush",
+}
+"""The callers that pass for a node at a listener of Kafka."""
+
+
+class CallerTls:
+    is_optional = False
+
+    def __init__(self, context: ssl.SSLContext) -> None:
+        self._context = context
+
+    def client_context(self) -> ssl.SSLContext:
+        return self._context
+
+    server_context = client_context
+
+    def needs_certificate(self) -> bool:
+        return False
+
+    def own_name(self) -> str:
+        return ""
+
+
+def config_of(directory: Path, controller: str | None, inner: str, more: dict[str, Any] = {}) -> NodeConfig:  # noqa: B006
+    """The only controller of a file with further brokers. Without a controller listener, it has ZooKeeper."""
+    own = f"127.0.0.1:{reserve_port()}"
+    kinds = {"INNER": inner, "OUTER": "SASL_PLAINTEXT"} | ({"CONTROLLER": controller} if controller else {})
+    listeners = f"INNER://127.0.0.1:{reserve_port()},OUTER://127.0.0.1:{reserve_port()}"
+    settings = {
+        **STORES,
+        "node.id": "1",
+        "cluster.id": "file",
+        "log.dirs": str(directory / "data"),
+        "default.replication.factor": "2",
+        "listeners": listeners,
+        "inter.broker.listener.name": "INNER",
+        "listener.security.protocol.map": ",".join(
+            f"{name}:{kind.split()[0]}" for name, kind in kinds.items()
+        ),
+        "sasl.enabled.mechanisms": "PLAIN",
+        "sasl.mechanism.controller.protocol": "PLAIN",
+        "sasl.mechanism.inter.broker.protocol": "PLAIN",
+        "node.listener": own,
+    }
+    if controller:
+        settings |= {"controller.listener.names": "CONTROLLER", "controller.quorum.voters": f"1@{own}"}
+    for name, kind in kinds.items():
+        settings[f"listener.name.{name.lower()}.plain.sasl.jaas.config"] = LOGIN
+        settings[f"listener.name.{name.lower()}.ssl.client.auth"] = kind.partition(" ")[2] or "none"
+    given = {key: Setting(text, key, SettingSource.KAFKA_VARIABLE) for key, text in (settings | more).items()}
+    return build_config(
+        given, machine=MachineDefaults(stands_in_for_kafka=True, meets_in_zookeeper=not controller)
+    )
+
+
+async def access(config: NodeConfig, who: Caller, directory: Path) -> tuple[bool, bool]:
+    """Whether the caller reaches the controller's handlers, and the broker's."""
+    secret = _stretched(who.password.encode()) if who.password else PUBLIC_SECRET
+    peer = Peer(2, "file", secret.reveal(), 1, config.network.node_listener)
+    tls = CallerTls(caller(directory, who.certificate)) if who.has_tls else None
+    peer.configure(replace(PeerOptions(), security=LinkSecurity(tls)))
+    undialled = peer.last_error
+    peer.start()
+    async with contextlib.AsyncExitStack() as stack:
+        stack.push_async_callback(peer.close)
+        await until(lambda: peer.connected or peer.last_error is not undialled, bool)
+        if not peer.connected:
+            return False, False
+        await peer.call(QUORUM_VOTERS, None, timeout=TIMEOUT)
+        try:
+            await peer.call(FINISH_CALL, None, timeout=TIMEOUT)
+        except KafkaError as error:
+            return True, error.code is not ErrorCode.UNSUPPORTED_VERSION
+        return True, True
+
+
+@pytest.mark.parametrize(
+    ("controller", "inner"),
+    [
+        *((controller, inner) for controller in ("PLAINTEXT", None) for inner in KAFKA),
+        ("SSL", "SASL_PLAINTEXT"),
+        ("SSL required", "PLAINTEXT"),
+        ("SASL_PLAINTEXT", "SASL_SSL"),
+        ("SASL_SSL", "SSL required"),
+    ],
+)
+async def test_each_kind_of_link_needs_what_kafkas_listener_needs(
+    controller: str | None, inner: str, tmp_path: Path
+) -> None:
+    config = config_of(tmp_path, controller, inner)
+    async with running(config):
+        found = {who: await access(config, who, tmp_path) for who in CALLERS}
+    for kind, index in ((controller or inner, 0), (inner, 1)):
+        admitted = [who for who in CALLERS if found[who][index]]
+        assert admitted
+        # Kafka's controllers let a caller change any listener, so their proof counts for the brokers too.
+        kinds = [kind] if controller in {None, "PLAINTEXT", "SSL"} else [controller]
+        for who in admitted:
+            is_enough = [any(KAFKA[each](less) for less in weaker(who)) for each in kinds]
+            assert all(is_enough), (kind, who)
+            assert who.has_tls or "SSL" not in kind, (kind, who)
+    assert any(found[who][0] for who in CALLERS if KAFKA[controller or inner](who))
+    assert ("NOT AUTHENTICATED" in "".join(config.warnings)) is (
+        (controller or inner) in {"PLAINTEXT", "SSL"}
+    )
+
+
+def weaker(who: Caller) -> list[Caller]:
+    """The callers that this one could also be, by leaving out what it has."""
+    return [
+        each
+        for each in CALLERS
+        if each.certificate in {None, who.certificate} and each.password in {None, who.password}
+    ]
+
+
+async def test_with_an_authorizer_a_certificate_needs_the_permission_of_a_node(tmp_path: Path) -> None:
+    acls = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:CN=other"}
+    config = config_of(tmp_path, "SSL required", "SSL required", acls)
+    async with running(config):  # although the node's own certificate has no permission
+        assert await access(config, Caller(True, "other"), tmp_path) == (True, True)
+        assert await access(config, Caller(True, "ann"), tmp_path) == (False, False)
+
+
+@pytest.mark.parametrize(
+    ("controller", "inner", "more"),
+    [
+        ("SSL", "SSL required", {}),
+        ("PLAINTEXT", "SASL_SSL", {"sasl.mechanism.inter.broker.protocol": "GSSAPI"}),
+        ("PLAINTEXT", "SASL_SSL", {"authorizer.class.name": STANDARD_AUTHORIZER}),
+    ],
+)
+def test_a_proof_that_nodes_cannot_give_needs_a_secret(
+    controller: str, inner: str, more: dict[str, str], tmp_path: Path
+) -> None:
+    more = more | {"controller.quorum.voters": "1@a:9093,2@b:9093"}
+    with pytest.raises(ConfigError, match=r"cluster\.secret: not set") as raised:
+        config_of(tmp_path, controller, inner, more)
+    assert len(raised.value.mistakes) == 1
+    proofs = config_of(
+        tmp_path, controller, inner, more | {"cluster.secret": "0123456789abcdef"}
+    ).cluster.proofs
+    assert controller == "SSL" or (proofs and proofs.between_brokers.tls_listener == "INNER")
