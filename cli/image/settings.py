@@ -36,7 +36,14 @@ _BESIDE_ANY_FILE: Final = frozenset({JAAS_FILE, "cluster.id"})
 _SECURITY_KEY: Final = re.compile(r"(^|\.)(ssl|sasl|authorizer|principal|acl|secret|super)(\.|$)")
 _SECURE_PROTOCOL: Final = re.compile(r"SSL|SASL", re.IGNORECASE)
 _NEVER_EMPTY: Final = frozenset(
-    {"cluster.id", "log.dir", "metadata.log.dir", "node.listener", "advertised.node.listener"}
+    {
+        "cluster.id",
+        "log.dir",
+        "metadata.log.dir",
+        "node.listener",
+        "advertised.node.listener",
+        "controller.listener.names",
+    }
 )
 
 

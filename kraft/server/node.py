@@ -144,9 +144,11 @@ class Node:
             raise NodeFailureError(str(error)) from None
         self._security = link_security(config, self._tls)
         self._roles: tuple[QuorumMember | None, BrokerServer | None] | None = None
-        self._gate = config.cluster.proofs and LinkGate(
-            config, config.cluster.proofs, self._tls, self._security, self._image, self._clock.monotonic
-        )
+        self._gate: LinkGate | None = None
+        if (proofs := config.cluster.proofs) is not None:
+            self._gate = LinkGate(
+                config, proofs, self._tls, self._security, self._image, self._clock.monotonic
+            )
 
     def _image(self) -> MetadataImage:
         return EMPTY_IMAGE if self._roles is None else _newest_image(*self._roles)

@@ -48,7 +48,8 @@ def build_config(
     own, secured = network.advertised_node_listener, is_secured(reader, network)
     proofs_beside = partial(read_proofs, reader, membership, network, machine)
     cluster = read_cluster(reader, membership, own, machine, proofs_beside, is_secured=secured)
-    check_links(reader, membership, network, cluster.proofs)
+    if reader.valid("cluster.secret") or not machine.stands_in_for_kafka:  # else the secret brings the TLS
+        check_links(reader, membership, network, cluster.proofs)
     named_dirs, named_metadata_dir = _read_directories(reader)
     log_dirs, metadata_dir = tuple(map(own_directory, named_dirs)), own_directory(named_metadata_dir)
     rack = reader.take("broker.rack", str) or None

@@ -25,7 +25,6 @@ from kraft.server.security.audit import AuditedAction
 from kraft.server.security.tls.clients import RefusedClientError, certificate_user
 from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.transport.errors import AuthenticationError
-from kraft.server.transport.handshake import PeerSession
 from kraft.server.transport.node_security import LentTls
 from kraft.server.transport.security import LinkSecurity
 from metadata.image import EMPTY_IMAGE, MetadataImage
@@ -70,23 +69,23 @@ class LinkGate:
         tls = self._security.tls or (self._lent if proof.tls_listener else None)
         return proof.secret.reveal(), replace(self._security, tls=tls)
 
-    def _admit(self, request: web.Request, session: PeerSession) -> bool:
+    def _admit(self, request: web.Request, secret: bytes) -> bool:
         """See `LinkSecurity.admit`."""
-        if session.secret == self._own_secret:
+        if secret == self._own_secret:
             return True
         of_controllers, of_brokers = self._proofs.to_controllers, self._proofs.between_brokers
-        shortfall = self._shortfall(of_brokers, request, session)
+        shortfall = self._shortfall(of_brokers, request, secret)
         if shortfall is None:
             return True
         has_tried = request.secure and of_controllers.tls_listener is None
-        shortfall = shortfall if has_tried else self._shortfall(of_controllers, request, session)
+        shortfall = shortfall if has_tried else self._shortfall(of_controllers, request, secret)
         if shortfall is not None:
-            raise AuthenticationError(f"{session.client} {shortfall}")
+            raise AuthenticationError(f"the node at {request.remote} {shortfall}")
         return False
 
-    def _shortfall(self, proof: LinkProof, request: web.Request, session: PeerSession) -> str | None:
+    def _shortfall(self, proof: LinkProof, request: web.Request, secret: bytes) -> str | None:
         """What the link lacks of this proof, with the remedy."""
-        if session.secret not in self._security.secrets(proof.secret.reveal()):
+        if secret not in self._security.secrets(proof.secret.reveal()):
             return "has the login of another listener. Give all nodes the same listeners"
         connection = request.get_extra_info("ssl_object")
         if proof.tls_listener and connection is None:

@@ -4,14 +4,10 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
 import msgspec
-
-if TYPE_CHECKING:
-    from aiohttp import web
-
-    from kraft.server.transport.handshake import PeerSession
+from aiohttp import web
 
 TLS_ON_ALL_NODES: Final = (
     "Give node.listener the same protocol on all nodes; "
@@ -52,8 +48,11 @@ class LinkSecurity(msgspec.Struct, frozen=True):
     """Reveals secrets that only the server accepts. `admit` decides what they are good for."""
     lent_tls: LinkTls | None = None
     """The TLS of another listener, which a plain port serves for links alone."""
-    admit: Callable[[web.Request, PeerSession], bool] | None = None
-    """Whether a new link gets all handlers, or only the controller's. Raises AuthenticationError for none."""
+    admit: Callable[[web.Request, bytes], bool] | None = None
+    """Whether a link with this proven secret gets all handlers, or only the controller's.
+
+    Raises AuthenticationError if the link gets none.
+    """
 
     def secrets(self, current: bytes) -> tuple[bytes, ...]:
         """The secrets to accept, and to try in this order."""

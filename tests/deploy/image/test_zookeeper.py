@@ -13,7 +13,6 @@ from pathlib import Path
 
 import pytest
 
-import kraft
 from kraft.launch.children import reserve_port
 from tests.containers.compose.zookeeper_stand_in import StandIn
 from tests.deploy.image.image_files import ENTRY_POINT, Image
@@ -126,8 +125,8 @@ def test_brokers_form_one_cluster_which_outlives_zookeepers_data_and_its_founder
         for image, variables in zip(images, files, strict=True):
             running.enter_context(image.serving(ENTRY_POINT, variables=variables))
         eventually(voters, lambda seen: seen == ["1001", "1002", "1003"])
-        with kraft.sync.connect(last) as client:
-            client.topic("orders").create(replication_factor=3)
+        create = ("--create", "--topic", "orders", "--replication-factor", "3")
+        assert images[0].run("kafka-topics", "--bootstrap-server", last, *create).returncode == 0
     with zookeeper(port), ThreadPoolExecutor() as threads, contextlib.ExitStack() as running:
         starts = [
             image.serving(ENTRY_POINT, variables=each) for image, each in zip(images, files, strict=True)

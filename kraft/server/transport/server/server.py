@@ -223,7 +223,7 @@ class NodeServer:
 
     async def _link(self, request: web.Request) -> web.StreamResponse:
         session = self._handshake.open(request.headers.get("Authorization", ""), self._clock.monotonic())
-        has_all_handlers = self._admit is None or self._admit(request, session)
+        has_all_handlers = self._admit is None or self._admit(request, session.secret)
         handlers = self.handlers if has_all_handlers else self._controller_handlers
         trust(request)
         max_frame, max_queued = (
