@@ -17,6 +17,7 @@ from typing import Final
 import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.process.clock import SystemClock
 from kraft.process.events import Events
 from kraft.server.config import Address, NodeConfig
 from kraft.server.config.taken_over import PLAN_FILE
@@ -27,9 +28,12 @@ from kraft.server.takeover.offers import Offer
 from kraft.server.takeover.planning import Plan, best_copy, check_voters, needed_nodes
 from kraft.server.transport import CallResult, Link, NodeServer, Peer, PeerError, PeerOptions
 from kraft.server.transport.handshake import ANY_NODE
+from kraft.server.transport.link_gate import LinkGate
 from kraft.server.transport.node_security import link_security
+from kraft.server.transport.security import LinkSecurity
 from kraft.server.transport.server.handlers import Handlers
 from metadata.configs.takeover_keys import WITHOUT_NODES
+from metadata.image import EMPTY_IMAGE
 
 _ASK: Final = "takeover.ask"
 """Takes an encoded offer or None. Returns the encoded plan, or the ids of the missing nodes."""
@@ -58,6 +62,19 @@ def voters_of(config: NodeConfig) -> dict[int, Address]:
     return {config.node_id: config.network.advertised_node_listener}
 
 
+def _security_of(config: NodeConfig) -> tuple[LinkSecurity, LinkSecurity]:
+    """The security of the planner's server, and of the links to it: that of the links to controllers."""
+    tls = NodeTls(config)
+    security = link_security(config, tls)
+    if config.cluster.proofs is None:
+        return security, security
+    gate = LinkGate(
+        config, config.cluster.proofs, tls, security, lambda: EMPTY_IMAGE, SystemClock().monotonic
+    )
+    _, dialled = gate.for_peer(is_own=False, is_between_brokers=False)
+    return gate.for_server(), dialled
+
+
 class Exchange:
     """One node's part. `without` are the nodes that nobody waits for."""
 
@@ -80,17 +97,17 @@ class Exchange:
         is_planner = self._planner == config.node_id
         if is_planner and self._has_all_offers():
             return self._offers
-        security = link_security(config, NodeTls(config))
+        served, dialled = _security_of(config)
         identity = config.node_id, self._cluster_id, config.cluster.secret.reveal()
         others = [each for each in self._voters.items() if each[0] != config.node_id]
         if not self._voters:
             others = [(ANY_NODE, each) for each in config.cluster.bootstrap_servers]
         async with contextlib.AsyncExitStack() as stack:
             if is_planner:
-                server = NodeServer(*identity, security=security)
+                server = NodeServer(*identity, security=served)
                 stack.push_async_callback(server.close)
                 await self._listen(server)
-            peers = [Peer(*identity, *each).configure(PeerOptions(security=security)) for each in others]
+            peers = [Peer(*identity, *each).configure(PeerOptions(security=dialled)) for each in others]
             for peer in peers:
                 peer.start()
                 stack.push_async_callback(peer.close)
@@ -109,6 +126,7 @@ class Exchange:
 
     async def _listen(self, server: NodeServer) -> None:
         server.handlers.handle(_ASK, self._take_offer)
+        server.end_controller_handlers()
         address = self._config.network.node_listener
         try:
             await server.start(*address)
