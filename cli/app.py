@@ -271,6 +271,19 @@ def dev(
             metavar="FILE", help="Topics, schemas and users to create, as for `kraft apply`; can be repeated"
         ),
     ] = None,
+    compose: Annotated[
+        list[Path] | None,
+        typer.Option(
+            metavar="FILE", help="Start the Kafka services of a Compose file, without Docker; can be repeated"
+        ),
+    ] = None,
+    profile: Annotated[
+        list[str] | None, typer.Option(metavar="NAME", help="A profile of the Compose file; can be repeated")
+    ] = None,
+    env_file: Annotated[
+        list[Path] | None,
+        typer.Option(metavar="FILE", help="Variables for the Compose file, instead of .env; can be repeated"),
+    ] = None,
     controllers: Annotated[int, typer.Option(help="Number of controllers")] = 1,
     brokers: Annotated[int, typer.Option(help="Number of brokers")] = 1,
     data_dir: Annotated[
@@ -284,7 +297,11 @@ def dev(
     ] = 9092,
     set_: Annotated[
         list[str] | None,
-        typer.Option("--set", metavar="KEY=VALUE", help="A setting for all nodes; can be repeated"),
+        typer.Option(
+            "--set",
+            metavar="KEY=VALUE",
+            help="A setting for all nodes, or with BROKER: before it for one broker; can be repeated",
+        ),
     ] = None,
     secure: Annotated[
         bool,
@@ -330,5 +347,8 @@ def dev(
         files=tuple(apply or ()),
         command=tuple(command or ()),
         take_over=take_over,
+        compose=tuple(compose or ()),
+        profiles=tuple(profile or ()),
+        env_files=tuple(env_file or ()),
     )
     raise typer.Exit(run_dev(options))

@@ -43,7 +43,7 @@ def cluster_variables(cluster: LocalCluster) -> dict[str, str | None]:
         "KAFKA_REST_URL": cluster.http_api_url(),
         "KAFKA_CONTAINER_BOOTSTRAP_SERVERS": plan.container_bootstrap or None,
         "KAFKA_CONTAINER_SCHEMA_REGISTRY_URL": container_host and cluster.registry_url(container_host),
-        "KAFKA_SECURITY_PROTOCOL": "PLAINTEXT" if login is None else PROTOCOL,
+        "KAFKA_SECURITY_PROTOCOL": plan.client_protocol if login is None else PROTOCOL,
         "KAFKA_SASL_MECHANISM": None if login is None else MECHANISM,
         "KAFKA_SASL_USERNAME": None if login is None else login.user,
         "KAFKA_SASL_PASSWORD": None if login is None else login.password,

@@ -6,9 +6,14 @@ from pathlib import Path
 
 import msgspec
 
+DEFAULT_PORT = 9092
+
 
 class DevOptions(msgspec.Struct, frozen=True):
-    """Port 0 takes free ports. Without `data_dir` nothing is kept. `files` are those of `--apply`."""
+    """Port 0 takes free ports. Without `data_dir` nothing is kept. `files` are those of `--apply`.
+
+    `compose` has the files of `--compose`. `has_schemas` says that `files` need a schema registry.
+    """
 
     controllers: int
     brokers: int
@@ -22,3 +27,7 @@ class DevOptions(msgspec.Struct, frozen=True):
     files: tuple[Path, ...] = ()
     command: tuple[str, ...] = ()
     take_over: bool = False
+    compose: tuple[Path, ...] = ()
+    profiles: tuple[str, ...] = ()
+    env_files: tuple[Path, ...] = ()
+    has_schemas: bool = False

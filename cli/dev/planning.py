@@ -7,14 +7,17 @@ from pathlib import Path
 
 import msgspec
 
+from cli.dev.assignments import read_assignments
+from cli.dev.brokers import BROKER_KEYS, with_own_settings
 from cli.dev.kafka_data import with_kafkas_data
 from cli.dev.options import DevOptions
-from cli.dev.report import Say, warn
-from kraft.credentials.secret_keys import is_secret_key
+from cli.dev.prepared import PreparedCluster
+from cli.dev.report import Say
 from kraft.launch.children import StartError, reserve_port
 from kraft.launch.local_cluster import (
     DEVELOPMENT_SETTINGS,
     HOST,
+    MAX_NODES,
     PER_NODE_KEYS,
     ClusterPlan,
     LocalCluster,
@@ -23,10 +26,9 @@ from kraft.launch.local_cluster import (
     with_http_api,
     with_registry,
 )
-from kraft.launch.secure import PASSWORD_FILE
+from kraft.launch.secure import ADMIN, PASSWORD_FILE
 from kraft.process.bind_errors import bind_failure
 from kraft.server.config import ConfigError
-from kraft.server.config.sources import from_assignments
 from kraft.server.transport.binding import LOOPBACKS, bind_addresses
 from logstore.checkpoints import META_PROPERTIES, MetaPropertiesError, read_meta_properties
 from logstore.disk.storage import LocalStorage
@@ -39,26 +41,36 @@ CONTAINER_PORT_DISTANCE = 10_000
 """The first port for containers is this far above `--port`, if such a port exists."""
 _SETTINGS = {**DEVELOPMENT_SETTINGS, "console.writes.enable": "true"}
 """The console listens only on loopback, where every client of the brokers may change the same things."""
-_MOST_UNFORKED = 8
+MOST_UNFORKED = 8
 """Nodes of a larger cluster are forked, which saves their imports. But `ps` then shows no command lines."""
+_REGISTRY_PORT = 8081
 _FIRST_USER_PORT = 1024
 _PORTS = range(65536)
 _LISTENER_KEYS = frozenset({"advertised.listeners", "listener.security.protocol.map"})
 
 
-def prepare_cluster(options: DevOptions, directory: Path, say: Say) -> LocalCluster:
+def prepare_cluster(options: DevOptions, directory: Path, say: Say) -> PreparedCluster:
     """Check the options against the ports and the kept data. Raises ValueError, ConfigError or StartError."""
-    given = _given(options.assignments)
+    if options.profiles or options.env_files:
+        flag = "--profile" if options.profiles else "--env-file"
+        raise ConfigError(f"{flag}: belongs to a Compose file. Add --compose FILE.")
+    numbers = [str(each) for each in range(1, min(options.brokers, MAX_NODES) + 1)]
+    assignments = read_assignments(options.assignments, numbers, PER_NODE_KEYS - BROKER_KEYS)
+    given = {key: text for key, text in assignments.shared.items() if key not in BROKER_KEYS}
     plan = plan_cluster(options.controllers, options.brokers, directory.absolute(), options.port or None)
+    plan = with_own_settings(plan, assignments, options)
     if (on_kafkas := with_kafkas_data(plan, is_asked=options.take_over)) is not None:
         plan, given = on_kafkas, {TAKE_OVER: "true", **given}
     if options.registry_port is not None:
         plan = with_registry(plan, options.registry_port)
+    elif options.has_schemas:
+        plan = with_registry(plan, _REGISTRY_PORT if options.port else 0)
     if options.rest_port is not None:
         plan = with_http_api(plan, options.rest_port)
         given = {"http.api.enable": "true", **given}
     if options.container_host is not None:
-        _check_container_host(options.container_host, given)
+        for number in numbers:
+            _check_container_host(options.container_host, assignments.of(number))
         first_port = options.port + CONTAINER_PORT_DISTANCE
         is_fixed = options.port != 0 and first_port + options.brokers - 1 in _PORTS
         plan = with_container_listeners(plan, options.container_host, first_port if is_fixed else None)
@@ -68,11 +80,13 @@ def prepare_cluster(options: DevOptions, directory: Path, say: Say) -> LocalClus
     plan = msgspec.structs.replace(plan, listening_host="localhost")
     _check_security(plan, say, secure=options.secure, is_kept=bool(kept))
     plan.directory.mkdir(parents=True, exist_ok=True)
-    forks = len(plan.nodes) > _MOST_UNFORKED
+    forks = len(plan.nodes) > MOST_UNFORKED
     settings = {**_SETTINGS, **kept, **given}
     if not options.secure:
         settings.setdefault(ANONYMOUS_ACCESS, _anonymous_services(settings))
-    return LocalCluster(plan, settings, secure=options.secure, forks=forks)
+    cluster = LocalCluster(plan, settings, secure=options.secure, forks=forks)
+    login = None if cluster.security is None else cluster.security.clients / f"{ADMIN}.properties"
+    return PreparedCluster(cluster, plan.bootstrap, login)
 
 
 def _anonymous_services(settings: dict[str, str]) -> str:
@@ -99,19 +113,6 @@ def _check_container_host(host: str, given: dict[str, str]) -> None:
         )
 
 
-def _given(assignments: tuple[str, ...]) -> dict[str, str]:
-    """The settings for all nodes; raises ConfigError."""
-    given = {key: setting.text for key, setting in from_assignments(assignments).items()}
-    for key in sorted(PER_NODE_KEYS & given.keys()):
-        raise ConfigError(
-            f"--set {key}: dev sets this separately for each node. "
-            "Use --port or --data-dir, or `kraft-node run`."
-        )
-    for key in filter(is_secret_key, given):
-        warn(f"--set {key}: every user of this machine can read dev's command line.")
-    return given
-
-
 def _kept_cluster(plan: ClusterPlan) -> dict[str, str]:
     """The setting that keeps the cluster id of existing data.
 
@@ -125,14 +126,17 @@ def _kept_cluster(plan: ClusterPlan) -> dict[str, str]:
             f"{plan.directory}: has data of {', '.join(sorted(voters))}, "
             "and the set of controllers is fixed at the start. Use the earlier counts, or another --data-dir."
         )
-    for name in sorted(voters):
-        try:
-            meta = read_meta_properties(LocalStorage(), str(plan.directory / name))
-        except MetaPropertiesError as error:
-            raise ConfigError(f"{plan.directory / name}/{META_PROPERTIES}: {error}") from None
-        if meta is not None:
-            return {"cluster.id": meta.cluster_id}
-    return {}
+    cluster_id = next(filter(None, (kept_cluster_id(plan.directory / it) for it in sorted(voters))), None)
+    return {} if cluster_id is None else {"cluster.id": cluster_id}
+
+
+def kept_cluster_id(home: Path) -> str | None:
+    """The cluster id in a node's directory, or None for a new node. Raises ConfigError."""
+    try:
+        meta = read_meta_properties(LocalStorage(), str(home)) if (home / META_PROPERTIES).exists() else None
+    except MetaPropertiesError as error:
+        raise ConfigError(f"{home}/{META_PROPERTIES}: {error}") from None
+    return None if meta is None else meta.cluster_id
 
 
 def _check_security(plan: ClusterPlan, say: Say, *, secure: bool, is_kept: bool) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from cli.output import remark
@@ -19,28 +19,35 @@ def warn(reason: str) -> None:
     remark(f"warning: {reason}")
 
 
-def node_lines(cluster: LocalCluster, seconds: float) -> Iterator[str]:
+def node_lines(clusters: Sequence[LocalCluster], seconds: float) -> Iterator[str]:
     """The processes and the ports of the nodes, which took `seconds` to start."""
-    nodes = cluster.plan.nodes
-    width = max(len(node.name) for node in nodes)
-    for node in nodes:
+    nodes = [(cluster, node) for cluster in clusters for node in cluster.plan.nodes]
+    width = max(len(node.name) for _, node in nodes)
+    for cluster, node in nodes:
         pid = cluster.processes[node.node_id].pid
-        kafka = "" if node.kafka_port is None else f"  kafka {HOST}:{node.kafka_port}"
-        yield f"  {node.name:<{width}}  pid {pid}  {cluster.scheme} {HOST}:{node.node_port}{kafka}"
+        number = f"  id {node.node_id}" if node.label else ""
+        listeners = node.settings.get("advertised.listeners") or node.settings.get("listeners")
+        kafka = f"  kafka {listeners or f'{HOST}:{node.kafka_port}'}" if node.serves else ""
+        yield f"  {node.name:<{width}}{number}  pid {pid}  {cluster.scheme} {HOST}:{node.node_port}{kafka}"
     yield f"{counted(len(nodes), 'node')} ready in {seconds:.1f} s"
 
 
-def address_lines(cluster: LocalCluster, *, kept: bool, has_command: bool) -> Iterator[str]:
+def address_lines(clusters: Sequence[LocalCluster], *, kept: bool, has_command: bool) -> Iterator[str]:
     """The folders and the addresses. Scripts wait for the last line, which has the bootstrap address."""
+    cluster, *others = clusters
     plan = cluster.plan
     yield f"data in {plan.directory}, {'kept' if kept else 'removed at the end'}"
     yield f"logs in {plan.directory}/*.log"
-    if cluster.settings.get("console.enable", "").strip().lower() != "false":
+    if {**cluster.settings, **plan.nodes[0].settings}.get("console.enable", "").strip().lower() != "false":
         yield f"console: {cluster.scheme}://{HOST}:{plan.nodes[0].node_port}/"
-    if registry := cluster.registry_url():
-        yield f"schema registry: {registry}"
-    if http_api := cluster.http_api_url():
-        yield f"HTTP API: {http_api}"
+    for each in clusters:
+        whose = f" of {each.plan.nodes[0].name}" if others else ""
+        if registry := each.registry_url():
+            yield f"schema registry{whose}: {registry}"
+        if http_api := each.http_api_url():
+            yield f"HTTP API{whose}: {http_api}"
+    for each in others:
+        yield f"separate cluster of {each.plan.nodes[0].name}: {each.plan.bootstrap}"
     if cluster.security is not None and not has_command:
         yield from _client_lines(cluster.security.clients, cluster.security.authority)
     if plan.container_bootstrap:

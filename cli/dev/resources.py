@@ -6,28 +6,20 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
 
 import msgspec
 
 from cli.commands.as_code.apply import carry_out, secrets_for
 from cli.commands.as_code.inputs import wanted_resources
 from cli.dev.options import DevOptions
+from cli.dev.prepared import PreparedCluster
 from cli.dev.report import warn
-from cli.frame.connection import ConnectionOptions
-from cli.frame.invocation import Invocation
 from cli.terminal.streams import Terminal
 from kraft.admin.operations.as_code.planning import plan_cluster
 from kraft.admin.operations.as_code.resources import REPLICATION_FACTOR, Inventory, Kind
 from kraft.admin.operations.errors import FAILURES, FailureKind, OperationError, explain_failure
 from kraft.launch.children import StartError
-from kraft.launch.local_cluster import LocalCluster
-from kraft.launch.secure import ADMIN, USERS
-from kraft.server.config.sources import from_assignments
-
-REGISTRY_PORT: Final = 8081
-_REQUEST_SECONDS: Final = 60.0
-"""The time for each request. A build machine may be busy."""
+from kraft.launch.secure import USERS
 
 
 class DeclaredResources:
@@ -35,12 +27,14 @@ class DeclaredResources:
 
     def __init__(self, files: Sequence[Path], *, may_have_records: bool) -> None:
         self._may_have_records = may_have_records
-        self._terminal = Terminal(sys.stderr, sys.stderr, sys.stdin)
         with _explained():
-            self._wanted = wanted_resources(self._terminal, files)
+            self._wanted = wanted_resources(Terminal(sys.stderr, sys.stderr, sys.stdin), files)
 
     def fit(self, options: DevOptions) -> DevOptions:
         """Check that a cluster with these options can hold the resources. Schemas open the registry."""
+        options = msgspec.structs.replace(options, has_schemas=bool(self._wanted.of_kind(Kind.SUBJECT)))
+        if options.compose:  # no option would help, and the cluster itself refuses what it cannot hold
+            return options
         with _explained():
             for misfit in misfits(self._wanted, options):
                 raise misfit
@@ -49,18 +43,12 @@ class DeclaredResources:
                 "--apply: the files have users, but this cluster has no authentication. "
                 "Add --secure for logins."
             )
-        if self._wanted.of_kind(Kind.SUBJECT) and options.registry_port is None:
-            return msgspec.structs.replace(options, registry_port=REGISTRY_PORT if options.port else 0)
         return options
 
-    async def apply(self, cluster: LocalCluster) -> str:
+    async def apply(self, prepared: PreparedCluster) -> str:
         """Do as `kraft apply --execute` does, and return a line that says what has changed."""
-        login = None if cluster.security is None else cluster.security.clients / f"{ADMIN}.properties"
-        connection = ConnectionOptions(cluster.plan.bootstrap, command_config=login, timeout=_REQUEST_SECONDS)
-        session = Invocation(self._terminal, connection)
         with _explained():
-            async with session.resources:
-                await session.connect(retry=True)
+            async with prepared.session() as session:
                 plan = await plan_cluster(session.target, self._wanted, prune=False, may_read_only=False)
                 passwords, sources, missing = await secrets_for(plan)
                 session.warn(*plan.warnings)
@@ -77,7 +65,7 @@ def misfits(wanted: Inventory, options: DevOptions) -> Iterator[OperationError]:
     for topic in sorted(topics, key=lambda each: -int(each.values.get(REPLICATION_FACTOR, 1))):
         if (factor := int(topic.values.get(REPLICATION_FACTOR, 1))) > options.brokers:
             yield topic.place.mistake(f"{topic.label} has {factor} replicas", f"Add --brokers {factor}.")
-    if not options.secure and "authorizer.class.name" not in from_assignments(options.assignments):
+    if not options.secure and not any("authorizer.class.name" in each for each in options.assignments):
         for acl in wanted.of_kind(Kind.ACL):
             yield acl.place.mistake("this cluster would not enforce ACLs", "Add --secure.")
     for user in wanted.of_kind(Kind.USER) if options.secure else ():

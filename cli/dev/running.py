@@ -9,18 +9,18 @@ import shutil
 import signal
 import tempfile
 import time
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from cli.dev.environment import command_environment
 from cli.dev.options import DevOptions
 from cli.dev.planning import has_data, prepare_cluster
+from cli.dev.prepared import PreparedCluster
 from cli.dev.program import CANNOT_RUN, refuse_program
 from cli.dev.report import Say, address_lines, node_lines, warn
 from cli.output import announce, remark
-from kraft.launch.children import ManagedProcess, StartError
-from kraft.launch.local_cluster import LocalCluster
+from kraft.launch.children import ManagedProcess, StartError, concurrently
 from kraft.process.complaints import MISUSE, complain, complaints_in
 from kraft.server.config import ConfigError
 from kraft.system import loops
@@ -54,8 +54,13 @@ def _run_in_directory(options: DevOptions) -> int:
 
             resources = DeclaredResources(options.files, may_have_records=has_data(directory))
             options = resources.fit(options)
-        cluster = prepare_cluster(options, directory, say)
-        return loops.run(_Supervisor(cluster, options, resources, say).run())
+        if options.compose:
+            from cli.dev.compose.planning import prepare_compose
+
+            prepared = prepare_compose(options, directory, say)
+        else:
+            prepared = [prepare_cluster(options, directory, say)]
+        return loops.run(_Supervisor(prepared, options, resources, say).run())
     except (ConfigError, ValueError) as error:
         return complain(str(error), MISUSE)
     except (StartError, StorageError) as error:
@@ -69,12 +74,21 @@ def _run_in_directory(options: DevOptions) -> int:
 
 
 class _Supervisor:
-    """One run of a cluster. A signal stops the cluster, unless a command runs and gets that signal."""
+    """One run of a cluster. A signal stops the cluster, unless a command runs and gets that signal.
+
+    A Compose file may have further clusters. Only the first gets `--apply` and the command's variables.
+    """
 
     def __init__(
-        self, cluster: LocalCluster, options: DevOptions, resources: DeclaredResources | None, say: Say
+        self,
+        prepared: Sequence[PreparedCluster],
+        options: DevOptions,
+        resources: DeclaredResources | None,
+        say: Say,
     ) -> None:
-        self._cluster = cluster
+        self._prepared = prepared
+        self._clusters = [each.cluster for each in prepared]
+        self._cluster = self._clusters[0]
         self._words = options.command
         self._is_kept = options.data_dir is not None
         self._resources = resources
@@ -86,7 +100,9 @@ class _Supervisor:
     async def run(self) -> int:
         for number in passed_signals() if self._words else stop_signals():
             asyncio.get_running_loop().add_signal_handler(number, self._on_signal, number)
-        async with self._cluster:
+        async with contextlib.AsyncExitStack() as running:
+            for cluster in self._clusters:
+                await running.enter_async_context(cluster)
             if not await _completes(self._start(), self._stop):
                 return -self._stop_signal if self._words else 0  # a command that never ran has not succeeded
             return await (self._run_command() if self._words else self._serve())
@@ -103,18 +119,20 @@ class _Supervisor:
         note = f"still starting; the logs are {cluster.plan.directory}/*.log   (Ctrl-C stops)"
         timer = asyncio.get_running_loop().call_later(SLOW_START_SECONDS, self._say, note)
         try:
-            await cluster.start(timeout=None)
+            await concurrently([each.start(timeout=None) for each in self._clusters])
         finally:
             timer.cancel()
-        for line in node_lines(cluster, time.monotonic() - before):
+        for line in node_lines(self._clusters, time.monotonic() - before):
             self._say(line)
+        for each in self._prepared:
+            await each.set_up(self._say)
         if self._resources is not None:
-            self._say(await self._resources.apply(cluster))
+            self._say(await self._resources.apply(self._prepared[0]))
         if cluster.plan.container_host is not None and cluster.security is None:
             warn(
                 "--container-host: anyone who can reach this machine can read and change the cluster's data."
             )
-        for line in address_lines(cluster, kept=self._is_kept, has_command=bool(self._words)):
+        for line in address_lines(self._clusters, kept=self._is_kept, has_command=bool(self._words)):
             self._say(line)
 
     async def _serve(self) -> int:
@@ -122,7 +140,7 @@ class _Supervisor:
             advice = "See their logs." if self._is_kept else "Start with --data-dir to keep their logs."
             return complain("the cluster has stopped: all nodes have exited", advice=advice)
         self._say("stopping …")
-        await self._cluster.stop()
+        await self._stop_nodes()
         return 0
 
     async def _run_command(self) -> int:
@@ -134,11 +152,15 @@ class _Supervisor:
             reporting = asyncio.create_task(self._report_ends())
             status = await self._command.wait()
             reporting.cancel()
-        await self._cluster.stop()
+        await self._stop_nodes()
         return status
 
+    async def _stop_nodes(self) -> None:
+        await concurrently([each.stop() for each in self._clusters])
+
     async def _report_ends(self) -> None:
-        await asyncio.gather(*map(self._report_end, self._cluster.processes.values()))
+        processes = (process for each in self._clusters for process in each.processes.values())
+        await asyncio.gather(*map(self._report_end, processes))
 
     async def _report_end(self, process: ManagedProcess) -> None:
         """Report the exit of a node, with the error that the node printed."""

@@ -83,6 +83,13 @@ def sasl_listeners(given: Settings) -> list[str]:
     return [name for name, each in protocols.items() if each.uses_sasl and name not in of_controllers]
 
 
+def without_generated_jaas(given: Settings, files: Mapping[str, Path]) -> dict[str, Setting]:
+    """The settings without a mention of the JAAS file that Bitnami's start script writes from the users."""
+    generated = {f"/{folder}/kafka_jaas.conf" for folder in CONFIG_FOLDERS}
+    is_generated = text_of(given, JAAS_FILE) in generated and "kafka_jaas.conf" not in files
+    return {key: each for key, each in given.items() if key != JAAS_FILE or not is_generated}
+
+
 def sasl_defaults(given: Settings, users: Mapping[str, str], files: Mapping[str, Path]) -> dict[str, Setting]:
     """The mechanisms, and the users of PLAIN. `files` has the mounted files by name. Raises ConfigError."""
     if not (listeners := sasl_listeners(given)):

@@ -92,6 +92,7 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
     if bitnami.is_bitnami(environment):
         machine = machine._replace(node_passwords=bitnami.node_passwords(of_bitnami))
         files = _bitnami_files(root)
+        given = bitnami.without_generated_jaas(given, files)
         given |= _unless_given(bitnami.sasl_defaults(given, users, files), given)
         given |= _unless_given(bitnami.tls_defaults(given, of_bitnami, files, _read), given)
     if request.keeps_cluster_id and os.path.exists(f"{start.directory}/meta.properties"):

@@ -58,6 +58,8 @@ class NodePlan(msgspec.Struct, frozen=True):
     `reached_at` optionally gives the advertised (node port, Kafka port), such as a proxy's ports.
     `plain_port` gives a broker of a secure cluster a second listener, without TLS and logins.
     `container_port` gives a broker a listener on all interfaces; see `ClusterPlan.container_host`.
+    `settings` win over the cluster's. If they have `listeners`, then `client_host` and `kafka_port` only say
+    where clients bootstrap. `label` names the node, its log and its directory.
     """
 
     node_id: int
@@ -69,6 +71,9 @@ class NodePlan(msgspec.Struct, frozen=True):
     plain_port: int | None = None
     rest_port: int | None = None
     container_port: int | None = None
+    label: str | None = None
+    client_host: str | None = None
+    settings: Mapping[str, str] = {}
 
     @property
     def votes(self) -> bool:
@@ -88,7 +93,7 @@ class NodePlan(msgspec.Struct, frozen=True):
 
     @property
     def name(self) -> str:
-        return f"{self.roles.replace(',', '-')}-{self.node_id}"
+        return self.label or f"{self.roles.replace(',', '-')}-{self.node_id}"
 
 
 class ClusterPlan(msgspec.Struct, frozen=True):
@@ -106,6 +111,8 @@ class ClusterPlan(msgspec.Struct, frozen=True):
     """The name of this machine in containers. With it, the registry and the HTTP API bind all interfaces."""
     kafka_directory: Path | None = None
     """The log directory of Apache Kafka that the only node takes over."""
+    client_protocol: str = "PLAINTEXT"
+    """The security protocol at `bootstrap`, if the nodes have listeners of their own."""
 
     def log_dirs(self, node: NodePlan) -> tuple[Path, ...]:
         """The data directories of a node."""
@@ -115,7 +122,8 @@ class ClusterPlan(msgspec.Struct, frozen=True):
     @property
     def bootstrap(self) -> str:
         """`host:port,…` of all brokers."""
-        return ",".join(f"{self.client_host}:{node.public_kafka_port}" for node in self.nodes if node.serves)
+        brokers = (node for node in self.nodes if node.serves)
+        return ",".join(f"{it.client_host or self.client_host}:{it.public_kafka_port}" for it in brokers)
 
     @property
     def container_bootstrap(self) -> str:
@@ -235,22 +243,22 @@ class LocalCluster:
             )
             self.settings = self.security.node_settings(self.settings)
             environment |= self.security.node_environment()
-        environment |= {variable_of(key): text for key, text in self.settings.items() if is_secret_key(key)}
-        public = {key: text for key, text in self.settings.items() if not is_secret_key(key)}
         listener = "SASL_SSL" if secure else "PLAINTEXT"
-        if plan.container_host is not None:
-            protocols = public.get(_PROTOCOL_MAP, f"{listener}:{listener}")
-            public[_PROTOCOL_MAP] = f"{protocols},{CONTAINER_LISTENER}:{listener}"
-        self.processes: dict[int, ManagedProcess] = {
-            node.node_id: ManagedProcess(
+        self.processes: dict[int, ManagedProcess] = {}
+        for node in plan.nodes:
+            given = {**self.settings, **node.settings}
+            hidden = {variable_of(key): text for key, text in given.items() if is_secret_key(key)}
+            public = {key: text for key, text in given.items() if not is_secret_key(key)}
+            if plan.container_host is not None:
+                protocols = public.get(_PROTOCOL_MAP, f"{listener}:{listener}")
+                public[_PROTOCOL_MAP] = f"{protocols},{CONTAINER_LISTENER}:{listener}"
+            self.processes[node.node_id] = ManagedProcess(
                 node.name,
                 [*program(node), *_arguments(plan, node, listener, public)],
                 plan.directory / f"{node.name}.log",
-                environment,
+                environment | hidden,
                 spawn,
             )
-            for node in plan.nodes
-        }
 
     def _fork(
         self, arguments: Sequence[str], environment: Mapping[str, str], log: int, ready: int
@@ -345,7 +353,8 @@ def _arguments(plan: ClusterPlan, node: NodePlan, listener: str, settings: Mappi
     if node.container_port is not None:
         listeners.append(f"{CONTAINER_LISTENER}://:{node.container_port}")
         advertised.append(f"{CONTAINER_LISTENER}://{plan.container_host}:{node.container_port}")
-    if node.serves:
+    has_usual_listeners = node.serves and "listeners" not in node.settings
+    if has_usual_listeners:
         arguments += ["--listeners", ",".join(listeners)]
     http_host = plan.listening_host if plan.container_host is None else ""
     if node.registry_port is not None:
@@ -357,7 +366,7 @@ def _arguments(plan: ClusterPlan, node: NodePlan, listener: str, settings: Mappi
     advertises_other_address = (
         node.reached_at is not None or plan.listening_host != plan.client_host or len(advertised) > 1
     )
-    if advertises_other_address and node.serves and "advertised.listeners" not in settings:
+    if advertises_other_address and has_usual_listeners and "advertised.listeners" not in settings:
         arguments += ["--set", f"advertised.listeners={','.join(advertised)}"]
     for key, value in settings.items():
         arguments += ["--set", f"{key}={value}"]

@@ -12,19 +12,20 @@ from metadata.configs.types import INT_MAX, Between, ConfigType, ConfigValue, So
 
 STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 _ZOOKEEPER_AUTHORIZER: Final = "kafka.security.authorizer.AclAuthorizer"
-"""The class that files from Kafka 3 name. It decides as StandardAuthorizer does."""
+_KAFKA_2_AUTHORIZER: Final = "kafka.security.auth.SimpleAclAuthorizer"
+"""The classes that files from Kafka 3 and Kafka 2 name. They decide as StandardAuthorizer does."""
 
 
 class AuthorizerClass(msgspec.Struct, frozen=True):
     """The name of one of Kafka's own authorizers, or nothing."""
 
     def problem(self, value: ConfigValue) -> str | None:
-        if value in {"", STANDARD_AUTHORIZER, _ZOOKEEPER_AUTHORIZER}:
+        if value in {"", STANDARD_AUTHORIZER, _ZOOKEEPER_AUTHORIZER, _KAFKA_2_AUTHORIZER}:
             return None
         return f"Java classes cannot be loaded. Use {STANDARD_AUTHORIZER}"
 
     def __str__(self) -> str:
-        return f"{STANDARD_AUTHORIZER}, {_ZOOKEEPER_AUTHORIZER}, or empty"
+        return f"{STANDARD_AUTHORIZER}, {_ZOOKEEPER_AUTHORIZER}, {_KAFKA_2_AUTHORIZER}, or empty"
 
 
 class Principals(msgspec.Struct, frozen=True):

@@ -79,8 +79,8 @@ def test_a_mistake_names_where_it_was_made(tmp_path: Path) -> None:
             2,
         ),
         (
-            ["dev", "--brokers", "0", "--set", "node.id=7"],
-            "--set node.id: dev sets this separately for each node. " + INSTEAD,
+            ["dev", "--brokers", "0", "--set", "process.roles=broker"],
+            "--set process.roles: dev sets this separately for each node. " + INSTEAD,
             2,
         ),
         (["dev", "--port", "65536"], "port 65536: out of range. Choose a --port up to 65535.", 2),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -27,6 +27,7 @@ class Node(msgspec.Struct, frozen=True):
 
     place: Place
     value: str | list[Node] | dict[str, Node] | None
+    tag: str = ""
 
     def text(self, what: str) -> str:
         """The scalar. `what` names the node in an error, as for the other methods."""
@@ -79,15 +80,27 @@ def _plain(key: str) -> str:
     return re.sub(r"[-_. ]", "", key).lower()
 
 
-def read_documents(text: str, file: str) -> list[Node]:
-    """The documents of a file. Raises OperationError, which names the line and quotes no value."""
+def _refuse(error: OperationError) -> None:
+    raise error
+
+
+def read_documents(
+    text: str,
+    file: str,
+    tags: Collection[str] = (),
+    on_repetition: Callable[[OperationError], None] = _refuse,
+) -> list[Node]:
+    """The documents of a file that may use `tags`. Raises OperationError, which quotes no value.
+
+    If `on_repetition` returns, the last value of a repeated key counts.
+    """
     text = _tidied(text)
     if found := _CONTROL.search(text):
         place = Place(file, text.count("\n", 0, found.start()) + 1)
         raise place.mistake("the line has a control character", "Save the file as text in UTF-8.")
     events = yaml.parse(text, yaml.CSafeLoader if yaml.__with_libyaml__ else yaml.SafeLoader)
     try:
-        return _Builder(file, events).documents()
+        return _Builder(file, events, tags, on_repetition).documents()
     except yaml.MarkedYAMLError as error:
         raise _syntax_mistake(error, text.split("\n"), file) from None
 
@@ -115,7 +128,15 @@ def _syntax_mistake(error: yaml.MarkedYAMLError, lines: Sequence[str], file: str
 class _Builder:
     """Turns the parser's events into nodes. PyYAML's own composer has no limits, and drops repeated keys."""
 
-    def __init__(self, file: str, events: Iterator[yaml.Event]) -> None:
+    def __init__(
+        self,
+        file: str,
+        events: Iterator[yaml.Event],
+        tags: Collection[str],
+        on_repetition: Callable[[OperationError], None],
+    ) -> None:
+        self._on_repetition = on_repetition
+        self._tags = tags
         self._file = file
         self._events = events
         self._anchors: dict[str, tuple[Node, int]] = {}
@@ -139,15 +160,18 @@ class _Builder:
                 raise place.mistake("the alias has no anchor above it", _QUOTE_STAR)
             node, size = self._anchors[event.anchor]
             self._count += size
-            return Node(place, node.value)
-        if (getattr(event, "tag", None) or "").startswith("!"):
+            return Node(place, node.value, node.tag)
+        tag = getattr(event, "tag", None) or ""
+        if tag.startswith("!") and tag not in self._tags:
             raise place.mistake("tags are not supported", "Put a value that begins with ! in quotes.")
         if isinstance(event, yaml.ScalarEvent):
             node = Node(place, _scalar(event, place))
         elif isinstance(event, yaml.SequenceStartEvent):
             node = Node(place, list(self._children(depth)))
         else:
-            node = Node(place, _mapping(list(self._children(depth))))
+            node = Node(place, _mapping(list(self._children(depth)), self._on_repetition))
+        if tag in self._tags:
+            node = Node(place, node.value, tag)
         if event.anchor is not None:
             self._anchors[event.anchor] = node, self._count - before
         return node
@@ -160,7 +184,9 @@ def _scalar(event: yaml.ScalarEvent, place: Place) -> str | None:
     return None if is_plain and event.value in _NULLS else str(event.value)
 
 
-def _mapping(keys_and_values: Sequence[Node]) -> dict[str, Node]:
+def _mapping(
+    keys_and_values: Sequence[Node], on_repetition: Callable[[OperationError], None]
+) -> dict[str, Node]:
     """The own entries, over those that `<<` merges in."""
     own: dict[str, Node] = {}
     merged: dict[str, Node] = {}
@@ -172,8 +198,8 @@ def _mapping(keys_and_values: Sequence[Node]) -> dict[str, Node]:
         if key.value == "<<":
             for source in value.items():
                 merged = source.entries("a merge") | merged
-        elif key.value in own:
-            raise repetition(repr(shortened(key.value, 60)), key.place, own[key.value].place)
         else:
-            own[key.value] = Node(key.place, value.value)
+            if key.value in own:
+                on_repetition(repetition(repr(shortened(key.value, 60)), key.place, own[key.value].place))
+            own[key.value] = Node(key.place, value.value, value.tag)
     return merged | own

@@ -1,0 +1,7 @@
+"""`kraft-node dev --compose`: plans the nodes that stand in for the Kafka services of a Compose file.
+
+`file` reads the services by Compose's rules, and knows nothing of Kafka. `kinds` tells which of them are
+brokers, and `scripts` what their commands declare. `nodes` reads a broker's settings as the container image
+does, `clusters` finds the nodes that belong together, and `listeners` and `http_services` move their ports to
+this machine. `planning` puts all this together, and `omissions` names the rest. No command of a file is run.
+"""

@@ -1,0 +1,201 @@
+"""Lists the commands that a service would run, by reading its scripts. Nothing is executed.
+
+Quotes, variables, `for` loops, `sh -c` and mounted scripts are followed. All branches of a condition count.
+A part of a word that only a run could tell, such as `$(date)` or `$1`, becomes UNKNOWN.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import dropwhile
+from typing import Final, NamedTuple
+
+from cli.dev.compose.file.container_files import content_of
+from cli.dev.compose.file.service import Service
+from kraft.admin.operations.errors import invalid
+
+UNKNOWN: Final = "\0"
+_MOST_STEPS: Final = 100_000
+_DEEPEST: Final = 8
+"""Of loops and scripts inside each other."""
+_LONGEST_WORD: Final = 1 << 16
+
+_SUBSTITUTION: Final = r"\$\((?:[^()]|\((?:[^()]|\([^()]*+\))*+\))*+\)|`[^`]*+`|\$\{(?:[^{}]|\{[^{}]*+\})*+\}"
+_QUOTED: Final = rf"""'[^']*+'|"(?:\\[\s\S]|{_SUBSTITUTION}|[^"\\])*+"|\\[\s\S]"""
+_WORD: Final = rf"(?:{_QUOTED}|{_SUBSTITUTION}|[^\s;&|()<>])++"
+_TOKEN: Final = re.compile(
+    rf"""\\\n|#.*|(?P<redirection>>>?|<<)[ \t]*+(?P<operand>{_WORD})"""
+    rf"""|(?:\d?[<>]++&?|&>>?)[ \t]*+(?:{_WORD})?|(?P<end>[\n;&|()])|(?P<word>{_WORD})"""
+)
+_HERE_DOCUMENT: Final = re.compile(r"""(?<!<)<<-?[ \t]*+(['"]?)(\w+)\1(.*+)\n((?:.*+\n)*?)[ \t]*+\2\b""")
+_EXPANSION: Final = rf"{_SUBSTITUTION}|\$(?:[A-Za-z_]\w*|[\d@*#?$!])"
+_PART: Final = re.compile(f"{_QUOTED}|{_EXPANSION}")
+_QUOTED_PART: Final = re.compile(rf"""\\["\\$`\n]|{_EXPANSION}""")
+_VARIABLE: Final = re.compile(r"\$\{?([A-Za-z_]\w*)(?::?[-=]([^{}]*))?\}?")
+_ASSIGNMENT: Final = re.compile(r"([A-Za-z_]\w*)=([\s\S]*)")
+
+_BEFORE_COMMAND: Final = frozenset({"if", "then", "elif", "else", "while", "until", "do", "!", "{", "}"})
+_OPENING: Final = frozenset({"for", "while", "until", "if", "case"})
+_CLOSING: Final = frozenset({"done", "fi", "esac"})
+_WRAPPERS: Final = frozenset({"exec", "env", "nohup", "sudo", "time", "eval", "source", "."})
+_SHELLS: Final = frozenset({"sh", "bash", "ash", "dash", "zsh"})
+
+
+class Command(NamedTuple):
+    """A program's path and arguments, and the variables at that point.
+
+    `redirections` has the file after `>` or `>>`, and the text of a here-document under `<<`.
+    """
+
+    path: str
+    arguments: Sequence[str]
+    variables: Mapping[str, str]
+    redirections: Mapping[str, str]
+
+    @property
+    def program(self) -> str:
+        """The name without its folder and without `.sh`."""
+        return posixpath.basename(self.path).removesuffix(".sh")
+
+
+def commands_of(service: Service) -> list[Command]:
+    """The commands of the service's `entrypoint` and `command`, in their order."""
+    reader = _ScriptReader(service)
+    reader.call(service.command_line, 0)
+    return reader.commands
+
+
+class _ScriptReader:
+    def __init__(self, service: Service) -> None:
+        self.commands: list[Command] = []
+        self._service = service
+        self._variables = dict(service.environment)
+        self._steps = 0
+
+    def call(self, words: Sequence[str], depth: int, redirections: Mapping[str, str] = {}) -> None:
+        """Note a command whose words are expanded, or follow it into its script."""
+        while words and (words[0] in _WRAPPERS or _ASSIGNMENT.fullmatch(words[0])):
+            self._assign(words[:1])
+            words = words[1:]
+        if not words:
+            return
+        command = Command(words[0], words[1:], self._variables, redirections)
+        operands = [each for each in command.arguments if not re.fullmatch(r"[-+]\w*|pipefail", each)]
+        is_shell = command.program in _SHELLS and bool(operands)
+        if is_shell and any(re.fullmatch(r"-[a-z]*c[a-z]*", each) for each in command.arguments):
+            self._read(_statements(operands[0]), depth + 1)
+        elif is_shell:
+            self.call(operands, depth)
+        elif (script := self._mounted_script(command.path)) is not None:
+            self._read(_statements(script), depth + 1)
+        else:
+            self.commands.append(command)
+
+    def _mounted_script(self, path: str) -> str | None:
+        content = content_of(self._service, posixpath.join(self._service.text("working_dir"), path))
+        is_script = content and (path.endswith(".sh") or re.match(rb"#!.*sh\b", content))
+        return content.decode(errors="replace").replace("\r\n", "\n") if content and is_script else None
+
+    def _read(self, statements: Sequence[Sequence[str]], depth: int) -> None:
+        position = conditions = 0
+        while position < len(statements):
+            self._steps += 1
+            if self._steps > _MOST_STEPS or depth > _DEEPEST:
+                reason = f"{self._service.name}: its scripts are too long or nested too deeply"
+                raise invalid(reason, "Create the topics with --apply.")
+            statement, position = statements[position], position + 1
+            conditions += _nesting_change(statement)
+            match list(dropwhile(_BEFORE_COMMAND.__contains__, statement)):
+                case ["for", name, "in", *values]:
+                    end = _end_of_block(statements, position)
+                    for value in self._fields(values):
+                        self._assign([f"{name}={value}"])
+                        self._read(statements[position:end], depth + 1)
+                    position = end
+                case ["export" | "local" | "readonly" | "declare", *words]:
+                    self._assign([self._expanded(each) for each in words], is_certain=conditions <= 0)
+                case [*words] if all(map(_ASSIGNMENT.fullmatch, words)):
+                    self._assign([self._expanded(each) for each in words], is_certain=conditions <= 0)
+                case [first, *rest] if first not in _OPENING | _CLOSING:
+                    self._call_with_redirections([first, *rest], depth)
+
+    def _call_with_redirections(self, words: Sequence[str], depth: int) -> None:
+        redirections, others = {}, []
+        for word in words:
+            if sign := re.match(">>?|<<", word):
+                redirections[sign[0]] = self._expanded(word[sign.end() :])
+            else:
+                others.append(word)
+        self.call(self._fields(others), depth, redirections)
+
+    def _assign(self, words: Sequence[str], *, is_certain: bool = True) -> None:
+        for found in filter(None, map(_ASSIGNMENT.fullmatch, words)):
+            self._variables = self._variables | {found[1]: found[2] if is_certain else UNKNOWN}
+
+    def _fields(self, words: Sequence[str]) -> list[str]:
+        """The expanded words. As in a shell, blanks split the value of a variable that has no quotes."""
+        fields: list[str] = []
+        for word in words:
+            text = self._expanded(word)
+            fields += [text] if re.search("['\"]", word) else text.split()
+        return fields
+
+    def _expanded(self, word: str, parts: re.Pattern[str] = _PART) -> str:
+        def value_of(part: re.Match[str]) -> str:
+            text = part[0]
+            if text.startswith("\\"):
+                return text[1].strip("\n")
+            if text.startswith(("'", '"')):
+                return text[1:-1] if text[0] == "'" else self._expanded(text[1:-1], _QUOTED_PART)
+            if (variable := _VARIABLE.fullmatch(text)) is None:
+                return UNKNOWN
+            value = self._variables.get(variable[1])
+            if not value and variable[2] is not None:
+                return self._expanded(variable[2])
+            return UNKNOWN if value is None else value
+
+        expanded = parts.sub(value_of, word)
+        return expanded if len(expanded) <= max(len(word), _LONGEST_WORD) else UNKNOWN
+
+
+def _statements(script: str) -> list[list[str]]:
+    """The words of each simple command, with their quotes. A redirection is one word, such as `>file`."""
+    statements: list[list[str]] = [[]]
+    for token in _TOKEN.finditer(_HERE_DOCUMENT.sub(_as_one_word, script)):
+        if token["end"]:
+            statements.append([])
+        elif token["word"] or token["redirection"]:
+            statements[-1].append(token["word"] or token["redirection"] + token["operand"])
+    return [each for each in statements if each]
+
+
+def _as_one_word(document: re.Match[str]) -> str:
+    """A here-document as a quoted word. Quotes around its delimiter keep its variables from expanding."""
+    is_literal, _, rest_of_line, text = document.groups()
+    word = shlex.quote(text) if is_literal else '"' + text.replace('"', '\\"') + '"'
+    return f"<<{word} {rest_of_line}"
+
+
+def _nesting_change(statement: Sequence[str]) -> int:
+    keywords = list(_leading_keywords(statement))
+    return sum(each in _OPENING for each in keywords) - sum(each in _CLOSING for each in keywords)
+
+
+def _leading_keywords(statement: Sequence[str]) -> Iterator[str]:
+    for word in statement:
+        yield word
+        if word not in _BEFORE_COMMAND:
+            return
+
+
+def _end_of_block(statements: Sequence[Sequence[str]], start: int) -> int:
+    """The position of the statement that closes the block which is open at `start`."""
+    depth = 1
+    for position in range(start, len(statements)):
+        depth += _nesting_change(statements[position])
+        if not depth:
+            return position
+    return len(statements)

@@ -1,0 +1,56 @@
+"""Reads Confluent's schema registry and REST proxy, whose work a broker does here."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+from cli.dev.compose.kinds import Kind, KnownService
+
+_PREFIXES: Final = {Kind.REGISTRY: "SCHEMA_REGISTRY_", Kind.PROXY: "KAFKA_REST_"}
+_DEFAULT_PORTS: Final = {Kind.REGISTRY: 8081, Kind.PROXY: 8082}
+_CLUSTER: Final = (
+    "KAFKASTORE_BOOTSTRAP_SERVERS",
+    "KAFKA_BROKERS",
+    "BOOTSTRAP_SERVERS",
+    "KAFKASTORE_CONNECTION_URL",
+    "ZOOKEEPER_CONNECT",
+)
+_COMPATIBILITY: Final = ("SCHEMA_COMPATIBILITY_LEVEL", "AVRO_COMPATIBILITY_LEVEL")
+
+
+class HttpService(NamedTuple):
+    """A registry or a proxy. `published` is its port on this machine; 0 is any free port.
+
+    A service that `is_secured` has only TLS, or logins of its own.
+    """
+
+    name: str
+    kind: Kind
+    cluster_address: str
+    published: int
+    is_secured: bool
+    compatibility: str
+    origins: str
+
+
+def read_http_service(known: KnownService) -> HttpService:
+    """The service's port, cluster and settings."""
+    service = known.service
+
+    def variable(*names: str) -> str:
+        return next(filter(None, (service.environment.get(_PREFIXES[known.kind] + it) for it in names)), "")
+
+    listeners = variable("LISTENERS") or f"http://:{variable('PORT') or _DEFAULT_PORTS[known.kind]}"
+    plain_ports = [int(each) for each in re.findall(r"(?i)\bhttp://[^,]*:(\d{1,5})\b", listeners)]
+    published = [each for port in plain_ports for each in service.published(port)]
+    has_logins = variable("AUTHENTICATION_METHOD").upper() not in {"", "NONE"}
+    return HttpService(
+        service.name,
+        known.kind,
+        variable(*_CLUSTER),
+        next(iter(published), 0),
+        has_logins or not plain_ports,
+        variable(*_COMPATIBILITY),
+        variable("ACCESS_CONTROL_ALLOW_ORIGIN"),
+    )

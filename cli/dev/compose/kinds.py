@@ -1,0 +1,118 @@
+"""Tells which services are Kafka's nodes, ZooKeeper, schema registries and REST proxies."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+from cli.dev.compose.file.service import Service
+from cli.dev.compose.file.shell import Command, commands_of
+from cli.dev.compose.scripts import Script, read_script
+from kraft.admin.operations.errors import OperationError, invalid
+
+
+class Kind(Enum):
+    """The job of a service. A helper, such as an init container, calls Kafka's tools."""
+
+    NODE = auto()
+    ZOOKEEPER = auto()
+    REGISTRY = auto()
+    PROXY = auto()
+    HELPER = auto()
+    OTHER = auto()
+
+
+_IMAGES: Final = {
+    Kind.NODE: r"(.*[-_])?kafka([-_](native|kraft|broker))?|cp-server|confluent-local|kraft-node",
+    Kind.ZOOKEEPER: r"(.*[-_])?zookeeper",
+    Kind.REGISTRY: r"(cp-)?schema-registry",
+    Kind.PROXY: r"(cp-)?kafka-rest(-proxy)?",
+}
+"""The names of images, without their owner and tag. A vendor's words may precede the name."""
+_NOT_KAFKA: Final = re.compile(r"exporter|(^|-)(ui|for|connect|console|manager)-")
+_NODE_VARIABLE: Final = re.compile(
+    r"KAFKA_(CFG_)?((ADVERTISED_)?LISTENERS|PROCESS_ROLES|ADVERTISED_HOST_NAME)"
+)
+
+
+class KnownService(NamedTuple):
+    """A service, its kind, and the declarations of its commands."""
+
+    service: Service
+    kind: Kind
+    script: Script
+
+
+def active_services(services: Sequence[Service], profiles: Collection[str]) -> list[KnownService]:
+    """The services that `docker compose up` would start. Raises OperationError if none is a node."""
+    active = [each for each in services if _is_active(each, profiles)]
+    known = _sorted_out(active)
+    if any(each.kind is Kind.NODE for each in known):
+        return known
+    for service, kind, _ in _sorted_out([each for each in services if each not in active]):
+        if kind is Kind.NODE and service.profiles:
+            profile = min(service.profiles)
+            raise invalid(f"{service.name}: runs only in the profile {profile}", f"Add --profile {profile}.")
+    names = ", ".join(each.name for each in active) or "none"
+    raise invalid(
+        f"no service runs Apache Kafka; the services are: {names}",
+        "dev knows a broker by its image, or by KAFKA_LISTENERS or KAFKA_ADVERTISED_LISTENERS.",
+    )
+
+
+def _is_active(service: Service, profiles: Collection[str]) -> bool:
+    is_chosen = not service.profiles or "*" in profiles or not service.profiles.isdisjoint(profiles)
+    return is_chosen and service.replicas != "0"
+
+
+def _sorted_out(services: Sequence[Service]) -> list[KnownService]:
+    """Variables count only if no image tells, since all services may share one `env_file`."""
+    known = [_known(each, by_variables=False) for each in services]
+    if any(each.kind is Kind.NODE for each in known):
+        return known
+    return [_known(each, by_variables=True) for each in services]
+
+
+def _known(service: Service, *, by_variables: bool) -> KnownService:
+    kind = None
+    try:
+        kind = _kind_of_image(service.image)
+        commands = commands_of(service)
+        script = read_script(commands)
+        if kind is None and by_variables and _has_node_variables(service):
+            kind = Kind.NODE
+        return KnownService(service, _kind_by_commands(service, kind, commands, script), script)
+    except OperationError:
+        if kind not in {None, Kind.ZOOKEEPER} or (by_variables and "kafka" in service.name.lower()):
+            raise
+        return KnownService(service, kind or Kind.OTHER, Script())  # its mistakes do not concern Kafka
+
+
+def _kind_of_image(image: str) -> Kind | None:
+    name = re.split("[:@]", image.partition("@")[0].rpartition("/")[2])[0].lower()
+    if _NOT_KAFKA.search(name):
+        return None
+    return next((kind for kind, pattern in _IMAGES.items() if re.fullmatch(pattern, name)), None)
+
+
+def _kind_by_commands(
+    service: Service, kind: Kind | None, commands: Sequence[Command], script: Script
+) -> Kind:
+    """Kafka's image also runs ZooKeeper and init containers, which may share the brokers' variables."""
+    programs = {each.program for each in commands}
+    if "zookeeper-server-start" in programs and script.start is None:
+        return Kind.ZOOKEEPER
+    uses_tools = any(each.startswith("kafka-") for each in programs)
+    if script.start is not None and (kind is Kind.NODE or script.start.program == "kafka-server-start"):
+        return Kind.NODE
+    if kind is Kind.NODE and service.command_line:
+        # An unknown program may be the image's own start script.
+        may_serve = _has_node_variables(service) and bool(script.left_out) and not uses_tools
+        return Kind.NODE if may_serve else Kind.HELPER
+    return kind or (Kind.HELPER if uses_tools else Kind.OTHER)
+
+
+def _has_node_variables(service: Service) -> bool:
+    return any(map(_NODE_VARIABLE.fullmatch, service.environment))

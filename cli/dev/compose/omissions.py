@@ -1,0 +1,38 @@
+"""Names, in a few lines, the parts of a Compose file that have no effect under `dev`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from cli.dev.compose.kinds import Kind, KnownService
+from cli.dev.compose.nodes import ServiceNode
+
+_MOST_NAMES: Final = 12
+
+
+def omission_lines(services: Sequence[KnownService], nodes: Sequence[ServiceNode]) -> Iterator[str]:
+    """Each omission once, however many services have it."""
+    if others := [each.service.name for each in services if each.kind is Kind.OTHER]:
+        yield f"services left out: {_listed(others)}"
+    if needless := [each.service.name for each in services if each.kind is Kind.ZOOKEEPER]:
+        yield f"services not needed: {_listed(needless)}"
+    programs = [
+        f"{program} ({service.name})"
+        for service, kind, script in services
+        if kind not in {Kind.OTHER, Kind.ZOOKEEPER}
+        for program in script.left_out
+    ]
+    if programs:
+        yield f"commands not run: {_listed(programs)}"
+    if ignored := [name for each in nodes for name in each.ignored]:
+        yield f"unknown settings, ignored: {_listed(ignored)}"
+    if unset := sorted(name for each in nodes for name in each.service.unset):
+        yield f"variables not set, and therefore empty: {_listed(unset)}"
+    yield from dict.fromkeys(warning for each in nodes for warning in each.warnings)
+
+
+def _listed(names: Iterable[str]) -> str:
+    unique = list(dict.fromkeys(names))
+    more = len(unique) - _MOST_NAMES
+    return ", ".join(unique[:_MOST_NAMES]) + (f" and {more} more" if more > 0 else "")

@@ -1,0 +1,121 @@
+"""Turns Compose files into clusters that have not started yet."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from cli.dev.assignments import Assignments, read_assignments
+from cli.dev.compose.cluster_draft import ClusterDraft
+from cli.dev.compose.clusters import ServiceCluster, cluster_at, form_clusters
+from cli.dev.compose.file.project import read_project
+from cli.dev.compose.http_services import HttpService, read_http_service
+from cli.dev.compose.kinds import Kind, KnownService, active_services
+from cli.dev.compose.listeners import HostPorts
+from cli.dev.compose.nodes import read_node
+from cli.dev.compose.omissions import omission_lines
+from cli.dev.options import DEFAULT_PORT, DevOptions
+from cli.dev.prepared import PreparedCluster
+from cli.dev.report import Say
+from cli.kafka_data import has_kafka_logs
+from kraft.admin.operations.errors import OperationError
+from kraft.launch.local_cluster import MAX_NODES
+from kraft.server.config import ConfigError, Setting
+from kraft.server.config.reader import SettingsReader
+from kraft.server.config.taken_over import is_taken_over
+from kraft.server.config.unknown_keys import report_unknown
+from metadata.configs.foreign_keys import find_broker_key
+
+_MOST_REPETITIONS: Final = 3
+_OWN_KEYS: Final = frozenset({"controller.quorum.voters", "node.listener", "log.dir", "log.dirs"})
+
+
+def prepare_compose(options: DevOptions, directory: Path, say: Say) -> list[PreparedCluster]:
+    """Check the files against the ports and the kept data. Raises ConfigError, StartError or OSError."""
+    _refuse_other_layouts(options)
+    if has_kafka_logs(str(directory)) or is_taken_over(str(directory)):
+        raise ConfigError(f"{directory}: holds the data of Apache Kafka. Choose another --data-dir.")
+    try:
+        services, variables, repetitions = read_project(options.compose, options.env_files, os.environ)
+        profiles = options.profiles or variables.get("COMPOSE_PROFILES", "").replace(",", " ").split()
+        prepared = _prepare(active_services(services, profiles), options, directory.absolute(), say)
+    except OperationError as error:
+        raise ConfigError(str(error)) from None
+    for line in list(dict.fromkeys(repetitions))[:_MOST_REPETITIONS]:
+        say(line)
+    return prepared
+
+
+def _refuse_other_layouts(options: DevOptions) -> None:
+    given = {
+        "--brokers": options.brokers != 1,
+        "--controllers": options.controllers != 1,
+        "--secure": options.secure,
+        "--take-over": options.take_over,
+        "--container-host": options.container_host is not None,
+        f"--port {options.port}": options.port not in {0, DEFAULT_PORT},
+    }
+    for flag in filter(given.__getitem__, given):
+        raise ConfigError(f"{flag}: the file of --compose describes the cluster. Remove one of the two.")
+
+
+def _prepare(
+    services: Sequence[KnownService], options: DevOptions, directory: Path, say: Say
+) -> list[PreparedCluster]:
+    of_nodes = [each for each in services if each.kind is Kind.NODE]
+    if len(of_nodes) > MAX_NODES:
+        raise ConfigError(f"the file has more than {MAX_NODES} Kafka services. Choose some with profiles.")
+    assignments = read_assignments(options.assignments, [each.service.name for each in of_nodes], _OWN_KEYS)
+    nodes = [read_node(each, directory, _overrides(assignments, each.service.name)) for each in of_nodes]
+    clusters = form_clusters(nodes, [each.service for each in services if each.kind is Kind.ZOOKEEPER])
+    ports = HostPorts(are_fixed=options.port != 0)
+    drafts = [ClusterDraft(each, ports) for each in clusters]
+
+    def draft_of(cluster: ServiceCluster) -> ClusterDraft:
+        return next(each for each in drafts if each.cluster is cluster)
+
+    notes = list(omission_lines(services, nodes))
+    for http in _http_services(services, options):
+        notes += draft_of(cluster_at(http.cluster_address, clusters)).add_http_service(http)
+    for service, kind, script in services:
+        for address, resource in script.declared:
+            own_address = service.name if kind is Kind.NODE else address
+            draft_of(cluster_at(own_address, clusters)).declare(resource)
+    prepared = [
+        each.finish(directory, is_applied=each is drafts[0] and bool(options.files)) for each in drafts
+    ]
+    for line in notes:
+        say(line)
+    return prepared
+
+
+def _overrides(assignments: Assignments, name: str) -> Mapping[str, Setting]:
+    """The settings of `--set`. Unlike a variable, an unknown key is a mistake."""
+    overrides = {key: Setting(text, "--set") for key, text in assignments.of(name).items()}
+    reader = SettingsReader(overrides)
+    for key in overrides:
+        if not find_broker_key(key):
+            report_unknown(reader, key)
+    reader.finish()
+    return overrides
+
+
+def _http_services(services: Sequence[KnownService], options: DevOptions) -> list[HttpService]:
+    """The file's registries and proxies. A flag moves the first of its kind, or adds one."""
+    found = []
+    for kind, flag, given in (
+        (Kind.REGISTRY, "--registry-port", options.registry_port),
+        (Kind.PROXY, "--rest-port", options.rest_port),
+    ):
+        of_kind = [read_http_service(each) for each in services if each.kind is kind]
+        is_missing = kind is Kind.REGISTRY and options.has_schemas and not of_kind
+        port = 0 if given is None and is_missing else given
+        if port is not None:
+            if port not in range(65536):
+                raise ConfigError(f"port {port}: out of range. Choose a {flag} up to 65535.")
+            first = of_kind[0] if of_kind else HttpService(flag, kind, "", port, False, "", "")
+            of_kind[:1] = [first._replace(published=port, is_secured=False)]
+        found += of_kind
+    return found
