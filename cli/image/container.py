@@ -10,16 +10,18 @@ from typing import Final
 
 import msgspec
 
-from cli.image import bitnami, java, membership
+from cli.image import bitnami, first_voters, java, membership
 from cli.image.settings import (
     Settings,
     Sources,
+    is_written_for_kafka,
     layered,
     listener_defaults,
     replaced_variables,
     text_of,
     variables_ask_for_security,
 )
+from cli.image.stock_files import edited_settings, is_unedited
 from cli.run import start_of
 from kraft.server.config import ConfigError, ProcessConfig, Setting
 from kraft.server.config.files import read_file, read_text
@@ -78,7 +80,7 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
     sources = _sources(request, environment, root)
     of_bitnami = bitnami.own_variables(environment, _read)
     start = _start_of(sources, bitnami.voter_defaults(of_bitnami), environment)
-    given = dict(start.given)
+    given = first_voters.stored(start.directory) | dict(start.given)
     zookeeper = membership.zookeeper_of(given)
     is_member = _is_member(start) or membership.founds_cluster(given)
     is_alone = not is_member and membership.is_alone_by_default(given)
@@ -144,25 +146,29 @@ def _unless_given(defaults: Settings, given: Settings) -> dict[str, Setting]:
 def _sources(request: StartRequest, environment: Mapping[str, str], root: Path) -> Sources:
     variables = {name: text for name, text in environment.items() if not bitnami.is_own_variable(name)}
     appended = read_file(str(root / _APPENDED)) if os.path.lexists(root / _APPENDED) else {}
+    has_variables = is_written_for_kafka(layered(Sources(variables, {}, appended)))
     if request.file is not None:
         named = Path(os.path.abspath(request.file))
         if named == root / _APPENDED:
             is_whole = bool(appended.keys() & _OF_WHOLE_FILE)
+        elif is_unedited(named):
+            is_whole = not has_variables
         else:
             is_whole = named.exists() or named not in {root / each for each in _GENERATED}
         if is_whole:
             return Sources(variables, {}, read_file(str(named)), request.overrides, replaces_variables=True)
     mounted = _mounted_file(root)
     replaces = mounted in {root / each for each in _INSTEAD_OF_VARIABLES}
-    return Sources(
-        variables, read_file(str(mounted)) if mounted else {}, appended, request.overrides, replaces
-    )
+    below: Settings = {}
+    if mounted:
+        below = edited_settings(mounted) if has_variables and not replaces else read_file(str(mounted))
+    return Sources(variables, below, appended, request.overrides, replaces)
 
 
 def _mounted_file(root: Path) -> Path | None:
     """The `server.properties` in any place where one of Kafka's images looks. Raises ConfigError."""
     places = (root / each for each in (*_INSTEAD_OF_VARIABLES, *_BELOW_VARIABLES))
-    files = [each for each in places if os.path.lexists(each)]
+    files = [each for each in places if os.path.lexists(each) and not is_unedited(each)]
     for other in files[1:]:
         if _read(other) != _read(files[0]):
             raise ConfigError(

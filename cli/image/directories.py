@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from cli.image.mounts import is_read_only, mount_table, mounts_in
 from cli.image.volumes import (
     START_EMPTY,
     Place,
@@ -22,6 +23,7 @@ from kraft.server.config.build import directories_in
 from kraft.server.config.setting import SettingSource
 from kraft.server.config.sources import IMAGE_ROOT
 from kraft.server.config.start import MEMBERSHIP_FILE, Start
+from kraft.server.data_directories import LOCK_FILE
 
 HOME: Final = "var/lib/kraft"
 _OF_CHART: Final = "var/lib/kraft/data"
@@ -35,7 +37,6 @@ _OF_OTHER_IMAGES: Final = (
     "kafka/kafka-logs",  # wurstmeister
 )
 _BY_HOST_NAME: Final = "kafka/kafka-logs-*"
-_MOUNT_TABLE: Final = Path("/proc/self/mountinfo")
 _ANONYMOUS: Final = re.compile(r"/volumes/[0-9a-f]{64}(/_data)?$")
 """The source of an anonymous volume under Docker, podman and containerd."""
 _EMPTY_DIR: Final = "/kubernetes.io~empty-dir/"
@@ -88,43 +89,37 @@ def directory_warnings(start: Start) -> tuple[str, ...]:
     return tuple(storage_warnings(used, _known_places(root)))
 
 
-def parse_volumes(mount_table: str, root: Path) -> dict[Path, Volume]:
+def parse_volumes(table: str, root: Path) -> dict[Path, Volume]:
     """The volumes below `root` in Linux's `mountinfo`, by mount point.
 
     A tmpfs or an emptyDir at `/tmp` is left out: that is the scratch space of a read-only container.
     """
     volumes = {}
-    for line in mount_table.splitlines():
-        source, point = (_unescaped(each) for each in line.split()[3:5])
-        is_temporary = " - tmpfs " in line or _EMPTY_DIR in source
-        if root in Path(point).parents and not (is_temporary and Path(point) == root / "tmp"):
-            volumes[Path(point)] = Volume.ANONYMOUS if _ANONYMOUS.search(source) else Volume.MOUNTED
+    for source, point, is_tmpfs in mounts_in(table, root):
+        is_temporary = is_tmpfs or _EMPTY_DIR in source
+        if not (is_temporary and point == root / "tmp"):
+            volumes[point] = Volume.ANONYMOUS if _ANONYMOUS.search(source) else Volume.MOUNTED
     return volumes
 
 
 def check_writable(directory: str) -> None:
-    """Raise ConfigError if this user can neither write to the directory nor create it."""
-    existing = _nearest_existing(Path(directory))
+    """Raise ConfigError if this user can neither write to the directory nor create it.
+
+    Every user may write to a new volume. The lock shows whether a node of another user has written there.
+    """
+    existing = _nearest_existing(Path(directory, LOCK_FILE))
     if _is_writable(existing):
         return
     from kraft.system import posix
 
     user, owner = posix.os.getuid(), existing.stat().st_uid
-    if _is_read_only(existing):
+    if is_read_only(existing):
         raise ConfigError(f"cannot write to {directory}: it is read-only. Mount a writable volume there.")
     as_owner = "" if owner == user else f', or run the container as its owner (user: "{owner}")'
     raise ConfigError(
         f"cannot write to {directory}: user {user} has no permission for {existing}. "
         f"Mount a volume that user {user} may write to (chown {user}){as_owner}."
     )
-
-
-def _mount_table() -> str:
-    return _MOUNT_TABLE.read_text(errors="surrogateescape") if _MOUNT_TABLE.exists() else ""
-
-
-def _unescaped(field: str) -> str:
-    return re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), field)
 
 
 def _known_places(root: Path) -> list[Place]:
@@ -135,7 +130,7 @@ def _known_places(root: Path) -> list[Place]:
 
 
 def _places(directories: Iterable[str | Path], root: Path) -> list[Place]:
-    volumes = parse_volumes(_mount_table(), root)
+    volumes = parse_volumes(mount_table(), root)
     return [_place(Path(each), volumes, root) for each in directories]
 
 
@@ -144,7 +139,7 @@ def _place(directory: Path, volumes: Mapping[Path, Volume], root: Path) -> Place
     existing = _nearest_existing(path)
     point = next((each for each in (path, *path.parents) if each in volumes), path)
     is_below_mount = point != path
-    is_for_other_files = is_below_mount and _is_read_only(existing)
+    is_for_other_files = is_below_mount and is_read_only(existing)
     return Place(
         str(path),
         Volume.NONE if is_for_other_files else volumes.get(point, Volume.NONE),
@@ -155,15 +150,9 @@ def _place(directory: Path, volumes: Mapping[Path, Volume], root: Path) -> Place
     )
 
 
-def _is_read_only(directory: Path) -> bool:
-    from kraft.system import posix
-
-    return bool(posix.os.statvfs(directory).f_flag & posix.os.ST_RDONLY)
-
-
 def _nearest_existing(path: Path) -> Path:
     return next(each for each in (path, *path.absolute().parents) if os.path.exists(each))
 
 
-def _is_writable(directory: Path) -> bool:
-    return os.access(directory, os.W_OK | os.X_OK)
+def _is_writable(path: Path) -> bool:
+    return os.access(path, os.W_OK | os.X_OK if os.path.isdir(path) else os.W_OK)

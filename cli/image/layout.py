@@ -7,8 +7,9 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from cli.image.programs import ENTRY_POINT, REPLACED_TOOLS, TOOLS, ZOOKEEPER
+from cli.image.programs import ENTRY_POINT, JAVA_PROGRAMS, OWN_COMMANDS, REPLACED_TOOLS, TOOLS, ZOOKEEPER
 from cli.image.start_scripts import EMPTY_SCRIPT, SOURCED_SCRIPTS
+from cli.image.stock_files import STOCK_FILES
 
 _LAUNCHER: Final = """\
 #!{python} -P
@@ -47,32 +48,44 @@ _STARTERS: Final = (
     "opt/bitnami/scripts/kafka/run.sh",
     "entrypoint.sh",
     "run.sh",
+    "usr/bin/start-kafka.sh",
 )
 _TOOL_FOLDERS: Final = ("usr/bin", "opt/kafka/bin", "opt/bitnami/kafka/bin")
+_OWN_FOLDER: Final = "usr/libexec/kraft/bin"
 _MOUNT_POINTS: Final = (
     "bitnami",
     "bitnami/kafka",
+    "bitnami/kafka/config",
     "bitnami/kafka/data",
-    "etc/kafka",
+    "etc/kafka/secrets",
+    "home/appuser",
     "kafka",
+    "mnt/shared/config",
+    "opt/bitnami/kafka/config/certs",
+    "opt/bitnami/kafka/logs",
     "opt/kafka",
+    "opt/kafka/logs",
     "tmp/kafka-logs",
     "tmp/kraft-combined-logs",
+    "usr/logs",
     "var/lib/kafka",
     "var/lib/kafka/data",
+    "var/lib/kraft",
     "var/log/kafka",
 )
 """A new volume takes the mode of the image's directory. Files for Kafka run as user 1000, 1001 or 0."""
 
 
 def install(root: Path = Path("/")) -> None:
-    """Write the launcher, its links, the scripts and the mount points below `root`."""
+    """Write the launcher, its links, the scripts, the stock files and the mount points below `root`."""
     launcher = root / "usr/local/bin" / ENTRY_POINT
-    _write_script(launcher, _LAUNCHER.format(python=sys.executable))
+    launcher.parent.mkdir(parents=True, exist_ok=True)
+    launcher.write_text(_LAUNCHER.format(python=sys.executable))
+    launcher.chmod(0o755)
     for path, text in _SCRIPTS.items():
-        _write_script(root / path, text)
-    links = list(_STARTERS)
-    for name in (*TOOLS, *REPLACED_TOOLS, ZOOKEEPER):
+        _write_editable(root / path, text, 0o777)
+    links = [*_STARTERS, *(f"{_OWN_FOLDER}/{name}" for name in OWN_COMMANDS)]
+    for name in (*TOOLS, *REPLACED_TOOLS, *JAVA_PROGRAMS, ZOOKEEPER):
         if name.startswith(("kafka-", "connect-", "zookeeper-")):
             links += [f"usr/bin/{name}", *(f"{folder}/{name}.sh" for folder in _TOOL_FOLDERS)]
         elif not shutil.which(name, path=f"{root}/usr/bin:{root}/bin"):  # the base image may have a real nc
@@ -83,9 +96,13 @@ def install(root: Path = Path("/")) -> None:
     for folder in _MOUNT_POINTS:
         (root / folder).mkdir(parents=True, exist_ok=True)
         (root / folder).chmod(0o1777)
+    for path, text in STOCK_FILES.items():
+        _write_editable(root / path, text, 0o666)
 
 
-def _write_script(path: Path, text: str) -> None:
+def _write_editable(path: Path, text: str, mode: int) -> None:
+    """Write a file that each of the image's users may edit. `sed -i` replaces the file within its folder."""
     path.parent.mkdir(parents=True, exist_ok=True)
+    path.parent.chmod(0o777)
     path.write_text(text)
-    path.chmod(0o755)
+    path.chmod(mode)

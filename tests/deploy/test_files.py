@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from cli.image.users import OTHER_USERS
 from cli.plain_arguments import read_arguments
 from cli.run import read_start
 from kraft.launch.children import reserve_port
@@ -27,7 +28,6 @@ MANUAL = "".join(
     for page in ("deployment", "containers", "kubernetes")
 )
 UNIT = dict(re.findall(r"(?m)^(\w+)=(.*)$", (ROOT / "deploy/kraft-node.service").read_text()))
-IMAGE = dict(re.findall(r"(?m)^([A-Z]+) (.*)$", (ROOT / "deploy/Containerfile").read_text()))
 OBJECTS = {
     (each["kind"], each["metadata"]["name"]): each["spec"]
     for each in yaml.safe_load_all((ROOT / "deploy/kubernetes.yaml").read_text())
@@ -56,7 +56,7 @@ def test_no_pod_waits_for_the_readiness_of_another() -> None:
     ports = {each["name"]: each["containerPort"] for each in CONTAINER["ports"]}
     assert ports == {"kafka": DEFAULT_KAFKA_PORT, "node": DEFAULT_NODE_PORT}
     assert CONTAINER["readinessProbe"]["httpGet"] == {"path": OWN, "port": "node"}
-    assert IMAGE["USER"].startswith(f"{STATEFUL_SET['template']['spec']['securityContext']['runAsUser']}:")
+    assert STATEFUL_SET["template"]["spec"]["securityContext"]["runAsUser"] in OTHER_USERS
 
 
 def test_the_unit_follows_the_clock_and_not_the_target_that_wants_it() -> None:

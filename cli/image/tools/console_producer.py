@@ -12,7 +12,30 @@ from cli.image.tools.frame import ToolParser, client_settings, connected, proper
 from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.records.producing import RecordDraft, TopicWriter
 
-_READER_KEYS: Final = frozenset({"parse.key", "key.separator", "ignore.error", "null.marker"})
+_READER_DEFAULTS: Final = {
+    "parse.key": "false",
+    "parse.headers": "false",
+    "ignore.error": "false",
+    "key.separator": "\t",
+    "headers.delimiter": "\t",
+    "headers.separator": ",",
+    "headers.key.separator": ":",
+}
+_SETTINGS: Final = {
+    "batch-size": "batch.size",
+    "max-partition-memory-bytes": "batch.size",
+    "max-memory-bytes": "buffer.memory",
+    "max-block-ms": "max.block.ms",
+    "message-send-max-retries": "retries",
+    "metadata-expiry-ms": "metadata.max.age.ms",
+    "request-required-acks": "acks",
+    "request-timeout-ms": "request.timeout.ms",
+    "retry-backoff-ms": "retry.backoff.ms",
+    "socket-buffer-size": "send.buffer.bytes",
+    "timeout": "linger.ms",
+}
+"""The flags that stand for a setting of the producer."""
+_KEYS: Final = frozenset({*_SETTINGS.values(), "compression.type"})
 _CHUNK_BYTES: Final = 1 << 16
 
 
@@ -23,37 +46,69 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--topic", required=True)
     parser.add_argument("--command-property", "--producer-property", action="append", metavar="KEY=VALUE")
     parser.add_argument("--reader-property", "--property", action="append", metavar="KEY=VALUE")
+    parser.add_argument("--reader-config", metavar="FILE")
+    parser.add_argument("--compression-codec", dest="compression.type", nargs="?", const="gzip")
+    parser.add_switches("sync")  # without the switch too, the first refused record ends the tool
+    for flag, key in _SETTINGS.items():
+        parser.add_argument(f"--{flag}", dest=key)
     options = parser.read(arguments)
 
     async def work() -> None:
-        reading = properties(options.reader_property)
-        if unknown := reading.keys() - _READER_KEYS:
+        reading = properties(options.reader_property, options.reader_config)
+        if unknown := reading.keys() - {*_READER_DEFAULTS, "null.marker"}:
             parser.unsupported(f"the property {min(unknown)}")
-        given = properties(options.command_property)
+        of_flags = {key: text for key, text in vars(options).items() if key in _KEYS and text is not None}
+        given = properties(options.command_property) | of_flags
         async with connected(
             client_settings(options, given), own={"allow.auto.create.topics": "true", **given}
         ) as target:
             await target.client.runtime.lookup.partition_count(options.topic, create=True)
             async with TopicWriter(target, options.topic) as writer:
-                number = 0
+                reader = LineReader(reading)
                 async for line in _input_lines():
-                    number += 1
-                    await writer.send(draft_of(line, number, reading))
+                    await writer.send(reader.draft_of(line))
 
     return run_tool(work)
 
 
-def draft_of(line: bytes, number: int, reading: Mapping[str, str]) -> RecordDraft:
-    """The record of a line, by the properties of Kafka's LineMessageReader. Raises OperationError."""
-    key, value = None, line.removesuffix(b"\r")
-    if reading.get("parse.key", "").strip().lower() == "true":
-        before, separator, after = value.partition(os.fsencode(reading.get("key.separator") or "\t"))
-        if separator:
-            key, value = before, after
-        elif reading.get("ignore.error", "").strip().lower() != "true":
-            raise invalid(f"No key separator found on line number {number}")
-    null = os.fsencode(reading["null.marker"]) if "null.marker" in reading else None
-    return RecordDraft(None if value == null else value, None if key == null else key)
+class LineReader:
+    """Turns lines into records, by the properties of Kafka's LineMessageReader."""
+
+    def __init__(self, reading: Mapping[str, str]) -> None:
+        given = {key: os.fsencode(reading.get(key) or usual) for key, usual in _READER_DEFAULTS.items()}
+        self._marks = given
+        self._switches = {key for key, text in given.items() if text.strip().lower() == b"true"}
+        self._null = os.fsencode(reading["null.marker"]) if "null.marker" in reading else None
+        self._number = 0
+
+    def draft_of(self, line: bytes) -> RecordDraft:
+        """The record of the next line. Raises OperationError."""
+        self._number += 1
+        headers, key, rest = None, None, line.removesuffix(b"\r")
+        if "parse.headers" in self._switches:
+            headers, rest = self._split(rest, "headers.delimiter")
+        if "parse.key" in self._switches:
+            key, rest = self._split(rest, "key.separator")
+        headers = self._or_null(headers)
+        pairs = () if headers is None else headers.split(self._marks["headers.separator"])
+        return RecordDraft(self._or_null(rest), self._or_null(key), tuple(map(self._header, pairs)))
+
+    def _header(self, pair: bytes) -> tuple[str, bytes | None]:
+        name, value = self._split(pair, "headers.key.separator")
+        if name is None:
+            return pair.decode(errors="replace"), None
+        return name.decode(errors="replace"), self._or_null(value)
+
+    def _split(self, text: bytes, mark: str) -> tuple[bytes | None, bytes]:
+        before, found, after = text.partition(self._marks[mark])
+        if found:
+            return before, after
+        if "ignore.error" not in self._switches:
+            raise invalid(f"No {mark.replace('.', ' ')} found on line number {self._number}")
+        return None, text
+
+    def _or_null(self, text: bytes | None) -> bytes | None:
+        return None if text == self._null else text
 
 
 async def _input_lines() -> AsyncIterator[bytes]:

@@ -1,4 +1,4 @@
-"""`cub kafka-ready` of Confluent's images: waits for a number of brokers."""
+"""`cub kafka-ready` and `ub kafka-ready` of Confluent's images: wait for a number of brokers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ def main(arguments: list[str]) -> int:
     """Run the tool; returns the exit status."""
     parser = ToolParser("cub", "kraft cluster")
     parser.add_argument("command", choices=["kafka-ready"])
-    parser.add_connection("--config", "-c", address_synonyms=["-b", "--bootstrap_broker_list"])
+    parser.add_connection(
+        "--config", "-c", address_synonyms=["-b", "--bootstrap_broker_list", "--bootstrap-servers"]
+    )
     parser.add_argument("brokers", type=int)
     parser.add_argument("seconds", type=float)
     options = parser.read(arguments)

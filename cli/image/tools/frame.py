@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import os
 import re
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final, NoReturn
@@ -20,6 +21,7 @@ from kraft.admin.operations.safe_text import key_only
 from kraft.admin.operations.target import Target
 from kraft.process.complaints import FAILURE, complain
 from kraft.process.name_lookups import run_with_lookups
+from kraft.sdk.settings.parsing import parse_properties
 from kraft.system.terminals import is_broken_pipe
 
 KAFKA_VERSION: Final = "4.4.0"
@@ -46,6 +48,29 @@ class ToolParser(argparse.ArgumentParser):
         self.add_argument("--bootstrap-server", *address_synonyms, metavar="HOST:PORT")
         self.add_argument("--command-config", *config_synonyms, metavar="FILE")
 
+    def add_switches(self, *names: str) -> None:
+        """Add flags without a value. A switch that is not given is None, like any other flag."""
+        for name in names:
+            self.add_argument(f"--{name}", action="store_true", default=None)
+
+    def add_lists(self, *names: str) -> None:
+        """Add flags that may be repeated."""
+        for name in names:
+            self.add_argument(f"--{name}", action="append", default=[])
+
+    def one_of(self, options: argparse.Namespace, names: Sequence[str], noun: str = "action") -> str:
+        """The only flag of `names` that is given, or exit."""
+        given = [each for each in names if is_given(options, each)]
+        if len(given) != 1:
+            self.error(f"Command must include exactly one {noun}: {', '.join(f'--{each}' for each in names)}")
+        return given[0]
+
+    def refuse_beside(self, options: argparse.Namespace, name: str, others: Iterable[str]) -> None:
+        """Exit if the flag `name` is given together with one of the `others`."""
+        for other in others:
+            if is_given(options, name) and is_given(options, other):
+                self.error(f"--{other} cannot be used with --{name}")
+
     def read(self, arguments: list[str]) -> argparse.Namespace:
         """Parse the arguments, or exit with one line. Kafka takes `-topic` for `--topic`."""
         flags = self._option_string_actions
@@ -55,7 +80,9 @@ class ToolParser(argparse.ArgumentParser):
         if unknown:
             # Only a flag is quoted, since a value may be a password.
             self.unsupported(unknown[0].partition("=")[0] if unknown[0].startswith("-") else "an argument")
-        if getattr(options, "bootstrap_server", "") is None:
+        if getattr(options, "bootstrap_server", "") is None and not getattr(
+            options, "bootstrap_controller", ""
+        ):
             self.error("--bootstrap-server must be specified")
         return options
 
@@ -68,9 +95,15 @@ class ToolParser(argparse.ArgumentParser):
         sys.exit(complain(f"{self.prog}: {message}", advice=f"See --help, or use `{self.instead}`."))
 
 
-def properties(texts: Iterable[str] | None) -> dict[str, str]:
-    """The values of a repeated `KEY=VALUE` flag. Raises OperationError."""
-    values = {}
+def is_given(options: argparse.Namespace, name: str) -> bool:
+    """Whether the command line has a flag."""
+    return getattr(options, name.replace("-", "_")) not in (None, [])
+
+
+def properties(texts: Iterable[str] | None, file: str | None = None) -> dict[str, str]:
+    """The values of a properties file, and of a repeated `KEY=VALUE` flag. Raises OperationError."""
+    of_file = parse_properties(read_text(Path(file)), Path(file)) if file else {}
+    values = {key: str(text) for key, text in of_file.items()}
     for text in texts or ():
         key, equals, value = text.partition("=")
         if not equals:
@@ -79,14 +112,41 @@ def properties(texts: Iterable[str] | None) -> dict[str, str]:
     return values
 
 
+def topic_pattern(text: str) -> re.Pattern[str]:
+    """A regular expression for topics. As in Kafka, commas separate alternatives. Raises OperationError."""
+    try:
+        return re.compile(text.strip().replace(",", "|").replace(" ", "").strip("\"'"))
+    except re.error:
+        raise invalid(f"{text} is an invalid regex.") from None
+
+
 def client_settings(options: argparse.Namespace, given: Mapping[str, str] | None = None) -> dict[str, str]:
     """All settings of --command-config and of `given`, with the address. Raises OperationError."""
     file = options.command_config and Path(options.command_config)
     settings = (parse_client_file(read_text(file), file) if file else {}) | canonical(given or {})
+    has_login = settings.keys() & {"sasl.jaas.config", "sasl.username"}
+    if "SASL" in settings.get("security.protocol", "").upper() and not has_login:
+        settings |= _login_of_java(os.environ)
     # Kafka takes `PLAINTEXT://kafka:9092` and `:9092` too.
-    servers = (re.sub(r"^\w+://", "", each.strip()) for each in options.bootstrap_server.split(","))
+    listed = options.bootstrap_server or options.bootstrap_controller
+    servers = (re.sub(r"^\w+://", "", each.strip()) for each in listed.split(","))
     address = ",".join(f"localhost{each}" if each.startswith(":") else each for each in servers)
     return settings | {ADDRESS: checked_address(address, "--bootstrap-server")}
+
+
+def _login_of_java(environment: Mapping[str, str]) -> dict[str, str]:
+    """The user in the section `KafkaClient` of the JAAS file that KAFKA_OPTS names. Raises OperationError."""
+    from kraft.server.config.jaas import parse_sections
+    from kraft.server.config.sources import from_environment
+    from metadata.configs.sasl_keys import JAAS_FILE
+
+    file = from_environment({"KAFKA_OPTS": environment.get("KAFKA_OPTS", "")}).get(JAAS_FILE)
+    try:
+        modules = parse_sections(read_text(Path(file.text))).get("KafkaClient", []) if file else []
+    except ValueError as error:
+        raise invalid(f"the JAAS file of KAFKA_OPTS: {error}") from None
+    named = modules[0].options if modules else {}
+    return {f"sasl.{key}": named[key] for key in ("username", "password") if key in named}
 
 
 @asynccontextmanager
@@ -109,6 +169,16 @@ async def connected(
         raise failure
     async with target:
         yield target
+
+
+def run_connected(options: argparse.Namespace, act: Callable[[Target], Awaitable[int | None]]) -> int:
+    """Run `act` on the cluster that the flags name; returns the exit status."""
+
+    async def work() -> int | None:
+        async with connected(client_settings(options)) as target:
+            return await act(target)
+
+    return run_tool(work)
 
 
 def run_tool(work: Callable[[], Awaitable[int | None]]) -> int:

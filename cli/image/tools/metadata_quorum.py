@@ -1,33 +1,73 @@
-"""`kafka-metadata-quorum describe --status`."""
+"""`kafka-metadata-quorum describe`, with --status or --replication."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+import time
+from collections.abc import Iterable, Sequence
+from typing import Final
 
-from cli.image.tools.frame import ToolParser, client_settings, connected, run_tool
+from cli.image.tools.endpoints import entered
+from cli.image.tools.frame import ToolParser, run_tool
 from kraft.admin.operations.cluster.quorum import fetch_quorum
-from kraft.admin.operations.topics.lookup import fetch_topics, id_text
+from kraft.admin.operations.topics.lookup import id_text
 from kraft.client.admin import Quorum, Voter
+
+_REPLICATION: Final = (
+    "NodeId",
+    "DirectoryId",
+    "LogEndOffset",
+    "Lag",
+    "LastFetchTimestamp",
+    "LastCaughtUpTimestamp",
+    "Status",
+)
 
 
 def main(arguments: list[str]) -> int:
     """Run the tool; returns the exit status."""
     parser = ToolParser("kafka-metadata-quorum", "kraft quorum")
     parser.add_connection()
+    parser.add_argument("--bootstrap-controller", metavar="HOST:PORT")
     parser.add_argument("command", choices=["describe"])
-    parser.add_argument("--status", action="store_true")
+    parser.add_switches("status", "replication", "human-readable")
     options = parser.read(arguments)
-    if not options.status:
-        parser.error("describe needs --status")
+    parser.one_of(options, ("status", "replication"), "of")
+    parser.refuse_beside(options, "status", ("human-readable",))
 
     async def work() -> None:
-        async with connected(client_settings(options)) as target:
-            await fetch_topics(target, ())
-            for label, value in status(target.cluster.cluster_id, await fetch_quorum(target)).items():
+        async with entered(options) as (target, cluster):
+            quorum = await fetch_quorum(target)
+        if options.status:
+            for label, value in status(cluster.cluster_id, quorum).items():
                 print(f"{label + ':':<24}{value}")
+            return
+        rows = replication(quorum, int(time.time() * 1000) if options.human_readable else None)
+        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+        for row in rows:
+            print("".join(f"{text:<{width}}\t" for text, width in zip(row, widths, strict=True)))
 
     return run_tool(work)
+
+
+def replication(quorum: Quorum, now_ms: int | None) -> list[Sequence[str]]:
+    """The table of --replication, with its heading. With `now_ms`, the times are ages."""
+    leader = next(each for each in quorum.voters if each.node_id == quorum.leader_id)
+    nodes = [
+        (leader, "Leader"),
+        *((each, "Follower") for each in quorum.voters if each is not leader),
+        *((each, "Observer") for each in quorum.observers),
+    ]
+    rows: list[Sequence[str]] = [_REPLICATION]
+    for node, role in nodes:
+        times = [
+            str(each) if now_ms is None or each < 0 else f"{max(0, now_ms - each)} ms ago"
+            for each in (node.last_fetch_ms, node.last_caught_up_ms)
+        ]
+        directory = id_text(node.directory_id.bytes if node.directory_id else bytes(16))
+        lag = leader.log_end_offset - node.log_end_offset
+        rows.append([str(node.node_id), directory, str(node.log_end_offset), str(lag), *times, role])
+    return rows
 
 
 def status(cluster_id: str | None, quorum: Quorum) -> dict[str, object]:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import argparse
 import os
+import sys
 
 from cli.configs import report_mistakes
 from cli.format import format_directories, parse_credential
+from cli.image import first_voters
 from cli.image.container import StartRequest, read_container
 from cli.image.start import store_first_users
 from cli.image.tools.frame import ToolParser
@@ -25,13 +27,21 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--cluster-id", "-t")
     parser.add_argument("--add-scram", "-S", action="append", default=[], metavar="USER")
     parser.add_argument("--ignore-formatted", "-g", action="store_true")
-    parser.add_argument("--standalone", "-s", action="store_true")
+    quorum = parser.add_mutually_exclusive_group()
+    quorum.add_argument("--standalone", "-s", action="store_true")
+    quorum.add_argument("--initial-controllers", "-I", metavar="ID@HOST:PORT:DIRECTORY,…")
+    quorum.add_argument("--no-initial-controllers", "-N", action="store_true")
+    parser.add_argument("--release-version", "-r", help="has no effect")
+    parser.add_argument("--feature", "-f", action="append", help="has no effect")
     options = parser.read(arguments)
     if options.command == "random-uuid":
         print(new_cluster_id())
         return 0
     if not (options.config and options.cluster_id):
         parser.error("format needs --config and --cluster-id")
+    if options.release_version or options.feature:
+        ignored = "--release-version and --feature are ignored: kraft-node has its own levels"
+        print(f"warning: {ignored}. See `kraft features`.", file=sys.stderr)
     try:
         print(*_format(options), sep="\n")
     except ConfigError as error:
@@ -44,6 +54,8 @@ def main(arguments: list[str]) -> int:
 
 def _format(options: argparse.Namespace) -> list[str]:
     overrides = {"cluster.id": Setting(options.cluster_id, "--cluster-id")}
+    if options.initial_controllers:
+        overrides |= first_voters.from_flag(options.initial_controllers)
     node = read_container(StartRequest(options.config, overrides), os.environ)
     start = node.start
     check_directories(start)
@@ -61,4 +73,6 @@ def _format(options: argparse.Namespace) -> list[str]:
     users = [parse_credential(each) for each in options.add_scram]
     if not users:
         store_first_users(node, config)
+    if options.initial_controllers:
+        first_voters.store(config.metadata_dir, options.initial_controllers)
     return format_directories(config, users, ignore_formatted=options.ignore_formatted)

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import argparse
-import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Final
 
-from cli.image.tools.frame import ToolParser, client_settings, connected, properties, run_tool
+from cli.image.tools.frame import ToolParser, is_given, properties, run_connected, topic_pattern
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.topics.describe_topic_partitions import (
@@ -28,12 +27,20 @@ from kraft.process.complaints import FAILURE
 _Topic = DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic
 _Partition = _Topic.DescribeTopicPartitionsResponsePartition
 _ACTIONS: Final = ("list", "describe", "create", "alter", "delete")
+_FILTERS: Final = (
+    "under-replicated-partitions",
+    "unavailable-partitions",
+    "under-min-isr-partitions",
+    "at-min-isr-partitions",
+)
 _ONLY_WITH: Final = {
     "partitions": ("create", "alter"),
-    "replication_factor": ("create",),
+    "replication-factor": ("create",),
+    "replica-assignment": ("create",),
     "config": ("create",),
-    "if_not_exists": ("create",),
-    "if_exists": ("alter", "delete", "describe"),
+    "if-not-exists": ("create",),
+    "if-exists": ("alter", "delete", "describe"),
+    **dict.fromkeys((*_FILTERS, "topics-with-overrides", "topic-id"), ("describe",)),
 }
 _COLLISION: Final = (
     "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could "
@@ -45,37 +52,36 @@ def main(arguments: list[str]) -> int:
     """Run the tool; returns the exit status."""
     options = _read_options(arguments)
 
-    async def work() -> int:
-        async with connected(client_settings(options)) as target:
-            try:
-                await _act(target, options)
-            except OperationError as error:
-                print(f"Error while executing topic command : {error.reason}")
-                return FAILURE
+    async def work(target: Target) -> int:
+        try:
+            await _act(target, options)
+        except OperationError as error:
+            print(f"Error while executing topic command : {error.reason}")
+            return FAILURE
         return 0
 
-    return run_tool(work)
+    return run_connected(options, work)
 
 
 def _read_options(arguments: list[str]) -> argparse.Namespace:
     parser = ToolParser("kafka-topics", "kraft topics")
     parser.add_connection()
-    for switch in (*_ACTIONS, "if-exists", "if-not-exists", "exclude-internal"):
-        parser.add_argument(f"--{switch}", action="store_true", default=None)
+    parser.add_switches(*_ACTIONS, *_FILTERS, "topics-with-overrides")
+    parser.add_switches("if-exists", "if-not-exists", "exclude-internal")
     parser.add_argument("--topic", help="a name for --create, and otherwise a regular expression")
+    parser.add_argument("--topic-id")
     parser.add_argument("--partitions", type=int)
     parser.add_argument("--replication-factor", type=int)
+    parser.add_argument("--replica-assignment", type=replica_lists, metavar="ID:ID,ID:ID")
+    parser.add_argument("--partition-size-limit-per-response", type=int, default=2000)
     parser.add_argument("--config", action="append", metavar="KEY=VALUE")
     options = parser.read(arguments)
-    actions = [each for each in _ACTIONS if getattr(options, each)]
-    if len(actions) != 1:
-        parser.error(
-            "Command must include exactly one action: --list, --describe, --create, --alter or --delete"
-        )
-    (options.action,) = actions
-    for name, allowed in _ONLY_WITH.items():
-        if getattr(options, name) is not None and options.action not in allowed:
-            parser.error(f"--{name.replace('_', '-')} cannot be used with --{options.action}")
+    options.action = parser.one_of(options, _ACTIONS)
+    parser.refuse_beside(
+        options, options.action, (k for k, v in _ONLY_WITH.items() if options.action not in v)
+    )
+    parser.refuse_beside(options, "replica-assignment", ("partitions", "replication-factor"))
+    parser.refuse_beside(options, "topics-with-overrides", _FILTERS)
     if options.topic is None and options.action not in {"list", "describe"}:
         parser.error('Missing required argument "[topic]"')
     if options.alter and options.partitions is None:
@@ -83,19 +89,28 @@ def _read_options(arguments: list[str]) -> argparse.Namespace:
     return options
 
 
+def replica_lists(text: str) -> list[list[int]]:
+    """The brokers of each partition in `1:2,2:3`. Raises ValueError."""
+    return [[int(each) for each in partition.split(":")] for partition in text.split(",")]
+
+
 async def _act(target: Target, options: argparse.Namespace) -> None:
     if options.create:
         await _create(target, options)
         return
-    topics = matching(await fetch_topics(target), options.topic)
+    if options.topic_id:
+        topics = [each for each in await fetch_topics(target) if topic_id_of(each) == options.topic_id]
+    else:
+        topics = _matching(await fetch_topics(target), options.topic)
     topics = [each for each in topics if not (each.internal and options.exclude_internal)]
     if options.list:
         print("\n".join(each.name for each in topics))
     elif not topics:
-        if options.topic is not None and not options.if_exists:
-            raise OperationError(FailureKind.NOT_FOUND, f"Topic '{options.topic}' does not exist as expected")
+        if (options.topic_id or options.topic is not None) and not options.if_exists:
+            named = f"TopicId '{options.topic_id}'" if options.topic_id else f"Topic '{options.topic}'"
+            raise OperationError(FailureKind.NOT_FOUND, f"{named} does not exist as expected")
     elif options.describe:
-        await _describe(target, topics)
+        await _describe(target, topics, options)
     elif options.alter:
         for topic in topics:
             if len(topic.partitions) == options.partitions:
@@ -107,14 +122,11 @@ async def _act(target: Target, options: argparse.Namespace) -> None:
             await apply_topic_deletion(target, deletion)
 
 
-def matching(topics: Sequence[CachedTopic], pattern: str | None) -> list[CachedTopic]:
-    """The topics whose whole name matches. As in Kafka, commas separate alternatives."""
+def _matching(topics: Sequence[CachedTopic], pattern: str | None) -> list[CachedTopic]:
+    """The topics whose whole name matches."""
     if pattern is None:
         return list(topics)
-    try:
-        compiled = re.compile(pattern.strip().replace(",", "|").replace(" ", "").strip("\"'"))
-    except re.error:
-        raise invalid(f"{pattern} is an invalid regex.") from None
+    compiled = topic_pattern(pattern)
     return [each for each in topics if compiled.fullmatch(each.name)]
 
 
@@ -131,6 +143,7 @@ async def _create(target: Target, options: argparse.Namespace) -> None:
             partitions=-1 if options.partitions is None else options.partitions,
             replication_factor=-1 if options.replication_factor is None else options.replication_factor,
             configs=configs,
+            replicas=options.replica_assignment or (),
             exist_ok=bool(options.if_not_exists),
         )
     except OperationError as error:
@@ -152,21 +165,39 @@ def _refuse_extensions(options: argparse.Namespace, configs: Mapping[str, str]) 
             raise invalid(f"Invalid value {value} for configuration {key}: Not a number")
 
 
-async def _describe(target: Target, topics: Sequence[CachedTopic]) -> None:
+async def _describe(target: Target, topics: Sequence[CachedTopic], options: argparse.Namespace) -> None:
     names = [each.name for each in topics]
     configs = {
-        resource.name: {each.key: each.value for each in resource.configs if each.source != "default"}
-        for resource in (await describe_configs(target, ConfigScope.TOPIC, names)).resources
+        each.name: each for each in (await describe_configs(target, ConfigScope.TOPIC, names)).resources
     }
-    partitions = await _partitions(target, names)
+    partitions = await _partitions(target, names, options.partition_size_limit_per_response)
+    filters = {each for each in _FILTERS if is_given(options, each)}
     for topic in topics:
-        print(*description(topic, configs[topic.name], partitions[topic.name]), sep="\n")
+        overrides = {it.key: it.value for it in configs[topic.name].configs if it.source != "default"}
+        if not filters and (overrides or not options.topics_with_overrides):
+            print(_topic_line(topic, overrides, partitions[topic.name]))
+        min_isr = int(configs[topic.name].values()["min.insync.replicas"])
+        for each in () if options.topics_with_overrides else partitions[topic.name]:
+            if not filters or filters & conditions(each, min_isr, target.cluster.brokers):
+                print(_partition_line(topic, each))
 
 
-async def _partitions(target: Target, names: Sequence[str]) -> dict[str, list[_Partition]]:
+def conditions(partition: _Partition, min_isr: int, brokers: Container[int]) -> set[str]:
+    """The filters of --describe that select a partition."""
+    in_sync = len(partition.isr_nodes)
+    holds = {
+        "under-replicated-partitions": in_sync < len(partition.replica_nodes),
+        "unavailable-partitions": partition.leader_id not in brokers,
+        "under-min-isr-partitions": partition.leader_id < 0 or in_sync < min_isr,
+        "at-min-isr-partitions": in_sync == min_isr,
+    }
+    return {name for name in holds if holds[name]}
+
+
+async def _partitions(target: Target, names: Sequence[str], page_size: int) -> dict[str, list[_Partition]]:
     """Only DescribeTopicPartitions has the eligible leader replicas."""
     request = DescribeTopicPartitionsRequest(
-        [DescribeTopicPartitionsRequest.TopicRequest(each) for each in names]
+        [DescribeTopicPartitionsRequest.TopicRequest(each) for each in names], page_size
     )
     partitions: dict[str, list[_Partition]] = {name: [] for name in names}
     while True:
@@ -181,22 +212,23 @@ async def _partitions(target: Target, names: Sequence[str]) -> dict[str, list[_P
         request.cursor = request.Cursor(page.next_cursor.topic_name, page.next_cursor.partition_index)
 
 
-def description(
+def _topic_line(
     topic: CachedTopic, configs: Mapping[str, str | None], partitions: Sequence[_Partition]
-) -> Iterator[str]:
-    """The lines of --describe for one topic."""
-    yield (
+) -> str:
+    return (
         f"Topic: {topic.name}\tTopicId: {topic_id_of(topic)}\tPartitionCount: {len(partitions)}"
         f"\tReplicationFactor: {len(partitions[0].replica_nodes)}"
         f"\tConfigs: {','.join(f'{key}={value}' for key, value in configs.items())}"
     )
-    for each in partitions:
-        yield (
-            f"\tTopic: {topic.name}\tPartition: {each.partition_index}"
-            f"\tLeader: {'none' if each.leader_id < 0 else each.leader_id}"
-            f"\tReplicas: {_ids(each.replica_nodes)}\tIsr: {_ids(each.isr_nodes)}"
-            f"\tElr: {_ids(each.eligible_leader_replicas)}\tLastKnownElr: {_ids(each.last_known_elr)}"
-        )
+
+
+def _partition_line(topic: CachedTopic, each: _Partition) -> str:
+    return (
+        f"\tTopic: {topic.name}\tPartition: {each.partition_index}"
+        f"\tLeader: {'none' if each.leader_id < 0 else each.leader_id}"
+        f"\tReplicas: {_ids(each.replica_nodes)}\tIsr: {_ids(each.isr_nodes)}"
+        f"\tElr: {_ids(each.eligible_leader_replicas)}\tLastKnownElr: {_ids(each.last_known_elr)}"
+    )
 
 
 def _ids(brokers: Iterable[int] | None) -> str:

@@ -16,7 +16,8 @@ PORT = {"ports": ["127.0.0.1:9092:9092"]}
 
 
 def up(project: Project, **service: Any) -> None:
-    project.write({"services": {"kafka": {"image": "${IMAGE}", **service}}, "volumes": {"data": {}}})
+    volumes: dict[str, Any] = {"data": {}, "config": {}}
+    project.write({"services": {"kafka": {"image": "${IMAGE}", **service}}, "volumes": volumes})
     project.compose("up", "--detach")
 
 
@@ -71,6 +72,44 @@ def test_another_user_writes_to_a_new_volume(user: str, directory: str, project:
     assert project.compose("exec", "-T", "kafka", "find", directory, "-name", "meta.properties").stdout
 
 
+@pytest.mark.parametrize("owner", ["1000:1000", "1001:0", "10001:10001"])
+def test_private_files_of_each_images_user_work(owner: str, project: Project) -> None:
+    """The volume's folder and the file have the modes that the image of 0.19.1 gave them."""
+    script = (
+        f"echo num.partitions=3 > /mnt/shared/config/server.properties; chown -R {owner} /mnt /var/lib/kraft"
+    )
+    volumes = ["data:/var/lib/kraft", "config:/mnt/shared/config"]
+    modes = "chmod 770 /var/lib/kraft; chmod 600 /mnt/shared/config/*"
+    up(project, user="0", entrypoint=["sh", "-ec", f"{script}; {modes}"], volumes=volumes)
+    assert project.exit_status("kafka") == 0
+    up(project, environment={"KAFKA_NODE_ID": 1}, volumes=volumes)
+    project.until_started("kafka")
+    shown = project.compose("exec", "-T", "kafka", "ps", "-o", "uid=", "--ppid", "1").stdout
+    assert shown.split() == [owner.partition(":")[0]]
+    file = "/mnt/shared/config/server.properties"
+    project.compose(
+        "exec", "-T", "kafka", "kafka-topics", "--bootstrap-server=:9092", "--list", "--command-config", file
+    )
+
+
+def test_a_volume_of_user_10001_opens_or_the_node_names_that_user(project: Project) -> None:
+    up(project, user="10001:10001", volumes=["data:/var/lib/kraft"])
+    project.until_started("kafka")
+    project.in_network("put", "kafka:9092")
+    up(project, volumes=["data:/var/lib/kraft"], security_opt=["no-new-privileges:true"])
+    assert 'user: "10001"' in refusal(project)
+    up(project, volumes=["data:/var/lib/kraft"])
+    project.until_started("kafka")
+    assert project.in_network("get", "kafka:9092") == NUMBERS
+
+
+def test_the_image_has_the_extras_and_the_programs_of_health_checks(project: Project) -> None:
+    script = (
+        "python -c 'import pyiceberg, duckdb' && for each in curl wget pgrep netstat; do type $each; done"
+    )
+    project.engine.run(project.engine.program, "run", "--rm", project.engine.image, "bash", "-ec", script)
+
+
 def test_the_volume_of_an_earlier_image_stays_in_use(project: Project) -> None:
     """Earlier images ran `run --init`, and overruled KAFKA_LOG_DIRS."""
     variables = {"KAFKA_NODE_ID": 1, "KAFKA_LOG_DIRS": "/tmp/kraft-combined-logs"}
@@ -106,7 +145,7 @@ def test_a_volume_is_not_added_beside_data_in_an_anonymous_volume(project: Proje
     assert "anonymous volume at /var/lib/kraft" in refusal(project)
 
 
-@pytest.mark.parametrize(("options", "cause"), [("z", "user 10001 has no permission"), ("ro,z", "read-only")])
+@pytest.mark.parametrize(("options", "cause"), [("z", "user 1000 has no permission"), ("ro,z", "read-only")])
 def test_an_unwritable_volume_stops_the_node(options: str, cause: str, project: Project) -> None:
     (project.folder / "data").mkdir(0o555)
     up(project, volumes=[f"./data:/var/lib/kafka/data:{options}"])

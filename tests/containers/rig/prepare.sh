@@ -18,7 +18,9 @@ install_system() {
     chmod +x "$ROOT/usr/sbin/policy-rc.d"
     apt install python3 python3-venv python3-dev netbase
     apt clean
-    tar -C "$ROOT" --exclude='./dev/*' --exclude='./var/lib/apt/lists/*' --exclude=./usr/share/doc \
+    # A build has no network, so apt finds the image's packages in its cache.
+    apt install --download-only $(sed -n 's/^ *&& apt-get install .*recommends \(.*\) \\$/\1/p' deploy/Containerfile)
+    tar -C "$ROOT" --exclude='./dev/*' --exclude=./usr/share/doc \
         --exclude=./usr/share/locale --exclude='*/libpython3*.a' --exclude=./etc/hosts --exclude=./etc/resolv.conf \
         -cf "$SRV/base.tar" .
     apt install podman runc netavark aardvark-dns catatonit containerd containernetworking-plugins iptables \
@@ -42,7 +44,7 @@ install_wheels() {
     "$python" - >"$RIG/needs" <<'END'
 import pathlib, re, tomllib
 project = tomllib.loads(pathlib.Path("pyproject.toml").read_text())["project"]
-extras = re.search(r"/source\[(.*)\]", pathlib.Path("deploy/Containerfile").read_text())[1].split(",")
+extras = re.search(r"ARG EXTRAS=(.*)", pathlib.Path("deploy/Containerfile").read_text())[1].split(",")
 needs = [*project["dependencies"], *(each for name in extras for each in project["optional-dependencies"][name])]
 print(*needs, "hatchling", "mypy", "setuptools", "wheel", sep="\n")
 END

@@ -102,8 +102,8 @@ def test_the_entry_point_runs_other_programs_and_kraft_node(image: Image) -> Non
 
 
 def test_another_tool_names_the_command_to_use(image: Image) -> None:
-    done = image.run(f"{image.root}/opt/kafka/bin/kafka-consumer-groups.sh", "--list")
+    done = image.run(f"{image.root}/opt/kafka/bin/kafka-transactions.sh", "--list")
     assert (done.returncode, done.stderr) == (
         1,
-        "error: kafka-consumer-groups is not in this image. Use `kraft groups`.\n",
+        "error: kafka-transactions is not in this image. Use `kraft transactions`.\n",
     )

@@ -56,12 +56,11 @@ def test_the_image_gets_every_package() -> None:
     assert [each for each in copied if not (ROOT / each).exists()] == []
 
 
-def test_the_image_has_the_libraries_of_every_schema_format() -> None:
+def test_the_image_has_the_libraries_of_every_extra() -> None:
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
-    (chosen,) = re.findall(r"/source\[(.*)\]", (ROOT / "deploy/Containerfile").read_text())
-    assert "registry" in chosen.split(",")
-    for name in ("avro", "protobuf", "protoc", "json-schema"):
-        assert set(extras[name]) <= set(extras["registry"])
+    (chosen,) = re.findall(r"ARG EXTRAS=(.*)", (ROOT / "deploy/Containerfile").read_text())
+    installed = {library for name in chosen.split(",") for library in extras[name]}
+    assert installed == {library for libraries in extras.values() for library in libraries}
 
 
 @pytest.mark.cluster

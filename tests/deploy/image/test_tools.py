@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import socket
 from collections.abc import Iterator
 from importlib import import_module
@@ -9,10 +10,12 @@ from pathlib import Path
 
 import pytest
 
+import kraft
 from cli.image.programs import TOOLS
-from cli.image.tools.frame import ToolParser
+from cli.image.tools.frame import ToolParser, client_settings
+from cli.image.tools.java_text import java_double
 from tests.deploy.image.image_files import ENTRY_POINT, Image, single_node
-from tests.deploy.image.tool_calls import CALLS, normalized, words_of
+from tests.deploy.image.tool_calls import ALL_CALLS, SETTINGS, outcome, words_of
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.linux
@@ -29,6 +32,7 @@ def call(tool: str, *arguments: str) -> int:
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Image, str]]:
     image = Image(tmp_path_factory.mktemp("image"))
     address, variables = single_node()
+    variables |= {f"KAFKA_{key.upper().replace('.', '_')}": text for key, text in SETTINGS.items()}
     with image.serving(ENTRY_POINT, variables=variables):
         yield image, address
 
@@ -38,14 +42,16 @@ def test_the_tools_print_what_kafkas_tools_print(
     node: tuple[Image, str], capfd: pytest.CaptureFixture[str]
 ) -> None:
     image, address = node
-    for each in CALLS:
+    seen = []
+    for each in ALL_CALLS:
         words = words_of(each, address)
         if each.stdin:
             done = image.run(*words, stdin=each.stdin)
             status, output = done.returncode, done.stdout
         else:
             status, output = call(*words), capfd.readouterr().out
-        assert (each.line, status, normalized(output)) == (each.line, each.status, each.output)
+        seen.append(outcome(each, status, output))
+    assert [each for each, expected in zip(seen, ALL_CALLS, strict=True) if each != expected] == []
 
 
 @pytest.mark.cluster
@@ -70,6 +76,89 @@ def test_the_health_check_finds_a_listener_on_the_containers_own_address(
         eventually(lambda: call("kraft-ready", port) == 0)
 
 
+@pytest.mark.cluster
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_an_active_group_shows_its_member_and_is_neither_reset_nor_deleted(
+    protocol: str, node: tuple[Image, str], capsys: pytest.CaptureFixture[str]
+) -> None:
+    def printed(flags: str) -> list[list[str]]:
+        words = ("--bootstrap-server", node[1], "--group", protocol, *flags.split())
+        assert call("kafka-consumer-groups", *words) == 0
+        return [line.split() for line in capsys.readouterr().out.strip().splitlines()]
+
+    with kraft.sync.connect(node[1], client_id="shop") as client:
+        topic = client.topic(f"of-{protocol}")
+        topic.create(partitions=1)
+        topic.send(b"first")
+        with topic.read(group=protocol, group_protocol=protocol) as reader:
+            eventually(lambda: reader.poll(1))
+            reader.commit()
+            topic.send(b"second")
+            (offsets,) = printed("--describe")[1:]
+            assert offsets[:6] + offsets[7:] == [
+                protocol,
+                topic.name,
+                "0",
+                "1",
+                "2",
+                "1",
+                "/127.0.0.1",
+                "shop",
+            ]
+            member = dict(zip(*printed("--describe --members --verbose"), strict=True))
+            assert (member["CONSUMER-ID"], member["CURRENT-ASSIGNMENT"]) == (offsets[6], f"{topic.name}:0")
+            assert member["TARGET-ASSIGNMENT"] == ("-" if protocol == "classic" else f"{topic.name}:0")
+            assert printed("--reset-offsets --all-topics --to-earliest --execute")[0][0] == "Error:"
+            assert printed("--delete")[0][0] == "Error:"
+            assert printed("--describe")[1] == offsets
+
+
+@pytest.mark.cluster
+@pytest.mark.parametrize("groups", ["--group saved", "--all-groups"])
+def test_exported_offsets_can_be_restored(
+    groups: str, node: tuple[Image, str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def reset(flags: str) -> str:
+        assert (
+            call("kafka-consumer-groups", "--bootstrap-server", node[1], "--reset-offsets", *flags.split())
+            == 0
+        )
+        return capsys.readouterr().out
+
+    with kraft.sync.connect(node[1]) as client:
+        client.topic("saved").create(partitions=1, exist_ok=True)
+        client.topic("saved").send(b"first")
+    reset("--group saved --topic saved --to-offset 1 --execute")
+    (tmp_path / "saved.csv").write_text(reset(f"{groups} --all-topics --to-current --export"))
+    reset("--group saved --all-topics --to-earliest --execute")
+    reset(f"{groups} --from-file {tmp_path}/saved.csv --execute")
+    assert reset("--group saved --all-topics --to-current --export") == "saved,0,1\n\n"
+
+
+@pytest.mark.parametrize(
+    ("number", "text"), [(1024.0, "1024.0"), (1e7, "1.0E7"), (10485760.0, "1.048576E7"), (1e-4, "1.0E-4")]
+)
+def test_a_quota_is_printed_as_by_java(number: float, text: str) -> None:
+    assert java_double(number) == text
+
+
+def test_the_login_may_stand_in_the_jaas_file_of_java(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "jaas").write_text(
+        'KafkaClient { a.PlainLoginModule required username="ann" password="x"; };'
+    )
+    monkeypatch.setenv("KAFKA_OPTS", f"-Djava.security.auth.login.config={tmp_path}/jaas")
+    options = argparse.Namespace(bootstrap_server="a:1", command_config=None)
+    assert "sasl.username" not in client_settings(options)
+    assert client_settings(options, {"security.protocol": "SASL_SSL"})["sasl.username"] == "ann"
+
+
+def test_confluents_checks_pass_and_fail(tmp_path: Path) -> None:
+    assert call("dub", "ensure", "PATH") == call("ub", "path", str(tmp_path), "writable") == 0
+    assert call("dub", "ensure", "NO_SUCH_NAME") == call("dub", "path-wait", f"{tmp_path}/none", "0") == 1
+
+
 def test_checks_fail_without_a_broker() -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
@@ -78,20 +167,21 @@ def test_checks_fail_without_a_broker() -> None:
         assert call("kraft-ready", f"127.0.0.1:{port}") == 1
         assert call("kafka-broker-api-versions", "--bootstrap-server", f"127.0.0.1:{port}") == 1
         closed.listen()
-        assert call("nc", "-z", "127.0.0.1", port) == 0
+        assert call("nc", "-z4n", "127.0.0.1", port) == call("dub", "wait", "127.0.0.1", port, "0") == 0
+        assert call("nc", "-zn", "localhost", port) == 1
 
 
 @pytest.mark.parametrize(
     ("line", "command"),
     [
         ("kafka-topics --list --zookeeper zookeeper:2181", "kraft topics"),
-        ("kafka-topics --bootstrap-server a:1 --describe --under-replicated-partitions", "kraft topics"),
+        ("kafka-topics --bootstrap-server a:1 --alter --topic t --delete-config a", "kraft topics"),
         (
-            "kafka-console-producer --bootstrap-server a:1 --topic t --property parse.headers=true",
+            "kafka-console-producer --bootstrap-server a:1 --topic t --property parse.all=true",
             "kraft produce",
         ),
-        ("kafka-console-consumer --bootstrap-server a:1 --topic t --partition 0", "kraft consume"),
-        ("kafka-cluster unregister --bootstrap-server a:1", "kraft brokers"),
+        ("kafka-console-consumer --bootstrap-server a:1 --topic t --formatter my.Own", "kraft consume"),
+        ("kafka-cluster unregister-controller --bootstrap-server a:1", "kraft brokers"),
         ("kafka-storage info", "kraft-node format"),
     ],
 )

@@ -124,7 +124,7 @@ def test_a_mount_above_a_data_directory_does_not_stop_a_node(
     (tmp_path / "var/lib/kraft").mkdir(parents=True)
     (tmp_path / "var/lib/kraft/meta.properties").touch()
     (tmp_path / "mounts").write_text(f"1 0 8:1 /home/ann/scripts {tmp_path}/kafka rw - ext4 /dev/sda1 rw")
-    monkeypatch.setattr("cli.image.directories._MOUNT_TABLE", tmp_path / "mounts")
+    monkeypatch.setattr("cli.image.mounts._MOUNT_TABLE", tmp_path / "mounts")
     chosen = with_image_directory({}, {"KRAFT_IMAGE_ROOT": str(tmp_path)})["log.dirs"]
     assert chosen.text == f"{tmp_path}{HOME}"
     assert "anonymous volume" in str(chosen.warning)

@@ -23,7 +23,7 @@ def volumes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         f"1 0 8:1 /docker/volumes/{'a' * 64}/_data {tmp_path}/var/lib/kraft rw - ext4 /dev/sda1 rw\n"
         f"2 0 8:1 /docker/volumes/kept/_data {tmp_path}/kept rw - ext4 /dev/sda1 rw\n"
     )
-    monkeypatch.setattr("cli.image.directories._MOUNT_TABLE", tmp_path / "mounts")
+    monkeypatch.setattr("cli.image.mounts._MOUNT_TABLE", tmp_path / "mounts")
 
 
 def warnings_of_run(root: Path, arguments: list[str], variables: dict[str, str]) -> list[str]:

@@ -12,12 +12,20 @@ from interop import apache_kafka
 from interop.jvm import SHORT_LIVED, java
 from kraft.launch.children import reserve_port
 from tests.deploy.image.image_files import ENTRY_POINT, Image, single_node
-from tests.deploy.image.tool_calls import CALLS, normalized, words_of
+from tests.deploy.image.tool_calls import ALL_CALLS, SETTINGS, outcome, words_of
 from tests.sdk.servers.apache import jars_of, zookeeper
 
 pytestmark = [pytest.mark.apache, pytest.mark.linux]
 
 CLASSES = {
+    "kafka-acls": "AclCommand",
+    "kafka-configs": "ConfigCommand",
+    "kafka-consumer-groups": "consumer.group.ConsumerGroupCommand",
+    "kafka-delete-records": "DeleteRecordsCommand",
+    "kafka-get-offsets": "GetOffsetShell",
+    "kafka-groups": "GroupsCommand",
+    "kafka-leader-election": "LeaderElectionCommand",
+    "kafka-log-dirs": "LogDirsCommand",
     "kafka-broker-api-versions": "BrokerApiVersionsCommand",
     "kafka-cluster": "ClusterTool",
     "kafka-console-consumer": "consumer.ConsoleConsumer",
@@ -31,19 +39,20 @@ async def test_the_real_tools_print_what_is_expected_and_kafkas_directory_is_ref
     jars, address = await jars_of(4), f"127.0.0.1:{reserve_port()}"
     settings = {
         **apache_kafka.quorum_settings(f"PLAINTEXT://{address}"),
+        **SETTINGS,
         "offsets.topic.num.partitions": "1",
         "num.partitions": "1",
     }
     async with apache_kafka.broker(jars, tmp_path, settings, SHORT_LIVED):
         seen = []
-        for each in CALLS:
+        for each in ALL_CALLS:
             tool, *arguments = words_of(each, address)
             line = java(jars, f"org.apache.kafka.tools.{CLASSES[tool]}", *arguments, options=SHORT_LIVED)
             done = await asyncio.to_thread(
                 subprocess.run, line, input=each.stdin, capture_output=True, text=True
             )
-            seen.append(each._replace(status=done.returncode, output=normalized(done.stdout)))
-    assert [each for each in seen if each not in CALLS] == []
+            seen.append(outcome(each, done.returncode, done.stdout))
+    assert [each for each, expected in zip(seen, ALL_CALLS, strict=True) if each != expected] == []
     variables = single_node()[1] | {"KAFKA_LOG_DIRS": str(tmp_path / "data")}
     (line,) = Image(tmp_path / "image").run(ENTRY_POINT, variables=variables).stderr.splitlines()
     assert "holds the data of Apache Kafka" in line

@@ -2,11 +2,16 @@
 
 `test_tools.py` runs the calls with the image's tools on kraft-node. `test_with_apache.py` runs them with the
 real tools on Apache Kafka, so the expectations cannot drift from the original.
+
+`recorded_calls.json` has further calls, whose lines Kafka prints in the order of its hash tables. To add a
+call, give it an empty output, and copy the real output from the failure of `test_with_apache.py`.
 """
 
 from __future__ import annotations
 
+import json
 import re
+from pathlib import Path
 from typing import NamedTuple
 
 
@@ -15,6 +20,7 @@ class Call(NamedTuple):
     output: str = ""
     status: int = 0
     stdin: str = ""
+    is_ordered: bool = True
 
 
 COLLISION = (
@@ -74,11 +80,25 @@ CALLS = (
     ),
 )
 
+_RECORDED = json.loads(Path(__file__).with_name("recorded_calls.json").read_text())
+ALL_CALLS = (*CALLS, *(Call(**each, is_ordered=False) for each in _RECORDED))
+SETTINGS = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS",
+}
+"""The calls need a broker with these settings."""
+
 _VARYING = {
+    # Without --group, Kafka's consumer leaves a group of a random name, which also widens the tables.
+    r"(?m)^console-consumer-\d+ .*\n|, 'console-consumer-\d+'|'console-consumer-\d+', ": "",
+    r" +(TYPE|Classic) +": r" \1 ",
+    r"PROTOCOL +": "PROTOCOL ",
+    r'"logDir":"[^"]*"': '"logDir":"PATH"',
+    r"(?m)^(1 +\t)[\w-]{22}\t\d+ *(\t0  \t)\d+ *\t\d+ *": r"\1ID\tN\2TIME\tTIME",
     r"(TopicId: |Cluster ID: |ClusterId: +)[\w-]{22}": r"\1ID",
     r"CreateTime:\d{13}": "CreateTime:TIME",
     r"((?:LeaderEpoch|HighWatermark): +)\d+": r"\1N",
-    r"127\.0\.0\.1:\d+": "ADDRESS",
+    r"127\.0\.0\.1[: ]\d+": "ADDRESS",
     r"(?m)^\t(?!Heartbeat\(|OffsetDelete\()\w+\(\d+\): .*\n": "",  # the two brokers serve different requests
 }
 
@@ -90,8 +110,10 @@ def words_of(call: Call, address: str) -> list[str]:
     return [tool, *rest, *connection] if tool == "kafka-cluster" else [tool, *connection, *rest]
 
 
-def normalized(output: str) -> str:
-    """The output without the ids, times and ports of one run."""
+def outcome(call: Call, status: int, output: str) -> Call:
+    """The call with the results of one run, without that run's ids, times and ports."""
     for pattern, replacement in _VARYING.items():
         output = re.sub(pattern, replacement, output)
-    return output
+    if not call.is_ordered:  # a failure has Java's stack, and the first ACL of a list has a further blank
+        output = "" if status else "".join(sorted(each.lstrip(" ") for each in output.splitlines(True)))
+    return call._replace(status=status, output=output)

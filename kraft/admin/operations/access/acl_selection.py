@@ -26,13 +26,13 @@ PATTERNS: Final = {"literal": 3, "prefixed": 4}
 PERMISSIONS: Final = {"deny": 2, "allow": 3}
 OPERATIONS: Final = {each.name.lower().replace("_", "-"): each.value for each in AclOperation}
 
-_POSSIBLE: Final[dict[str, frozenset[int]]] = {
+POSSIBLE: Final[dict[str, frozenset[int]]] = {
     "topic": ON_TOPIC,
     "group": ON_GROUP,
     "cluster": ON_CLUSTER,
     "transactional-id": frozenset(OPERATIONS[name] for name in ("write", "describe", "two-phase-commit")),
 }
-_ROLES: Final[dict[str, dict[str, tuple[str, ...]]]] = {
+ROLES: Final[dict[str, dict[str, tuple[str, ...]]]] = {
     "producer": {"topic": ("write", "describe", "create"), "transactional-id": ("write", "describe")},
     "consumer": {"topic": ("read", "describe"), "group": ("read",)},
 }
@@ -70,7 +70,7 @@ class AclSelection(msgspec.Struct, frozen=True):
     permission: str | None = None
 
     def __post_init__(self) -> None:
-        known = [*_ROLES, *OPERATIONS]
+        known = [*ROLES, *OPERATIONS]
         for name in self.operations:
             if name not in known:
                 advice = suggestion(name, known) or f"Choose from {', '.join(known)}."
@@ -121,7 +121,7 @@ class AclSelection(msgspec.Struct, frozen=True):
         return [
             operation
             for name in self.operations
-            for operation in (_ROLES[name].get(resource_type, ()) if name in _ROLES else (name,))
+            for operation in (ROLES[name].get(resource_type, ()) if name in ROLES else (name,))
         ]
 
     def _stored_hosts(self) -> list[str]:
@@ -154,7 +154,7 @@ class AclSelection(msgspec.Struct, frozen=True):
 
     def _check_operations(self, resource_type: str) -> None:
         """Refuse operations that a resource does not have. Brokers would store the useless ACL."""
-        possible = ["all", *(name for name, code in OPERATIONS.items() if code in _POSSIBLE[resource_type])]
+        possible = ["all", *(name for name, code in OPERATIONS.items() if code in POSSIBLE[resource_type])]
         for name in self._operations_on(resource_type) or self.operations:
             if name not in possible:
                 raise invalid(

@@ -116,7 +116,7 @@ async def describe_configs(
 
     Without `names`, all resources are described, and a failed resource is a gap.
     """
-    chosen = await _checked(target, scope, names) if names else await _all_names(target, scope)
+    chosen = await _checked(target, scope, names) if names else await all_names(target, scope)
     results: list[_Result] = []
     failures: list[OperationError] = []
     if scope is ConfigScope.BROKER:
@@ -242,13 +242,14 @@ async def _checked(target: Target, scope: ConfigScope, names: Sequence[str]) -> 
         raise invalid(f"the name of the {scope} is empty", "Pass a name.")
     if scope is ConfigScope.TOPIC:
         await require_topics(target, names)
-    if scope is ConfigScope.BROKER and (unknown := set(names).difference(await _all_names(target, scope))):
+    if scope is ConfigScope.BROKER and (unknown := set(names).difference(await all_names(target, scope))):
         reason = f"broker {min(unknown)} is down or unknown"
         raise OperationError(FailureKind.NOT_FOUND, reason, "See `kraft brokers list`.")
     return list(dict.fromkeys(names))
 
 
-async def _all_names(target: Target, scope: ConfigScope) -> list[str]:
+async def all_names(target: Target, scope: ConfigScope) -> list[str]:
+    """The resources of a scope. Of the groups, only those with configs are listed."""
     match scope:
         case ConfigScope.CLUSTER:
             return [""]

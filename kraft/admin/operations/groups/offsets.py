@@ -51,6 +51,7 @@ class StoredOffset(NamedTuple):
     lag_ms: int | None = None
     tasks: TaskCounts | None = None
     metadata: str = ""
+    leader_epoch: int | None = None
 
 
 StoredOffsets = dict[PartitionKey, StoredOffset]
@@ -183,7 +184,9 @@ def _committed(response: OffsetFetchResponse) -> Iterator[tuple[str, int, Stored
     for group in response.groups:
         offsets = {
             (topic.name, each.partition_index): StoredOffset(
-                each.committed_offset, metadata=each.metadata or ""
+                each.committed_offset,
+                metadata=each.metadata or "",
+                leader_epoch=_known(each.committed_leader_epoch),
             )
             for topic in group.topics
             for each in topic.partitions

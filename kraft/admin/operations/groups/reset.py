@@ -52,7 +52,7 @@ async def plan_reset(target: Target, group_id: str, goal: ResetGoal, topics: Seq
     group = await (find_group if may_be_new else describe_group)(target, group_id)
     current = _current_offsets(group)
     if topics:
-        described, partitions = await _named_partitions(target, topics)
+        described, partitions = await named_partitions(target, topics)
         chosen: Collection[PartitionKey] = partitions
     else:
         chosen = goal.offsets if isinstance(goal, ToSaved) else current
@@ -111,9 +111,10 @@ def _topic_ids(topics: Sequence[CachedTopic]) -> dict[str, str]:
     return {topic.name: topic.topic_id.hex() for topic in topics}
 
 
-async def _named_partitions(
+async def named_partitions(
     target: Target, choices: Sequence[str]
 ) -> tuple[list[CachedTopic], list[PartitionKey]]:
+    """The topics and partitions of choices like `orders` or `orders:0,2`. Raises OperationError."""
     parsed = []
     for choice in choices:
         found = re.fullmatch(r"([^:]+)(?::([0-9]{1,10}(?:,[0-9]{1,10})*))?", choice)

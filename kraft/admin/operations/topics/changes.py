@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
@@ -64,11 +64,16 @@ async def create_topic(
     partitions: int = -1,
     replication_factor: int = -1,
     configs: Mapping[str, str] | None = None,
+    replicas: Sequence[Sequence[int]] = (),
     exist_ok: bool = False,
     validate_only: bool = False,
 ) -> TopicCreation:
-    """Create a topic, and wait until the brokers know the topic. -1 is the cluster's default."""
+    """Create a topic, and wait until the brokers know the topic. -1 is the cluster's default.
+
+    `replicas` has the brokers of each partition, in place of both counts.
+    """
     wanted = new_topic(name, partitions, replication_factor, configs or {})
+    wanted.assignments = [NewTopic.CreatableReplicaAssignment(i, list(ids)) for i, ids in enumerate(replicas)]
     result = await _request_topic(target, wanted, exist_ok=exist_ok, validate_only=validate_only)
     created = result.error_code != ErrorCode.TOPIC_ALREADY_EXISTS
     if not (created and validate_only):

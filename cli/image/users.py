@@ -1,0 +1,89 @@
+"""Runs a program of the image as the user to whom the container's files belong.
+
+The image starts as user 1000, like the images of Apache and Confluent. Bitnami's files belong to user 1001,
+and those of our own images before 0.20.0 to user 10001. The image never has root's rights, so it has a copy
+of `setpriv` for each of the two, with that user's set-user-ID bit. Only user 1000 can reach these copies.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from enum import IntEnum
+from itertools import islice
+from pathlib import Path
+from stat import S_IROTH, S_ISDIR, S_IWOTH
+from typing import Final
+
+from cli.image.mounts import is_read_only, mount_table, mounts_in
+from kraft.system import posix
+
+DEFAULT_USER: Final = 1000
+OTHER_USERS: Final = {1001: 0, 10001: 10001}
+"""The group of each user."""
+SWITCHES: Final = "usr/libexec/kraft/users"
+_OF_ENGINE: Final = ("proc", "sys", "dev")
+_NODE_FILES: Final = frozenset({"meta.properties", "membership.json"})
+_MOST_ENTRIES: Final = 500
+"""For each mount. Health checks pay for this search too."""
+
+
+class Claim(IntEnum):
+    """The reasons to run as a file's owner, the strongest first."""
+
+    NODE_DATA = 0
+    PRIVATE = 1
+    MOUNTED_FOLDER = 2
+    """A mounted folder to which others may not write. It may be meant for the data."""
+
+
+def become_owner(argv: Sequence[str], root: Path = Path("/")) -> None:
+    """Start the launcher again as the owner of the mounted files. Returns if the user stays."""
+    if posix.os.getuid() != DEFAULT_USER or not _may_switch(root / SWITCHES):
+        return
+    points = [each.point for each in mounts_in(mount_table(), root)]
+    user = chosen_user(it for it in points if it.relative_to(root).parts[0] not in _OF_ENGINE)
+    if user != DEFAULT_USER:
+        switch = str(root / SWITCHES / str(user) / "setpriv")
+        ids = [f"--reuid={user}", f"--regid={OTHER_USERS[user]}", "--keep-groups"]
+        os.execv(switch, [switch, *ids, sys.executable, "-P", *argv])
+
+
+def chosen_user(mount_points: Iterable[Path]) -> int:
+    """The image's user with the strongest claim. Of equal claims, that of the lower id wins."""
+    known = {DEFAULT_USER, *OTHER_USERS}
+    claims = [(claim, user) for point in mount_points for claim, user in _claims(point) if user in known]
+    return min(claims)[1] if claims else DEFAULT_USER
+
+
+def _claims(point: Path) -> Iterator[tuple[Claim, int]]:
+    for path, status in islice(_entries(point), _MOST_ENTRIES):
+        if path.name in _NODE_FILES:
+            yield Claim.NODE_DATA, status.st_uid
+        elif not status.st_mode & S_IROTH:
+            yield Claim.PRIVATE, status.st_uid
+        elif path == point and S_ISDIR(status.st_mode):
+            if not status.st_mode & S_IWOTH and not is_read_only(point):
+                yield Claim.MOUNTED_FOLDER, status.st_uid
+
+
+def _entries(point: Path) -> Iterator[tuple[Path, os.stat_result]]:
+    """The files and folders of a mount, the upper ones first. A node's file stands for its whole folder."""
+    pending = deque([point])
+    while pending:
+        path = pending.popleft()
+        with suppress(OSError):
+            yield path, (status := path.lstat())
+            if S_ISDIR(status.st_mode):
+                of_node = [path / name for name in _NODE_FILES if os.path.exists(path / name)]
+                pending.extend(of_node or islice(path.iterdir(), _MOST_ENTRIES))
+
+
+def _may_switch(switches: Path) -> bool:
+    """False under `no-new-privileges`. The node's refusal of a directory then names the user to set."""
+    if not os.access(switches, os.X_OK) or posix.os.statvfs(switches).f_flag & posix.os.ST_NOSUID:
+        return False
+    return "NoNewPrivs:\t1" not in Path("/proc/self/status").read_text()
