@@ -145,12 +145,13 @@ class _ListenerKeys:
     def _mechanisms(self) -> list[str]:
         key, asked = self._name(_ENABLED), self._items(_ENABLED)
         served = [each for each in asked if each in MECHANISMS]
+        # As in Kafka, a name that no client can use does no harm beside a mechanism that works.
+        report = self._reader.warn if served else self._reader.refuse
         for each in asked:
             if each == "GSSAPI" and key in self._values:
-                report = self._reader.warn if served else self._reader.refuse
                 report(key, f"Kerberos (GSSAPI) is not supported. {_CHOICES}")
             elif each not in {*MECHANISMS, "GSSAPI"}:
-                self._reader.refuse(key, f"{each} is not a SASL mechanism. {_CHOICES}")
+                report(key, f"{each} is not a SASL mechanism. {_CHOICES}")
         if key not in self._values:
             self._reader.refuse(
                 key,

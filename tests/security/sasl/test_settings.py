@@ -48,7 +48,7 @@ def test_a_listeners_keys_win_and_kafkas_other_keys_are_accepted() -> None:
         {
             **OAUTH,
             ENABLED: "PLAIN",
-            f"listener.name.login.{ENABLED}": f"OAUTHBEARER, {SHA_512}, GSSAPI",
+            f"listener.name.login.{ENABLED}": f"OAUTHBEARER, {SHA_512}, GSSAPI, SASL_SSL",
             "connections.max.reauth.ms": "1",
             "listener.name.login.scram-sha-512.connections.max.reauth.ms": "2",
             "listener.name.login.scram-sha-512.sasl.jaas.config": "x.ScramLoginModule required;",
@@ -63,6 +63,7 @@ def test_a_listeners_keys_win_and_kafkas_other_keys_are_accepted() -> None:
     assert listener.mechanisms == {"OAUTHBEARER": 1, SHA_512: 2}
     assert (listener.plain_users, listener.oauth.audiences) == ({}, ("a", "b"))
     assert "Kerberos (GSSAPI) is not supported" in " ".join(config.warnings)
+    assert "SASL_SSL is not a SASL mechanism" in " ".join(config.warnings)
 
 
 @pytest.mark.parametrize(
