@@ -29,7 +29,11 @@ DEFAULT_ORIGIN: Final = "the image"
 _ADVERTISED: Final = "KAFKA_ADVERTISED_LISTENERS"
 _HOST_NAME: Final = "KAFKA_ADVERTISED_HOST_NAME"
 _PORT: Final = "KAFKA_ADVERTISED_PORT"
-_OF_START_SCRIPTS: Final = frozenset({"KAFKA_CREATE_TOPICS", "KAFKA_CREATE_TOPICS_SEPARATOR", _HOST_NAME})
+_OUTER_NAME: Final = "KAFKA_ADVERTISED_PROTOCOL_NAME"
+_INNER_NAME: Final = "KAFKA_PROTOCOL_NAME"
+_OF_START_SCRIPTS: Final = frozenset(
+    {"KAFKA_CREATE_TOPICS", "KAFKA_CREATE_TOPICS_SEPARATOR", _HOST_NAME, _OUTER_NAME, _INNER_NAME}
+)
 _CONTROLLER: Final = "CONTROLLER"
 _BESIDE_ANY_FILE: Final = frozenset({JAAS_FILE, "cluster.id"})
 """Kafka's images pass these values to Java and to `kafka-storage`, and not through the file."""
@@ -147,11 +151,26 @@ def is_written_for_kafka(settings: Settings) -> bool:
 
 
 def _from_host_name(environment: Mapping[str, str]) -> dict[str, Setting]:
-    """The variables of Kafka before 3.0, which files with `KAFKA_CREATE_TOPICS` still have."""
-    if not (host := environment.get(_HOST_NAME)):
+    """The variables of Kafka before 3.0, which files with `KAFKA_CREATE_TOPICS` still have.
+
+    Wurstmeister's early images let a file name the advertised listener, which may give it TLS or logins, and
+    a second listener for the brokers.
+    """
+    host, outer = environment.get(_HOST_NAME, ""), environment.get(_OUTER_NAME)
+    if not host and not outer:
         return {}
-    port = environment.get(_PORT) or DEFAULT_KAFKA_PORT
-    return {"advertised.listeners": default(f"PLAINTEXT://{host}:{port}", _HOST_NAME)}
+    inner_port = environment.get("KAFKA_PORT", "") if outer else ""
+    inner_port = inner_port if inner_port.isdecimal() else str(DEFAULT_KAFKA_PORT)
+    port = environment.get(_PORT) or inner_port
+    if not outer:
+        return {"advertised.listeners": default(f"PLAINTEXT://{host}:{port}", _HOST_NAME)}
+    inner = environment.get(_INNER_NAME) or outer
+    first = "" if inner == outer else f"{inner}://:{inner_port},"
+    return {
+        "listeners": default(f"{first}{outer}://:{port}", _OUTER_NAME),
+        "advertised.listeners": default(f"{first}{outer}://{host}:{port}", _OUTER_NAME),
+        "inter.broker.listener.name": default(inner, _INNER_NAME),
+    }
 
 
 def listener_defaults(given: Settings) -> dict[str, Setting]:

@@ -483,3 +483,19 @@ def test_a_join_secret_counts_as_a_token(name: str, tmp_path: Path) -> None:
     start = node_of(tmp_path, declared | {name: "3"}).start
     assert start.flags.init
     assert "node.listener" not in start.given
+
+
+def test_the_listener_that_a_file_for_wurstmeister_names_keeps_its_logins(tmp_path: Path) -> None:
+    variables = {
+        "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "INSIDE:PLAINTEXT,OUTSIDE:SASL_PLAINTEXT",
+        "KAFKA_SASL_ENABLED_MECHANISMS": "SCRAM-SHA-512",
+        "KAFKA_PROTOCOL_NAME": "INSIDE",
+        "KAFKA_PORT": "9091",
+        "KAFKA_ADVERTISED_PROTOCOL_NAME": "OUTSIDE",
+        "KAFKA_ADVERTISED_HOST_NAME": "outer",
+        "KAFKA_ADVERTISED_PORT": "9094",
+    }
+    config = config_of(tmp_path, variables)
+    advertised = {each.name: str(each.address) for each in config.network.advertised_listeners}
+    assert advertised == {"INSIDE": "container:9091", "OUTSIDE": "outer:9094"}
+    assert "OUTSIDE" in config.sasl.listeners
