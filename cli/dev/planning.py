@@ -29,10 +29,10 @@ from kraft.launch.local_cluster import (
 from kraft.launch.secure import ADMIN, PASSWORD_FILE
 from kraft.process.bind_errors import bind_failure
 from kraft.server.config import ConfigError
+from kraft.server.config.model import ANONYMOUS_ACCESS
 from kraft.server.transport.binding import LOOPBACKS, bind_addresses
 from logstore.checkpoints import META_PROPERTIES, MetaPropertiesError, read_meta_properties
 from logstore.disk.storage import LocalStorage
-from metadata.configs.node_keys import ANONYMOUS_ACCESS
 from metadata.configs.takeover_keys import TAKE_OVER
 
 CONSOLE_PORT_DISTANCE = 1000

@@ -32,8 +32,6 @@ _NATURAL: Final = Between(0, LONG_MAX)
 _ANY: Final = Anything()
 _POSITIVE: Final = Between(1, LONG_MAX)
 
-ANONYMOUS_ACCESS: Final = "anonymous.access"
-
 
 def broker_setting(
     name: str,
@@ -167,7 +165,7 @@ IDENTITY: Final = (
         "Ours. Whether a controller serves admin clients on `node.listener` (`bootstrap.controllers`).",
     ),
     node_setting(
-        ANONYMOUS_ACCESS,
+        "anonymous.access",
         _LIST,
         (),
         "Ours. The services that take a caller without credentials as `User:ANONYMOUS`, although the cluster "

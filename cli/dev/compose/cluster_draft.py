@@ -30,10 +30,10 @@ from kraft.credentials.initial_users import InitialUser, write_initial_users
 from kraft.credentials.private_files import replace_file
 from kraft.launch.local_cluster import HOST, ClusterPlan, LocalCluster, NodePlan
 from kraft.server.config import ConfigError, SecurityProtocol, Setting, build_config
+from kraft.server.config.model import ANONYMOUS_ACCESS
 from kraft.server.config.values import parse_items
 from logstore.checkpoints import META_PROPERTIES
 from metadata.configs.foreign_keys import listener_key_name
-from metadata.configs.node_keys import ANONYMOUS_ACCESS
 
 _REPLACED_KEY: Final = re.compile(
     r"(node|broker|cluster)\.id|process\.roles|(advertised\.)?(listeners|node\.listener)|cluster\.secret.*"

@@ -25,6 +25,7 @@ from kraft.server.data_directories import FormatError, id_text
 from kraft.server.system.disks import open_storage
 from logstore.checkpoints import META_PROPERTIES
 from logstore.disk.storage import StorageError
+from metadata.configs.restore_keys import RESTORE_URL
 
 SEAT_FILE: Final = "zookeeper-seat.json"
 """In the metadata directory. The file is written before the directory is formatted."""
@@ -65,7 +66,7 @@ def _reason_to_stay_alone(
     node: ContainerNode, start: Start, draft: Seat, address: Address, *, has_data: bool
 ) -> str:
     """Why a broker without a seat keeps a quorum of its own, as a predicate; empty if it need not."""
-    if has_data:
+    if has_data or start.text(RESTORE_URL):
         return "has the volume of a single node. Give all brokers new volumes; `kraft copy` keeps records"
     remedy = "Give all brokers the same KAFKA_CLUSTER_SECRET, and new volumes"
     if node.is_zookeeper_guarded and not start.given.keys() & {"cluster.secret", "cluster.secret.file"}:

@@ -20,8 +20,8 @@ from kraft.server.config.values import (
     VoterAddress,
 )
 from metadata.configs.keys import ConfigValue
-from metadata.configs.node_keys import ANONYMOUS_ACCESS
 
+ANONYMOUS_ACCESS: Final = "anonymous.access"
 Service = Literal["metrics", "status", "registry", "http", "controller"]
 """The services that `anonymous.access` can name."""
 

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 from kraft.process.events import Events
 from kraft.server.config import Address, NodeConfig
+from kraft.server.config.model import ANONYMOUS_ACCESS
 from kraft.server.security.tls.node_tls import NodeTls
-from metadata.configs.node_keys import ANONYMOUS_ACCESS
 
 
 def without_login(config: NodeConfig, tls: NodeTls) -> dict[str, Address]:
