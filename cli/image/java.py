@@ -36,7 +36,7 @@ def ignored_options(environment: Mapping[str, str], given: Settings) -> list[str
         )
     if tuning:
         warnings.append(
-            f"{', '.join(tuning)}: ignored, since the node has no Java heap and no Log4j. Remove them."
+            f"{', '.join(tuning)}: ignored, since the node has no Java heap and no Log4j. Nothing takes their place."
         )
     return warnings
 

@@ -190,7 +190,7 @@ def test_no_empty_variable_stops_a_node_unless_it_is_about_security(tmp_path: Pa
         ("KAFKA_OPTS", "-javaagent:/agent.jar=7071:/kafka.yml", "/metrics"),
         ("EXTRA_ARGS", "-javaagent:/agent.jar", "/metrics"),
         ("KAFKA_METRIC_REPORTERS", "io.confluent.metrics.reporter.ConfluentMetricsReporter", "/metrics"),
-        ("KAFKA_HEAP_OPTS", "-Xmx1g", "Remove"),
+        ("KAFKA_HEAP_OPTS", "-Xmx1g", "no Java heap"),
     ],
 )
 def test_what_only_java_does_is_named_once(name: str, text: str, remedy: str, tmp_path: Path) -> None:
