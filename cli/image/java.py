@@ -35,9 +35,7 @@ def ignored_options(environment: Mapping[str, str], given: Settings) -> list[str
             "runs no Java. Scrape /metrics on node.listener instead; see docs/metrics.md."
         )
     if tuning:
-        warnings.append(
-            f"{', '.join(tuning)}: ignored, since the node has no Java heap and no Log4j. Nothing takes their place."
-        )
+        warnings.append(f"{', '.join(tuning)}: ignored, since the node has no Java heap and no Log4j.")
     return warnings
 
 

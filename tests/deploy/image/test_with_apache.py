@@ -58,7 +58,7 @@ async def test_the_real_tools_print_what_is_expected_and_kafkas_directory_is_ref
     assert "holds the data of Apache Kafka" in line
 
 
-async def test_a_second_broker_of_one_zookeeper_is_refused(tmp_path: Path) -> None:
+async def test_brokers_meet_in_a_real_zookeeper(tmp_path: Path) -> None:
     def broker(connect: str, broker_id: int) -> dict[str, str]:
         return {
             "KAFKA_ZOOKEEPER_CONNECT": connect,
@@ -69,11 +69,16 @@ async def test_a_second_broker_of_one_zookeeper_is_refused(tmp_path: Path) -> No
 
     def start_both(connect: str) -> None:
         first, second = Image(tmp_path / "first"), Image(tmp_path / "second")
-        with first.serving(ENTRY_POINT, variables=broker(connect, 0)) as log:
+        founding = broker(connect, 0)
+        with first.serving(ENTRY_POINT, variables=founding) as log:
             assert "does not respond" not in log
-            (line,) = second.run(ENTRY_POINT, variables=broker(connect, 1)).stderr.splitlines()
-            assert line.startswith("error: another broker uses the ZooKeeper")
-        with first.serving(ENTRY_POINT, variables=broker(connect, 0)) as log:
+            (line,) = second.run(ENTRY_POINT, variables=broker(connect, 0)).stderr.splitlines()
+            assert "broker 0 runs already" in line
+            joining = broker(connect, 1)
+            with second.serving(ENTRY_POINT, variables=joining):
+                address = joining["KAFKA_LISTENERS"].removeprefix("PLAINTEXT://")
+                assert second.run("cub", "kafka-ready", "-b", address, "2", "60").returncode == 0
+        with first.serving(ENTRY_POINT, variables=founding) as log:
             assert "does not respond" not in log
 
     async with zookeeper(await jars_of(2), tmp_path) as connect:
