@@ -40,16 +40,17 @@ def form_cluster(node: ContainerNode, meeting: Meeting, stop: Callable[[ConfigEr
     stored = _read_seat(start)
     has_data = any(os.path.exists(f"{each}/{META_PROPERTIES}") for each in (start.directory, *start.log_dirs))
     draft = Seat(uuid.uuid4().hex, start.text("cluster.id") or id_text(uuid.uuid4().bytes), alone.node_id)
-    meeting.connect(is_new=not has_data and stored is None)
+    is_new = not has_data and stored is None
+    meeting.connect(is_new=is_new)
     start, address = _reachable(start, alone, meeting)
     if reason := "" if stored else _reason_to_stay_alone(node, start, draft, address, has_data=has_data):
         own, config = Broker(alone.network.advertised_node_listener, alone.node_id, draft, reason), alone
-        seat = meeting.take_seat(own, draft)
+        seat = meeting.take_seat(own, draft, is_new=is_new)
     else:
         if stored is not None:
             _check_same_id(start, stored)
         own = Broker(address, stored.node_id if stored else _given_id(start), stored)
-        seat = meeting.take_seat(own, draft)
+        seat = meeting.take_seat(own, draft, is_new=is_new)
         if seat != stored:
             _write_seat(start, seat)
         config = node_config(_seated(start, seat, address))

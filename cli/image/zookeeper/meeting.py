@@ -77,22 +77,22 @@ class Meeting:
             time.sleep(_PAUSE)
         self.session = outcome
 
-    def take_seat(self, own: Broker, draft: Seat) -> Seat:
+    def take_seat(self, own: Broker, draft: Seat, *, is_new: bool) -> Seat:
         """Wait for the broker's seat. `draft` is the cluster that it would found. Raises ConfigError."""
         deadline = time.monotonic() + _START_SECONDS
         while self.session is not None:
             try:
-                return self._wait_for_seat(self.session, own, draft if self._is_first else None)
+                return self._wait_for_seat(self.session, own, draft)
             except OSError as error:
                 self.session.close()
                 self.session = None
-                if own.seat is None and time.monotonic() > deadline:
+                if is_new and time.monotonic() > deadline:
                     raise ConfigError(
                         f"the ZooKeeper at {self._connect} fails: {error}. {_WITHOUT_ZOOKEEPER}"
                     ) from None
                 if time.monotonic() <= deadline:
                     time.sleep(_PAUSE)
-                    self.connect(is_new=own.seat is None)
+                    self.connect(is_new=is_new)
         seat = seat_of(own, (), Roll(), draft, _responds)
         assert isinstance(seat, Seat), "nothing is known that the broker could wait for"
         return seat
@@ -128,7 +128,7 @@ class Meeting:
         """Repeat the claims, whose holder may have ended. Raises OSError."""
         while True:
             session.create(self._old_claim, b"cluster", is_ephemeral=True)
-            self._is_first = self._is_first or self._claim_loopback()
+            self._is_first = self._claim_loopback()
             if self._has_left.wait(max(_PAUSE, session.timeout / 4)):
                 return
 
@@ -162,6 +162,8 @@ class Meeting:
                 return Wait(f"another broker holds the znode {lock}. Check whether that broker hangs")
             time.sleep(_PAUSE / 10)
         roll, others = self._read(session)
+        self._is_first = self._claim_loopback()
+        draft = draft if self._is_first else None
         outcome = self._unreachable(session, own, others) or seat_of(own, others, roll, draft, _responds)
         if isinstance(outcome, Seat):
             session.write(self._root, msgspec.json.encode(with_seat(roll, own, outcome, others)))
