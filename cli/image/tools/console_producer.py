@@ -8,6 +8,7 @@ import threading
 from collections.abc import AsyncIterator, Mapping
 from typing import Final
 
+from cli.contexts.client_settings import canonical
 from cli.image.tools.frame import ToolParser, client_settings, connected, properties, run_tool
 from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.records.producing import RecordDraft, TopicWriter
@@ -22,20 +23,20 @@ _READER_DEFAULTS: Final = {
     "headers.key.separator": ":",
 }
 _SETTINGS: Final = {
-    "batch-size": "batch.size",
-    "max-partition-memory-bytes": "batch.size",
-    "max-memory-bytes": "buffer.memory",
-    "max-block-ms": "max.block.ms",
+    "batch-size": "batch_size",
+    "max-partition-memory-bytes": "batch_size",
+    "max-memory-bytes": "buffer_memory",
+    "max-block-ms": "max_block_ms",
     "message-send-max-retries": "retries",
-    "metadata-expiry-ms": "metadata.max.age.ms",
+    "metadata-expiry-ms": "metadata_max_age_ms",
     "request-required-acks": "acks",
-    "request-timeout-ms": "request.timeout.ms",
-    "retry-backoff-ms": "retry.backoff.ms",
-    "socket-buffer-size": "send.buffer.bytes",
-    "timeout": "linger.ms",
+    "request-timeout-ms": "request_timeout_ms",
+    "retry-backoff-ms": "retry_backoff_ms",
+    "socket-buffer-size": "send_buffer_bytes",
+    "timeout": "linger_ms",
 }
-"""The flags that stand for a setting of the producer."""
-_KEYS: Final = frozenset({*_SETTINGS.values(), "compression.type"})
+"""The flags that stand for a keyword of the producer."""
+_KEYS: Final = frozenset({*_SETTINGS.values(), "compression_type"})
 _CHUNK_BYTES: Final = 1 << 16
 
 
@@ -47,7 +48,7 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--command-property", "--producer-property", action="append", metavar="KEY=VALUE")
     parser.add_argument("--reader-property", "--property", action="append", metavar="KEY=VALUE")
     parser.add_argument("--reader-config", metavar="FILE")
-    parser.add_argument("--compression-codec", dest="compression.type", nargs="?", const="gzip")
+    parser.add_argument("--compression-codec", dest="compression_type", nargs="?", const="gzip")
     parser.add_switches("sync")  # without the switch too, the first refused record ends the tool
     for flag, key in _SETTINGS.items():
         parser.add_argument(f"--{flag}", dest=key)
@@ -58,7 +59,7 @@ def main(arguments: list[str]) -> int:
         if unknown := reading.keys() - {*_READER_DEFAULTS, "null.marker"}:
             parser.unsupported(f"the property {min(unknown)}")
         of_flags = {key: text for key, text in vars(options).items() if key in _KEYS and text is not None}
-        given = properties(options.command_property) | of_flags
+        given = properties(options.command_property) | canonical(of_flags)
         async with connected(
             client_settings(options, given), own={"allow.auto.create.topics": "true", **given}
         ) as target:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import argparse
+import io
+import re
 import socket
 from collections.abc import Iterator
 from importlib import import_module
@@ -111,6 +113,54 @@ def test_an_active_group_shows_its_member_and_is_neither_reset_nor_deleted(
             assert printed("--reset-offsets --all-topics --to-earliest --execute")[0][0] == "Error:"
             assert printed("--delete")[0][0] == "Error:"
             assert printed("--describe")[1] == offsets
+
+
+@pytest.mark.cluster
+def test_acls_are_added_found_and_removed(
+    node: tuple[Image, str], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def acls(flags: str, status: int = 0) -> str:
+        assert call("kafka-acls", "--bootstrap-server", node[1], *flags.split()) == status
+        return capsys.readouterr().out
+
+    def operations(flags: str) -> list[str]:
+        return re.findall(r"operation=(\w+)", acls(f"--list {flags}"))
+
+    acls("--add --allow-principal User:ann --producer --consumer --idempotent --topic shop --group shop")
+    assert operations("--topic shop") == ["CREATE", "DESCRIBE", "READ", "WRITE"]
+    assert operations("--group shop --cluster") == ["IDEMPOTENT_WRITE", "READ"]
+    denial = (
+        "--deny-principal User:bob --operation DescribeConfigs --topic sh --resource-pattern-type prefixed"
+    )
+    resource = "ResourcePattern(resourceType=TOPIC, name=sh, patternType=PREFIXED)"
+    entry = "(principal=User:bob, host=*, operation=DESCRIBE_CONFIGS, permissionType=DENY)"
+    assert acls(f"--add {denial}") == f"Adding ACLs for resource `{resource}`: \n \t{entry}\n\n"
+    assert acls(f"--add {denial}") == f"Acl (pattern={resource}, entry={entry}) already exists.\n"
+    assert operations("--topic shoe --resource-pattern-type match") == ["DESCRIBE_CONFIGS"]
+    acls("--add --allow-principal User:bob --group shop --operation Write", status=1)
+    monkeypatch.setattr("sys.stdin", io.StringIO("n\n"))
+    acls(f"--remove {denial}")
+    acls(f"--remove {denial}", status=1)  # the input has ended
+    assert operations("--principal User:bob") == ["DESCRIBE_CONFIGS"]
+    acls(f"--remove {denial} --force")
+    acls("--remove --allow-principal User:ann --producer --topic shop --force")
+    acls("--remove --cluster --group shop --force")
+    assert operations("") == ["READ"]
+
+
+@pytest.mark.cluster
+def test_a_brokers_settings_are_described_with_the_clusters_defaults(
+    node: tuple[Image, str], capsys: pytest.CaptureFixture[str]
+) -> None:
+    for flags in (
+        "--alter --broker-defaults --add-config max.connections=900",
+        "--describe --entity-type brokers",
+    ):
+        assert call("kafka-configs", "--bootstrap-server", node[1], *flags.split()) == 0
+    of_broker, defaults = capsys.readouterr().out.split("Default configs for brokers in the cluster are:\n")
+    assert "Dynamic configs for broker 1 are:\n" in of_broker
+    assert "max.connections" not in of_broker
+    assert "  max.connections=900 sensitive=false synonyms={DYNAMIC_DEFAULT_BROKER_CONFIG:" in defaults
 
 
 @pytest.mark.cluster
