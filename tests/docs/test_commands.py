@@ -36,6 +36,7 @@ from tests.docs.snippets import ROOT
 from tests.docs.stage import PREPARATIONS, Stage, new_stage
 from tests.quorum.survivor import survivor_flags
 from tests.sdk.servers.entering import entered
+from tests.takeover.kafka_files import run_on_sample
 from tests.waiting import PATIENCE
 
 COMMANDS = all_commands()
@@ -121,6 +122,8 @@ def kraft(arguments: list[str], terminal: Terminal) -> int:
         case ["run", *_]:
             own = f"--listeners=PLAINTEXT://127.0.0.1:0 --node-listener=127.0.0.1:{reserve_port()}"
             return run_until("node.ready", *arguments, *own.split(), "--log-dirs=data")
+        case ["takeover", verb, *flags]:
+            return run_on_sample(verb, {"--execute"} & {*flags}, terminal)
         case ["recover", *_]:
             return run(["recover", *survivor_flags(Path.cwd()), *{"--execute"} & {*arguments}], terminal)
         case ["chaos", *flags] if {"--soak", "soak"} & {*flags}:  # other tests run the shortest soaks

@@ -47,6 +47,7 @@ from logstore.disk.storage import LocalStorage
 from metadata.image import MetadataImage
 from metadata.levels import FIRST_RELEASES, NEWEST_LEVEL
 
+_FEW_LOGS: Final = 50
 _SPARE_BYTES: Final = 4 << 20
 """For the metadata and the checkpoints of a directory."""
 
@@ -141,7 +142,7 @@ def _build_draft(takeover: Takeover, directory: KafkaDirectory) -> None:
         _write_broker_files(takeover, directory, draft)
     if config.is_controller and directory.path.samefile(config.metadata_dir):
         _write_controller_files(takeover, draft)
-    _sync_all(draft)
+    _sync_all(draft, is_large=len(directory.logs) > _FEW_LOGS)
     write_record(draft, describe_files(directory, takeover.fingerprints[directory.path], image.metadata_id))
     files.sync_folder(directory.path)
 
@@ -184,8 +185,9 @@ def _write_controller_files(takeover: Takeover, draft: Path) -> None:
     (draft / PLAN_FILE).write_bytes(msgspec.msgpack.encode(takeover.plan))
 
 
-def _sync_all(draft: Path) -> None:
-    if LocalStorage().sync_volume(str(draft)) is not None:
+def _sync_all(draft: Path, *, is_large: bool) -> None:
+    """A sync of the whole volume saves thousands of calls, but also waits for other programs' files."""
+    if is_large and LocalStorage().sync_volume(str(draft)) is not None:
         return
     for folder, _, names in os.walk(draft):
         for name in names:

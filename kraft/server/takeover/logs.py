@@ -99,9 +99,9 @@ def segment_files(folder: Path) -> dict[int, Path]:
 def examine_log(folder: Path) -> KafkaLog | None:
     """None for a folder without segments. Raises TakeoverError, OSError, StorageError."""
     small_size = 0
-    for entry in os.scandir(folder):
+    for entry in folder.iterdir():
         if entry.name.endswith(SWAP):
-            raise TakeoverError(f"{entry.path}: a compaction is unfinished. {LET_KAFKA_FINISH}")
+            raise TakeoverError(f"{entry}: a compaction is unfinished. {LET_KAFKA_FINISH}")
         if LOG not in entry.name:
             small_size += _size_on_disk(entry.stat())
     segments = tuple(_examine_segment(*each) for each in segment_files(folder).items())
