@@ -22,6 +22,7 @@ from cli.image.settings import (
     variables_ask_for_security,
 )
 from cli.image.stock_files import edited_settings, is_unedited
+from cli.kafka_data import follows_kafka
 from cli.run import start_of
 from kraft.server.config import ConfigError, ProcessConfig, Setting
 from kraft.server.config.files import read_file, read_text
@@ -82,8 +83,9 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
     start = _start_of(sources, bitnami.voter_defaults(of_bitnami), environment)
     given = first_voters.stored(start.directory) | dict(start.given)
     zookeeper = membership.zookeeper_of(given)
-    is_member = _is_member(start) or membership.founds_cluster(given)
-    is_alone = not is_member and membership.is_alone_by_default(given)
+    has_cluster = follows_kafka(given, environment)  # Kafka's, whose metadata name the other nodes
+    is_member = _is_member(start) or (not has_cluster and membership.founds_cluster(given))
+    is_alone = not (is_member or has_cluster) and membership.is_alone_by_default(given)
     if is_alone and not zookeeper:
         membership.refuse_one_of_several(given)
     if not is_member:  # a member has the ports of `--init` and `--join`
@@ -108,7 +110,7 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
         msgspec.structs.replace(
             start,
             flags=StartFlags(init=is_member),
-            given=membership.without_zookeeper(java.without_reporters(given)),
+            given=java.without_reporters(given if has_cluster else membership.without_zookeeper(given)),
             machine=machine,
         ),
         users,

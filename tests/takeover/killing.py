@@ -42,8 +42,8 @@ def _run(verb: str, directories: str, fatal: int, answers: int) -> None:
 
     def note(event: str, arguments: tuple[Any, ...]) -> None:
         if event in _CHANGES or (event == "open" and arguments[2] & (os.O_WRONLY | os.O_RDWR | os.O_CREAT)):
-            name = re.sub("[0-9a-f]{20,}", "", os.path.basename(str(arguments[0])))
-            changes.append(f"{event} {name if re.search(r'[.][a-z-]+$|^__cl', name) else 'a name'}")
+            subject = re.search(r"__cluster_metadata-.$|[.][a-z-]+$", str(arguments[0]))
+            changes.append(f"{event} {subject[0] if subject else ''}")
             if len(changes) == fatal:
                 end("killed")
 

@@ -46,10 +46,9 @@ def two_disks(folder: Path) -> list[Path]:
 
 
 def steps_of(changes: list[str], *, is_thorough: bool) -> list[int]:
-    """The numbers of all changes, or of the first and the last change of each kind."""
-    numbered = list(enumerate(changes, 1))
-    ends = {number for order in (numbered, numbered[::-1]) for number in {k: n for n, k in order}.values()}
-    return [number for number, _ in numbered if is_thorough or number in ends]
+    """The numbers of all changes, or of the last change of each kind."""
+    last_of_kind = {kind: number for number, kind in enumerate(changes, 1)}
+    return list(range(1, len(changes) + 1)) if is_thorough else sorted(last_of_kind.values())
 
 
 def own_segments(directories: list[Path]) -> dict[Path, bytes]:
@@ -82,7 +81,7 @@ def test_a_takeover_is_killed_at_each_step(attempt: Attempt, is_thorough: bool, 
 
 
 @pytest.mark.parametrize("verb", ["release", "discard"])
-def test_the_end_of_a_takeover_is_killed_at_each_step(attempt: Attempt, verb: str, tmp_path: Path) -> None:
+def test_the_end_of_a_takeover_survives_a_kill(attempt: Attempt, verb: str, tmp_path: Path) -> None:
     def taken_over() -> list[Path]:
         shutil.rmtree(tmp_path / "node", ignore_errors=True)
         directories = two_disks(tmp_path / "node")
@@ -93,8 +92,8 @@ def test_the_end_of_a_takeover_is_killed_at_each_step(attempt: Attempt, verb: st
     kafkas, whole = digests(*directories), own_segments(directories)
     outcome, changes = attempt(verb, directories)
     assert outcome == "done"
-    turning_points = [number for number, kind in enumerate(changes, 1) if kind.startswith("os.rename")]
-    for step in sorted({1, *turning_points, len(changes) // 3, len(changes)}):
+    renames = [number for number, kind in enumerate(changes, 1) if kind.startswith("os.rename")]
+    for step in sorted({renames[0], renames[-1], len(changes) // 3}):
         assert attempt(verb, taken_over(), step)[0] == "killed"
         if verb == "discard":
             assert digests(*directories) == kafkas

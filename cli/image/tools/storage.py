@@ -12,6 +12,7 @@ from cli.image import first_voters
 from cli.image.container import StartRequest, read_container
 from cli.image.start import store_first_users
 from cli.image.tools.frame import ToolParser
+from cli.kafka_data import follows_kafka
 from cli.run import check_directories
 from kraft.process.complaints import FAILURE, complain
 from kraft.server.config import ConfigError, Setting, build_config
@@ -58,6 +59,8 @@ def _format(options: argparse.Namespace) -> list[str]:
         overrides |= first_voters.from_flag(options.initial_controllers)
     node = read_container(StartRequest(options.config, overrides), os.environ)
     start = node.start
+    if options.ignore_formatted and follows_kafka(start.given, os.environ):
+        return ["All of the log directories are already formatted."]
     check_directories(start)
     if options.ignore_formatted and start.has_membership:
         return ["All of the log directories are already formatted."]
