@@ -28,6 +28,7 @@ from tests.takeover.oracle.view import (
     bounds_of,
     differences,
     observe,
+    partition_of,
     settings_and_users,
 )
 from tests.waiting import PATIENCE, until
@@ -173,8 +174,7 @@ async def _take_over(
 async def _write_on(ports: Ports, before: View) -> View:
     """Abort the open transactions, and append to each partition. Demand that the old records stay."""
     names = sorted(bounds_in(before))
-    partitions = (name.rpartition("-") for name in names)
-    records = [Record(topic, int(number), b"new", b"new") for topic, _, number in partitions]
+    records = [Record(*partition_of(name), b"new", b"new") for name in names]
 
     def write() -> None:
         for name in TRANSACTIONAL_IDS:

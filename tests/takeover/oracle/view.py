@@ -83,7 +83,8 @@ async def observe(
         )
         if hides_revived:
             bounds = {name: (max(start, reached[name][0]), end) for name, (start, end) in bounds.items()}
-        view |= await until(lambda: observer.partitions(bootstrap, bounds), despite=FAILED_REQUESTS)
+        view |= await _records(bootstrap, bounds)
+        view |= await until(lambda: observer.partitions(bounds, view), despite=FAILED_REQUESTS)
         view |= await observer.topics() | await observer.groups(bounds) | await observer.access()
     if logins is not None:
         view |= await _logins(logins, view["users"])
@@ -169,6 +170,22 @@ def _short_of(seen: Bounds, reached: Bounds) -> list[str]:
     return [name for name, (_, end) in reached.items() if name in seen and seen[name][1] < end]
 
 
+async def _records(bootstrap: str, bounds: Bounds) -> View:
+    starts = {partition_of(name): start for name, (start, _) in bounds.items()}
+    records = await asyncio.to_thread(read, bootstrap, starts, "read_uncommitted")
+    committed = await asyncio.to_thread(read, bootstrap, starts, "read_committed")
+    view: View = {}
+    for name in bounds:
+        view[f"records of {name}"] = records[partition_of(name)]
+        view[f"committed of {name}"] = [record[0] for record in committed[partition_of(name)]]
+    return view
+
+
+def partition_of(name: str) -> Partition:
+    topic, _, number = name.rpartition("-")
+    return topic, int(number)
+
+
 async def _logins(bootstrap: str, users: list[Any]) -> View:
     return {"logins": [[user, way, await _logs_in(bootstrap, user, way)] for user, way, _ in users]}
 
@@ -209,18 +226,14 @@ class _Observer:
             for partition, leader in _leaders(await self._cluster.metadata(None)).items()
         }
 
-    async def partitions(self, bootstrap: str, bounds: Bounds) -> View:
+    async def partitions(self, bounds: Bounds, records: View) -> View:
         leaders = _leaders(await self._cluster.metadata(None))
-        starts = {each: bounds["{}-{}".format(*each)][0] for each in leaders}
-        records = await asyncio.to_thread(read, bootstrap, starts, "read_uncommitted")
-        committed = await asyncio.to_thread(read, bootstrap, starts, "read_committed")
         view: View = {}
-        for partition, leader in leaders.items():
-            name, own = "{}-{}".format(*partition), records[partition]
+        for name in bounds:
+            partition, own = partition_of(name), records[f"records of {name}"]
+            leader = leaders[partition]
             times = sorted({record[3] + later for record in own[:: len(own) // 3 + 1] for later in (0, 1)})
             by_time = [(time, await self._offset(leader, partition, time)) for time in times]
-            view[f"records of {name}"] = own
-            view[f"committed of {name}"] = [record[0] for record in committed[partition]]
             view[f"producers of {name}"] = await self._producers(leader, partition)
             view[f"offsets of {name}"] = {
                 "start": bounds[name][0],
