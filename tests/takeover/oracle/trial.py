@@ -27,6 +27,7 @@ from tests.takeover.oracle.view import (
     bounds_in,
     bounds_of,
     differences,
+    elect_preferred_leaders,
     observe,
     partition_of,
     settings_and_users,
@@ -71,6 +72,8 @@ async def _first_view(case: Case, ports: Ports, reached: Bounds) -> View:
 
     A kill may revive records that were just deleted. Which ones depends on the replica that comes to lead.
     """
+    if case.nodes > 1:
+        await elect_preferred_leaders(ports.bootstrap)
     hides_revived = case.is_killed and case.nodes > 1
     return await observe(ports.bootstrap, reached, logins=ports.login_bootstrap, hides_revived=hides_revived)
 
@@ -162,6 +165,7 @@ async def _take_over(
             for node in case.node_ids:
                 await nodes.command(node, "release", "--execute")
         await nodes.start()
+        await elect_preferred_leaders(ports.bootstrap)
         _compare("after a kill of the nodes", view, await observe(ports.bootstrap, bounds_in(view)))
         assert not nodes.complaints(), "\n".join(nodes.complaints()[:5])
         if clients is not None:

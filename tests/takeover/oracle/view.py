@@ -22,6 +22,7 @@ from kafkawire.protocol.records.offset_for_leader_epoch import OffsetForLeaderEp
 from kafkawire.protocol.security.describe_acls import DescribeAclsRequest
 from kafkawire.protocol.security.describe_user_scram_credentials import DescribeUserScramCredentialsRequest
 from kafkawire.protocol.share_groups.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
+from kafkawire.protocol.topics.elect_leaders import ElectLeadersRequest
 from kafkawire.protocol.topics.list_partition_reassignments import ListPartitionReassignmentsRequest
 from kafkawire.protocol.transactions.describe_producers import DescribeProducersRequest
 from kafkawire.protocol.transactions.describe_transactions import DescribeTransactionsRequest
@@ -83,12 +84,26 @@ async def observe(
         )
         if hides_revived:
             bounds = {name: (max(start, reached[name][0]), end) for name, (start, end) in bounds.items()}
-        view |= await _records(bootstrap, bounds)
-        view |= await until(lambda: observer.partitions(bounds, view), despite=FAILED_REQUESTS)
+        stable = await until(lambda: observer.stable(bounds), lambda _: True, despite=FAILED_REQUESTS)
+        view |= await _records(bootstrap, bounds, stable)
+        view |= await until(lambda: observer.partitions(bounds, stable, view), despite=FAILED_REQUESTS)
         view |= await observer.topics() | await observer.groups(bounds) | await observer.access()
     if logins is not None:
         view |= await _logins(logins, view["users"])
     return _as_json(view)
+
+
+async def elect_preferred_leaders(bootstrap: str) -> None:
+    """Let the first replica of each partition lead. Each replica has been compacted on its own."""
+    async with ClusterClient(bootstrap, OPTIONS) as cluster:
+        await until(_Observer(cluster).unsettled, lambda reasons: not reasons, despite=FAILED_REQUESTS)
+        request, harmless = ElectLeadersRequest(0, None), [ErrorCode.ELECTION_NOT_NEEDED]
+        await ask(cluster, ApiKey.ELECT_LEADERS, request, accepted=harmless)
+        await until(
+            lambda: cluster.metadata(None),
+            lambda seen: all(p.leader == p.replicas[0] for topic in seen.topics for p in topic.partitions),
+            despite=FAILED_REQUESTS,
+        )
 
 
 async def settings_and_users(bootstrap: str, logins: str) -> View:
@@ -170,14 +185,16 @@ def _short_of(seen: Bounds, reached: Bounds) -> list[str]:
     return [name for name, (_, end) in reached.items() if name in seen and seen[name][1] < end]
 
 
-async def _records(bootstrap: str, bounds: Bounds) -> View:
+async def _records(bootstrap: str, bounds: Bounds, stable: Mapping[str, int]) -> View:
+    """A consumer of Kafka finds no end if an open transaction has begun before the partition's start."""
     starts = {partition_of(name): start for name, (start, _) in bounds.items()}
     records = await asyncio.to_thread(read, bootstrap, starts, "read_uncommitted")
-    committed = await asyncio.to_thread(read, bootstrap, starts, "read_committed")
+    decided = {each: start for each, start in starts.items() if stable["{}-{}".format(*each)] > start}
+    committed = await asyncio.to_thread(read, bootstrap, decided, "read_committed")
     view: View = {}
     for name in bounds:
         view[f"records of {name}"] = records[partition_of(name)]
-        view[f"committed of {name}"] = [record[0] for record in committed[partition_of(name)]]
+        view[f"committed of {name}"] = [record[0] for record in committed.get(partition_of(name), ())]
     return view
 
 
@@ -226,7 +243,17 @@ class _Observer:
             for partition, leader in _leaders(await self._cluster.metadata(None)).items()
         }
 
-    async def partitions(self, bounds: Bounds, records: View) -> View:
+    async def stable(self, bounds: Bounds) -> dict[str, int]:
+        """The last stable offset of each partition, but at least its start."""
+        leaders, offsets = _leaders(await self._cluster.metadata(None)), {}
+        for name, (start, _) in bounds.items():
+            partition = partition_of(name)
+            offsets[name] = max(
+                start, await self._offset(leaders[partition], partition, _LATEST, is_committed=True)
+            )
+        return offsets
+
+    async def partitions(self, bounds: Bounds, stable: Mapping[str, int], records: View) -> View:
         leaders = _leaders(await self._cluster.metadata(None))
         view: View = {}
         for name in bounds:
@@ -238,7 +265,7 @@ class _Observer:
             view[f"offsets of {name}"] = {
                 "start": bounds[name][0],
                 "end": bounds[name][1],
-                "stable": await self._offset(leader, partition, _LATEST, is_committed=True),
+                "stable": stable[name],
                 "by_time": by_time,
                 "epoch_ends": [
                     [epoch, await self._epoch_end(leader, partition, epoch)]
