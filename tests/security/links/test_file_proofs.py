@@ -5,12 +5,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import ssl
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
+from confluent_kafka import Producer
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
@@ -191,3 +193,26 @@ def test_a_proof_that_nodes_cannot_give_needs_a_secret(
         tmp_path, controller, inner, more | {"cluster.secret": "0123456789abcdef"}
     ).cluster.proofs
     assert controller == "SSL" or (proofs and proofs.between_brokers.tls_listener == "INNER")
+
+
+@pytest.mark.parametrize("inner", ["SSL required", "SASL_SSL"])
+async def test_brokers_replicate_by_their_own_proof_beside_an_open_controller(
+    inner: str, tmp_path: Path
+) -> None:
+    both = {"min.insync.replicas": "2"}
+    first = config_of(tmp_path / "first", "PLAINTEXT", inner, both)
+    voters = f"1@{first.network.node_listener}"
+    broker = {"node.id": "2", "process.roles": "broker", "controller.quorum.voters": voters}
+    second = config_of(tmp_path / "second", "PLAINTEXT", inner, both | broker)
+    login = {
+        "security.protocol": "SASL_PLAINTEXT",
+        "sasl.mechanism": "PLAIN",
+        "sasl.username": "ann",
+        "sasl.password": "a",
+    }
+    outcomes: list[object] = []
+    async with running(first), running(second):
+        producer = Producer({"bootstrap.servers": str(dict(second.network.listeners)["OUTER"]), **login})
+        producer.produce("orders", b"1", on_delivery=lambda error, _: outcomes.append(error))
+        await asyncio.to_thread(producer.flush, TIMEOUT)
+    assert outcomes == [None]
