@@ -126,26 +126,26 @@ def test_acls_are_added_found_and_removed(
     def operations(flags: str) -> list[str]:
         return re.findall(r"operation=(\w+)", acls(f"--list {flags}"))
 
-    acls("--add --allow-principal User:ann --producer --consumer --idempotent --topic shop --group shop")
+    acls("--add --allow-principal User:amy --producer --consumer --idempotent --topic shop --group shop")
     assert operations("--topic shop") == ["CREATE", "DESCRIBE", "READ", "WRITE"]
     assert operations("--group shop --cluster") == ["IDEMPOTENT_WRITE", "READ"]
     denial = (
-        "--deny-principal User:bob --operation DescribeConfigs --topic sh --resource-pattern-type prefixed"
+        "--deny-principal User:eve --operation DescribeConfigs --topic sh --resource-pattern-type prefixed"
     )
     resource = "ResourcePattern(resourceType=TOPIC, name=sh, patternType=PREFIXED)"
-    entry = "(principal=User:bob, host=*, operation=DESCRIBE_CONFIGS, permissionType=DENY)"
+    entry = "(principal=User:eve, host=*, operation=DESCRIBE_CONFIGS, permissionType=DENY)"
     assert acls(f"--add {denial}") == f"Adding ACLs for resource `{resource}`: \n \t{entry}\n\n"
     assert acls(f"--add {denial}") == f"Acl (pattern={resource}, entry={entry}) already exists.\n"
     assert operations("--topic shoe --resource-pattern-type match") == ["DESCRIBE_CONFIGS"]
-    acls("--add --allow-principal User:bob --group shop --operation Write", status=1)
+    acls("--add --allow-principal User:eve --group shop --operation Write", status=1)
     monkeypatch.setattr("sys.stdin", io.StringIO("n\n"))
     acls(f"--remove {denial}")
     acls(f"--remove {denial}", status=1)  # the input has ended
-    assert operations("--principal User:bob") == ["DESCRIBE_CONFIGS"]
+    assert operations("--principal User:eve") == ["DESCRIBE_CONFIGS"]
     acls(f"--remove {denial} --force")
-    acls("--remove --allow-principal User:ann --producer --topic shop --force")
+    acls("--remove --allow-principal User:amy --producer --topic shop --force")
     acls("--remove --cluster --group shop --force")
-    assert operations("") == ["READ"]
+    assert operations("--principal User:amy --principal User:eve") == ["READ"]
 
 
 @pytest.mark.cluster
