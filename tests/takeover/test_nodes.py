@@ -30,7 +30,7 @@ from tests.takeover.kafka_files import (
 from tests.takeover.oracle.view import bounds_in, differences, observe
 from tests.waiting import PATIENCE, until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.linux]
+pytestmark = [pytest.mark.long, pytest.mark.cluster, pytest.mark.linux]
 
 
 async def assert_as_kafka(nodes: Nodes, sample: str) -> None:
@@ -124,7 +124,6 @@ async def test_three_nodes_wait_for_each_other_whatever_is_killed(tmp_path: Path
     assert digests(*directories) == kafkas
 
 
-@pytest.mark.long
 async def test_a_node_that_is_left_out_takes_over_later(tmp_path: Path) -> None:
     directories = unpack(THREE_NODES, tmp_path)
     async with Nodes(directories, {"takeover.without.nodes": "1"}) as nodes:
