@@ -122,7 +122,7 @@ class ClusterDraft:
             login_file = directory / f"{self._first_broker.name}.files" / "dev.properties"
             _write_login(login_file, password)
         placed = {node_id: self._placed_listeners(node_id, password) for node_id in self.cluster.nodes}
-        usual = min(self._listeners[self.cluster.brokers[0]], key=lambda each: each.rank)
+        usual = self._usual_listener()
         nodes = tuple(self._node_plan(it, placed[it], usual.name, password) for it in self.cluster.nodes)
         plan = ClusterPlan(nodes, directory, listening_host="localhost", client_protocol=usual.protocol.name)
         cluster = LocalCluster(plan, self._cluster_id(plan), forks=len(nodes) > MOST_UNFORKED)
@@ -145,6 +145,12 @@ class ClusterDraft:
             or ANONYMOUS in parse_super_users(text_of(node.given, "super.users"))
             for node in self.cluster.nodes.values()
         )
+
+    def _usual_listener(self) -> Listener:
+        """The listener to bootstrap at. A client sees only the brokers that have a listener of that name."""
+        first, *others = (self._listeners[each] for each in self.cluster.brokers)
+        shared = [it for it in first if all(it.name in {each.name for each in other} for other in others)]
+        return min(shared or first, key=lambda each: each.rank)
 
     def _plain_listener(self) -> str | None:
         """The name of a listener without TLS and logins that every broker has."""

@@ -135,6 +135,14 @@ def test_the_last_of_a_repeated_key_counts(tmp_path):
     assert "compose.yaml:1: 'KAFKA_BROKER_RACK' is also in " in line
 
 
+def test_clients_bootstrap_at_a_listener_that_every_broker_has(tmp_path):
+    a = kafka("KAFKA_ZOOKEEPER_CONNECT: z, KAFKA_LISTENERS: 'OUT://:1,IN://:2'", "ports: ['1:1']")
+    b = kafka("KAFKA_ZOOKEEPER_CONNECT: z, KAFKA_LISTENERS: 'IN://:2'")
+    (prepared,), _ = planned(tmp_path, f"services: {{a: {a}, b: {b}}}")
+    for node in prepared.cluster.plan.nodes:
+        assert f"IN://localhost:{node.kafka_port}" in node.settings["listeners"].split(",")
+
+
 def test_omissions_are_named_once(tmp_path):
     node = kafka("KAFKA_ZOOKEEPER_CONNECT: z, KAFKA_CONFLUENT_X: 1, KAFKA_BROKER_RACK: $NO_SUCH_RACK")
     text = f"""
