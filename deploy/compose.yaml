@@ -7,7 +7,6 @@ name: kraft
 x-node: &node
   image: localhost/kraft-node
   pull_policy: never
-  user: "10001:10001"  # owns the volumes of every release
   depends_on:
     token:
       condition: service_completed_successfully
@@ -34,7 +33,6 @@ services:
       context: ..
       dockerfile: deploy/Containerfile
     pull_policy: build
-    user: "10001:10001"
     network_mode: none
     entrypoint: [sh, -ec]
     command:

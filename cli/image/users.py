@@ -1,8 +1,8 @@
 """Runs a program of the image as the user to whom the container's files belong.
 
-The image starts as user 1000, like the images of Apache and Confluent. Bitnami's files belong to user 1001,
-and those of our own images before 0.20.0 to user 10001. The image never has root's rights, so it has a copy
-of `setpriv` for each of the two, with that user's set-user-ID bit. Only user 1000 can reach these copies.
+The image starts as user 10001, who owns the volumes of every release. The files of Apache's and Confluent's
+images belong to user 1000, and Bitnami's to user 1001. The image never has root's rights, so it has a copy of
+`setpriv` for each of the two, with that user's set-user-ID bit. Only user 10001 can reach these copies.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from typing import Final
 from cli.image.mounts import is_read_only, mount_table, mounts_in
 from kraft.system import posix
 
-DEFAULT_USER: Final = 1000
-OTHER_USERS: Final = {1001: 0, 10001: 10001}
+DEFAULT_USER: Final = 10001
+OTHER_USERS: Final = {1000: 1000, 1001: 0}
 """The group of each user."""
 SWITCHES: Final = "usr/libexec/kraft/users"
 _OF_ENGINE: Final = ("proc", "sys", "dev")

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from cli.image.users import OTHER_USERS
+from cli.image.users import DEFAULT_USER
 from cli.plain_arguments import read_arguments
 from cli.run import read_start
 from kraft.launch.children import reserve_port
@@ -56,7 +56,8 @@ def test_no_pod_waits_for_the_readiness_of_another() -> None:
     ports = {each["name"]: each["containerPort"] for each in CONTAINER["ports"]}
     assert ports == {"kafka": DEFAULT_KAFKA_PORT, "node": DEFAULT_NODE_PORT}
     assert CONTAINER["readinessProbe"]["httpGet"] == {"path": OWN, "port": "node"}
-    assert STATEFUL_SET["template"]["spec"]["securityContext"]["runAsUser"] in OTHER_USERS
+    assert STATEFUL_SET["template"]["spec"]["securityContext"]["runAsUser"] == DEFAULT_USER
+    assert f"\nUSER {DEFAULT_USER}:" in (ROOT / "deploy/Containerfile").read_text()
 
 
 def test_the_unit_follows_the_clock_and_not_the_target_that_wants_it() -> None:

@@ -92,12 +92,12 @@ def test_private_files_of_each_images_user_work(owner: str, project: Project) ->
     )
 
 
-def test_a_volume_of_user_10001_opens_or_the_node_names_that_user(project: Project) -> None:
-    up(project, user="10001:10001", volumes=["data:/var/lib/kraft"])
+def test_a_volume_of_user_1000_opens_or_the_node_names_that_user(project: Project) -> None:
+    up(project, user="1000:1000", volumes=["data:/var/lib/kraft"])
     project.until_started("kafka")
     project.in_network("put", "kafka:9092")
     up(project, volumes=["data:/var/lib/kraft"], security_opt=["no-new-privileges:true"])
-    assert 'user: "10001"' in refusal(project)
+    assert 'user: "1000"' in refusal(project)
     up(project, volumes=["data:/var/lib/kraft"])
     project.until_started("kafka")
     assert project.in_network("get", "kafka:9092") == NUMBERS
@@ -145,7 +145,7 @@ def test_a_volume_is_not_added_beside_data_in_an_anonymous_volume(project: Proje
     assert "anonymous volume at /var/lib/kraft" in refusal(project)
 
 
-@pytest.mark.parametrize(("options", "cause"), [("z", "user 1000 has no permission"), ("ro,z", "read-only")])
+@pytest.mark.parametrize(("options", "cause"), [("z", "user 10001 has no permission"), ("ro,z", "read-only")])
 def test_an_unwritable_volume_stops_the_node(options: str, cause: str, project: Project) -> None:
     (project.folder / "data").mkdir(0o555)
     up(project, volumes=[f"./data:/var/lib/kafka/data:{options}"])
