@@ -69,19 +69,21 @@ async def test_nobody_dials_a_broker_that_was_unregistered() -> None:
     await server.wait_closed()
 
 
-def test_only_the_registered_process_of_a_broker_is_answered() -> None:
+async def test_only_the_registered_process_of_a_broker_is_answered() -> None:
     """A restored cluster looks for its brokers at the original cluster's addresses."""
     broker_links = BrokerLinks(
         1, lambda *_: Peer(1, "cluster", b"secret", 2, ("127.0.0.1", 1)), 0.5, lambda: 0.0
     )
-    broker_links._registered = {2: "original"}
+    image = registered(EMPTY_IMAGE, 2, 1)
+    broker_links.metadata_received(image)
+    await broker_links.close()
     handler = broker_links.registered_only(lambda link, value: CallResult(value))
 
     def ask(node_id: int, incarnation: str) -> object:
         identity = Identity(node_id, "cluster", "broker", incarnation)
         return handler(Link(PeerSession(b"", b"", identity), lambda: None), 5)
 
-    assert ask(2, "original") == ask(2, "") == ask(3, "new") == CallResult(5)
+    assert ask(2, image.brokers[2].incarnation.hex) == ask(2, "") == ask(3, "new") == CallResult(5)
     with pytest.raises(KafkaError) as refused:
         ask(2, "copy")
     assert refused.value.code is ErrorCode.STALE_BROKER_EPOCH
