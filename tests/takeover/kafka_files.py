@@ -28,6 +28,8 @@ _SETTINGS = {
     **AS_STOPPED,
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
+    "transaction.state.log.min.isr": "1",  # as in the file of the samples
+    "share.coordinator.state.topic.min.isr": "1",
 }
 
 
