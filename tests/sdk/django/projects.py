@@ -58,6 +58,7 @@ class Project:
             "unserved",
             "limited",
             "renewed",
+            "stopping",
             "reloaded",
             "converting",
             "pricing",

@@ -108,6 +108,11 @@ def hang() -> None:
 
 
 @task
+def wait_for_ever() -> None:
+    threading.Event().wait()
+
+
+@task
 async def await_for_ever() -> None:
     await asyncio.Event().wait()
 

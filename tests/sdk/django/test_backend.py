@@ -313,10 +313,12 @@ def test_an_outage_of_the_database_costs_no_attempt(project: Project, worker: Wo
             cursor.execute("alter table kraft_storedtask rename to away")
         try:
             eventually(lambda: "waits for the database" in project.log(worker))
+            eventually(lambda: "cannot send the unsent tasks now" in project.log(worker))
         finally:
             cursor.execute("alter table away rename to kraft_storedtask")
     assert (project.reach(result).status, result.errors) == ("SUCCESSFUL", [])
     assert "the database is available again" in project.log(worker)
+    eventually(lambda: "can send the unsent tasks again" in project.log(worker))
 
 
 def test_a_worker_takes_all_priorities_of_its_queues(project: Project, k: kraft.sync.Client) -> None:

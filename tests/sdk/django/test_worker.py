@@ -150,6 +150,20 @@ def test_a_worker_sends_the_tasks_of_a_former_topic_or_cluster_again(
 
 
 @in_both_modes
+def test_a_stopping_worker_warns_of_a_database_until_it_can_reach_it(project: Project) -> None:
+    away = {"ENGINE": "django.db.backends.postgresql", "HOST": "127.0.0.1", "PORT": reserve_port()}
+    for is_away in (True, False):
+        result = project.tasks.wait_for_ever.using(queue_name="stopping").enqueue()
+        databases = project.settings["DATABASES"] | ({"away": away} if is_away else {})
+        worker = project.worker("--queue=stopping", "--drain-timeout=0.1", DATABASES=databases)
+        project.reach(result, "RUNNING")
+        worker.terminate()
+        worker.wait(PATIENCE)
+        project.rows.filter(pk=result.id).update(status="FAILED")
+        assert ("in database 'away' may still commit" in project.log(worker)) == is_away
+
+
+@in_both_modes
 def test_a_worker_waits_for_the_database_and_the_cluster(project: Project, tmp_path: Path) -> None:
     folder = tmp_path / "mounted later"
     database = project.settings["DATABASES"]["default"] | {"NAME": str(folder / "db.sqlite3")}
