@@ -85,10 +85,11 @@ async def test_a_leader_gets_what_its_disk_has_damaged_from_its_followers(
 
     await cluster.until(repaired)
 
-    async def leads_again() -> bool:
-        await lead_by_preference(cluster, topic)  # a leader hands over while its log is damaged
-        return await cluster.leader(topic) == broker
+    async def leads_through_a_read() -> bool:
+        """A handover that began before the last repair may still end. A damaged log would begin another."""
+        await lead_by_preference(cluster, topic)
+        has_led = await cluster.leader(topic) == broker
+        assert [record.value for _, record in await read_back(cluster.bootstrap, topic, 1)] == values
+        return has_led and await cluster.leader(topic) == broker
 
-    await cluster.until(leads_again)
-    assert [record.value for _, record in await read_back(cluster.bootstrap, topic, 1)] == values
-    assert await cluster.leader(topic) == broker
+    await cluster.until(leads_through_a_read)
