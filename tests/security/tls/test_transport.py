@@ -194,7 +194,7 @@ async def test_decryption_goes_on_in_the_next_turn(
     tmp_path: Path, new_loop: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tls_transport, "SLICE", 1000)
-    monkeypatch.setattr(tls_transport, "TURN", 0.00001)
+    monkeypatch.setattr(tls_transport, "TURN", 0.0)  # each turn is over before its first slice
     async with serving(tmp_path, echo) as (_, port), contextlib.AsyncExitStack() as stack:
         clients = [await stack.enter_async_context(connected(port, context_of())) for _ in range(3)]
         for number, (_, writer) in enumerate(clients):

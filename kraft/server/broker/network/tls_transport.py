@@ -150,15 +150,19 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
         self._adjust_reading()
 
     def _decrypt(self, room: memoryview, until: float) -> tuple[int, ssl.SSLError | None]:
-        """Fill `room` as far as possible. Returns the count, and the error that has broken the stream."""
+        """Fill `room` as far as possible. Returns the count, and the error that has broken the stream.
+
+        OpenSSL gets one slice even after `until`, so that every turn makes progress.
+        """
         incoming, read, size, filled = self._incoming, self._read, len(room), 0
+        has_fed = False
         try:
             while filled < size:
                 # Feed before a record runs short, because SSLWantReadError costs as much as several records.
                 if incoming.pending < _LONGEST_RECORD:
-                    if self._unfed and perf_counter() <= until:
+                    if self._unfed and (not has_fed or perf_counter() <= until):
                         incoming.write(self._unfed[:SLICE])
-                        self._unfed = self._unfed[SLICE:]
+                        self._unfed, has_fed = self._unfed[SLICE:], True
                     elif not incoming.pending and not self._tls.pending():
                         break
                 try:
