@@ -332,12 +332,14 @@ class ConfigResource(NamedTuple):
 class ConfigsImage:
     """The dynamic configs: values that were set by request, as text."""
 
-    __slots__ = ("_names", "by_resource")
+    __slots__ = ("_names", "by_resource", "version")
 
     def __init__(self, by_resource: Mapping[ConfigResource, Mapping[str, str]] = EMPTY_MAP) -> None:
         self.by_resource: SharedMap[ConfigResource, Mapping[str, str]] = EMPTY_MAP
         self._names: Index[tuple[ConfigResourceType, str | None], str, None] = {}
         """The resources' names by type and key. The key None lists all of a type."""
+        self.version: Final = object()
+        """The key for a cache. A cache that kept the image itself would keep outdated configs in memory."""
         self._store(by_resource)
 
     def changed(self, values: Mapping[ConfigResource, Mapping[str, str]]) -> ConfigsImage:

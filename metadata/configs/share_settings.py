@@ -10,7 +10,7 @@ import msgspec
 from kafkawire.durations import reset_duration_ms
 from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, ConfigLayers, value_of
 from metadata.configs.share_keys import SHARE_LIMITS
-from metadata.image import ConfigsImage, MetadataImage
+from metadata.image import MetadataImage
 
 
 class ShareSettings(msgspec.Struct, frozen=True):
@@ -78,14 +78,14 @@ class KnownShareSettings:
 
     def __init__(self, layers: Callable[[MetadataImage, str], ConfigLayers]) -> None:
         self._layers = layers
-        self._configs: ConfigsImage | None = None
+        self._version: object = None
         self._known: dict[str | None, ShareSettings] = {}
         """Settings by group id; the key None covers all groups without overrides."""
 
     def of(self, image: MetadataImage, group_id: str) -> ShareSettings:
         """The group's settings."""
-        if image.configs is not self._configs:
-            self._configs, self._known = image.configs, {}
+        if image.configs.version is not self._version:
+            self._version, self._known = image.configs.version, {}
         key = group_id if image.configs.group(group_id) else None
         known = self._known.get(key)
         if known is None:

@@ -19,6 +19,7 @@ FOUND = [
     ("operations", 3074669547),  # slow brokers were fenced while they opened a large topic's logs
     ("soak", 61203213),  # the share coordinator remembered the keys of deleted queues
     ("soak", 1427047301),  # both ends of a stream kept an old fetch, with all its partitions
+    ("soak", 846579681),  # caches and the broker's start kept outdated metadata images
 ]
 
 

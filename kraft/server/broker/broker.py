@@ -656,10 +656,7 @@ class BrokerServer:
             self._start_parts(group, Stage.REGISTERED)
             await self.lifecycle.unfenced.wait()
             self._start_parts(group, Stage.UNFENCED)
-            image = self.metadata.image
-            await self._coordination.producer_ids.allocate_above(
-                highest_producer_id(self.replicas, image), image.next_producer_id
-            )
+            await self._skip_used_producer_ids()
             await apply_tls_configs(base.configuration, self.metadata)
             await self._await_listing()
             await self.context.bucket.restore_cluster(admit_nodes)
@@ -668,6 +665,12 @@ class BrokerServer:
             self.has_started = True
             self._start_parts(group, Stage.SERVING)
             started()
+
+    async def _skip_used_producer_ids(self) -> None:
+        image = self.metadata.image
+        await self._coordination.producer_ids.allocate_above(
+            highest_producer_id(self.replicas, image), image.next_producer_id
+        )
 
     async def _await_listing(self) -> None:
         while not self._is_listed():  # the feed may lag behind the heartbeat's reply

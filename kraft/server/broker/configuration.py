@@ -25,7 +25,7 @@ from metadata.configs.topic_keys import BACKUP_ENABLE
 from metadata.configs.types import LONG_MAX
 from metadata.configs.validation_keys import schema_rules
 from metadata.first_ids import counts_producers_from_zero
-from metadata.image import ConfigsImage, MetadataImage
+from metadata.image import MetadataImage
 from metadata.levels import Level, allows
 from replication.fetches.throttles import THROTTLED_JOIN_WAIT, ThrottleRule, throttle_rule
 from replication.settings import ReplicationSettings
@@ -109,7 +109,7 @@ class BrokerConfiguration:
         self._static = static
         self._by_overrides: dict[frozenset[tuple[str, str]], _Resolved] = {}
         """Topics with equal overrides share their settings, since resolving takes a millisecond."""
-        self._last: tuple[ConfigsImage, str, _Resolved] | None = None
+        self._last: tuple[object, str, _Resolved] | None = None
         """The last result, since the partitions of one topic are resolved in a row."""
         self._last_moving: tuple[MetadataImage, str, ReplicationSettings] | None = None
         self.auto_create_topics = bool(self.value("auto.create.topics.enable"))
@@ -223,8 +223,8 @@ class BrokerConfiguration:
 
     def _resolve(self, image: MetadataImage, topic: str) -> _Resolved:
         last = self._last
-        if last is None or last[0] is not image.configs or last[1] != topic:
-            last = self._last = image.configs, topic, self._look_up(image, topic)
+        if last is None or last[0] is not image.configs.version or last[1] != topic:
+            last = self._last = image.configs.version, topic, self._look_up(image, topic)
         return last[2]
 
     def _look_up(self, image: MetadataImage, topic: str) -> _Resolved:

@@ -30,7 +30,7 @@ from logstore.disk.storage import StorageError, StorageFullError
 from logstore.segments.loads import Load
 from logstore.steps import BlockingRead, LogSteps
 from metadata.delta import MetadataDelta
-from metadata.image import ConfigsImage, MetadataImage
+from metadata.image import MetadataImage
 from replication.backups.cleaning import cleanable_end, purgeable_end
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
@@ -77,13 +77,13 @@ class CleanerSettings(msgspec.Struct, frozen=True):
         cls, configuration: BrokerConfiguration, image_now: Callable[[], MetadataImage]
     ) -> Callable[[], CleanerSettings]:
         """A function for the current settings. It caches them, because a cleaning asks in every turn."""
-        known: tuple[ConfigsImage, CleanerSettings] | None = None
+        known: tuple[object, CleanerSettings] | None = None
 
         def current() -> CleanerSettings:
             nonlocal known
             image = image_now()
-            if known is None or known[0] is not image.configs:
-                known = image.configs, cls.of(configuration, image)
+            if known is None or known[0] is not image.configs.version:
+                known = image.configs.version, cls.of(configuration, image)
             return known[1]
 
         return current

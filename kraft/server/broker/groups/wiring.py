@@ -19,7 +19,7 @@ from kraft.server.broker.metadata.cache import MetadataCache
 from metadata.configs.group_keys import ASSIGNOR_NAMES
 from metadata.configs.keys import GROUP_LIMITS
 from metadata.configs.share_settings import KnownShareSettings
-from metadata.image import CONSUMER_OFFSETS, ConfigsImage, MetadataImage
+from metadata.image import CONSUMER_OFFSETS, MetadataImage
 from metadata.levels import GROUP_VERSION, level_of
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
@@ -125,14 +125,14 @@ class GroupTimings:
 
     def __init__(self, configuration: BrokerConfiguration) -> None:
         self._configuration = configuration
-        self._configs: ConfigsImage | None = None
+        self._version: object = None
         self._known: dict[str | None, Timing] = {}
         """Times by group id; the key None covers all groups without overrides."""
 
     def of(self, image: MetadataImage, group_id: str) -> Timing:
         """The group's times. A heartbeat interval that would let every session expire is shortened."""
-        if image.configs is not self._configs:
-            self._configs, self._known = image.configs, {}
+        if image.configs.version is not self._version:
+            self._version, self._known = image.configs.version, {}
         key = group_id if image.configs.group(group_id) else None
         if key not in self._known:
             heartbeat, session, assignment = (

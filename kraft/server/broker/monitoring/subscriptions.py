@@ -42,13 +42,13 @@ class MetricsSubscriptions:
     """Finds the subscriptions among all configs, once for each version of the configs."""
 
     def __init__(self) -> None:
-        self._configs: ConfigsImage | None = None
+        self._version: object = None
         self._found: list[Mapping[str, str]] = []
 
     def of(self, configs: ConfigsImage) -> list[Mapping[str, str]]:
         """The values of each subscription."""
-        if configs is not self._configs:
-            self._configs, wanted = configs, ConfigResourceType.CLIENT_METRICS
+        if configs.version is not self._version:
+            self._version, wanted = configs.version, ConfigResourceType.CLIENT_METRICS
             self._found = [configs.of(ConfigResource(wanted, name)) for name in configs.names(wanted)]
         return self._found
 

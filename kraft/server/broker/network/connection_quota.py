@@ -12,7 +12,7 @@ from kraft.server.broker.configuration import BrokerConfiguration
 from metadata.configs.foreign_keys import listener_key_name
 from metadata.configs.network_keys import parse_address_limits
 from metadata.configs.types import INT_MAX
-from metadata.image import ConfigsImage, MetadataImage
+from metadata.image import MetadataImage
 
 
 class ConnectionQuota(NamedTuple):
@@ -35,13 +35,13 @@ class ConfiguredQuotas:
     def __init__(self, configuration: BrokerConfiguration, image: Callable[[], MetadataImage]) -> None:
         self._configuration = configuration
         self._image = image
-        self._cached: dict[str, tuple[ConfigsImage, ConnectionQuota]] = {}
+        self._cached: dict[str, tuple[object, ConnectionQuota]] = {}
 
     def __call__(self, listener: str) -> ConnectionQuota:
         image = self._image()
         cached = self._cached.get(listener)
-        if cached is None or cached[0] is not image.configs:
-            cached = self._cached[listener] = image.configs, self._read(image, listener)
+        if cached is None or cached[0] is not image.configs.version:
+            cached = self._cached[listener] = image.configs.version, self._read(image, listener)
         return cached[1]
 
     def _read(self, image: MetadataImage, listener: str) -> ConnectionQuota:
