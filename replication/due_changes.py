@@ -1,7 +1,10 @@
 """Pending changes of this broker's replicas, the most urgent first.
 
 An image may change thousands of partitions. Recently written partitions go first, because clients wait for
-them. A later image replaces a partition's pending change.
+them. Then come the partitions with a new leader on another broker. A request applies a leader's pending
+change, but no request reaches a follower, and its leader's writes wait until it fetches.
+
+A later image replaces a partition's pending change.
 """
 
 from __future__ import annotations
@@ -21,8 +24,9 @@ class Urgency(IntEnum):
     """The priority of a pending change."""
 
     IN_USE = 0
-    IDLE = 1
-    GONE = 2
+    NEW_LEADER = 1
+    IDLE = 2
+    GONE = 3
 
 
 class DueChange(msgspec.Struct):

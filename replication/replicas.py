@@ -323,7 +323,11 @@ class Replicas:
             elif known is None:
                 self._unopened[key] = change
             else:
-                due = self._due.want(key, self._urgency(known))
+                must_fetch = change.leader_epoch_changed and change.new.leader not in (
+                    self.local_id,
+                    NO_LEADER,
+                )
+                due = self._due.want(key, self._urgency(known, must_fetch=must_fetch))
                 due.image, due.gone = change.new, False
         for key in keys_unlike(image.last_cleanings, old.last_cleanings):
             if key in self._by_key and old.last_cleanings.get(key) != image.last_cleanings[key]:
@@ -483,9 +487,10 @@ class Replicas:
     def _of_topics(self, topics: Iterable[str]) -> Iterator[LocalReplica]:
         return (partition for topic in topics for partition in self.of_topic(topic))
 
-    def _urgency(self, partition: LocalReplica) -> Urgency:
-        is_used = partition.activity.is_in_use(self._now) or partition.topic in INTERNAL_TOPICS
-        return Urgency.IN_USE if is_used else Urgency.IDLE
+    def _urgency(self, partition: LocalReplica, *, must_fetch: bool = False) -> Urgency:
+        if partition.activity.is_in_use(self._now) or partition.topic in INTERNAL_TOPICS:
+            return Urgency.IN_USE
+        return Urgency.NEW_LEADER if must_fetch else Urgency.IDLE
 
     def _catch_up(self, key: TopicIdPartition) -> None:
         self._change(key)

@@ -68,6 +68,17 @@ def test_partitions_in_use_change_first(many: Any) -> None:
         assert isinstance(replicas._by_ref["t", MANY - 1].role, role)
 
 
+def test_a_follower_turns_to_its_new_leader_before_idle_partitions_change(make_bench: Make) -> None:
+    bench = make_bench()
+    bench.create(*[(1, 2, 3)] * MANY)
+    bench.create((1, 3, 2), name="u")
+    bench.fence(1)
+    begin(bench, 2)
+    replicas = bench.brokers[2].replicas
+    take(replicas.change_roles(), 1)
+    assert [(each.topic, each.role.leader_id) for each in replicas if each.leader_epoch == 1] == [("u", 3)]
+
+
 def test_new_leaders_are_asked_for_records_after_each_slice_of_changes(many: Any) -> None:
     many.fence(1)
     begin(many, 3)
