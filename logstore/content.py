@@ -61,6 +61,7 @@ class LogContent:
         "_requested_local_start",
         "_requested_start",
         "_unreported",
+        "_unsaved_epoch_start",
         "changes",
         "cleaned_to",
         "config",
@@ -129,6 +130,8 @@ class LogContent:
         self.epochs = loaded.epochs
         self.epochs_unsaved = loaded.epochs_unsaved
         """Whether the epoch checkpoint is out of date. The next sync writes the checkpoint."""
+        self._unsaved_epoch_start: int | None = None
+        """The start of the latest epoch, if that epoch has replaced no other, and was never written."""
         self.producers = loaded.producers
         self.durability = LogSyncState(storage, directory, min(recovery_point, self.end_offset))
         self.durability.unsynced.extend(loaded.unsynced)
@@ -446,12 +449,27 @@ class LogContent:
 
     def assign_epoch(self, epoch: int, start_offset: int) -> None:
         """Start a leader epoch."""
+        only_adds = self.epochs.is_new(epoch, start_offset)
         if self.epochs.assign(epoch, start_offset):
             self.note_new_epoch()
+            self._unsaved_epoch_start = start_offset if only_adds else None
+
+    def drop_empty_epoch(self) -> None:
+        """Forget an epoch that has no records. If the checkpoint may have it, appends wait for a new one.
+
+        A former leader drops such an epoch in each of its idle partitions, which may be thousands.
+        """
+        if not self.epochs.truncate_end(self.end_offset):
+            return
+        if self._unsaved_epoch_start == self.end_offset:
+            self._unsaved_epoch_start = None
+        else:
+            self.changes.submit(self.saving_epochs(), ChangeKind.BARRIER)
 
     def note_new_epoch(self) -> None:
         """Have the next sync write the epochs. Until then, recovery rebuilds the epoch from the batches."""
         self.epochs_unsaved = self.durability.epochs_changed = True
+        self._unsaved_epoch_start = None
 
     def assign_newer_epoch(self, epoch: int, start_offset: int) -> None:
         """Start a batch's leader epoch if it is newer than the latest epoch."""
@@ -463,7 +481,8 @@ class LogContent:
         """Replace leader epochs that the batches contradict."""
         self.epochs = epochs
         epochs.truncate_start(self.log_start)
-        self.epochs_unsaved = self.durability.epochs_changed = self.durability.names_changed = True
+        self.note_new_epoch()
+        self.durability.names_changed = True
 
     def recall_epochs(self, remote: RemoteLog) -> None:
         """Take the epochs of the remote head from the bucket, if they were lost with their checkpoint."""
@@ -477,7 +496,7 @@ class LogContent:
 
     def saving_epochs(self) -> Generator[Job, None, bool]:
         """Write the epochs' checkpoint, without a sync. False after a full disk: a later sync tries again."""
-        entries = self.epochs.entries
+        entries, self._unsaved_epoch_start = self.epochs.entries, None
         write = partial(
             write_epochs_if_room, self.storage, self.directory, entries, self.config.checksums_epochs
         )

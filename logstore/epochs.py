@@ -47,6 +47,10 @@ class EpochCache:
     def entries(self) -> list[EpochStart]:
         return list(map(EpochStart, self._epochs, self._starts))
 
+    def is_new(self, epoch: int, start_offset: int) -> bool:
+        """Whether `assign` would keep all present entries, and add one."""
+        return epoch > self.latest and (not self._starts or start_offset > self._starts[-1])
+
     def assign(self, epoch: int, start_offset: int) -> bool:
         """Record that `epoch` began at `start_offset`; True if the cache changed.
 

@@ -38,8 +38,7 @@ def truncate(content: LogContent, offset: int) -> Busy | None:
         violated("a truncation ends within the segments", log=content.directory, offset=offset, first=first)
     content.changes.require_none(ChangeKind.BACKGROUND, "truncate")
     if offset >= content.end_offset:
-        if content.epochs.truncate_end(content.end_offset):
-            content.changes.submit(content.saving_epochs(), ChangeKind.BARRIER)
+        content.drop_empty_epoch()
         return None
     kept = content.segments.all[: content.segments.holding(offset) + 1]
     listing = Listing.of(content.local_start, kept, content.purges.end, content.log_start)

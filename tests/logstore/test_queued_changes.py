@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from kafkawire.records import build_batch, stamp
 from logstore.changes import ChangeKind, ChangeQueue, run_job
+from logstore.checkpoints import read_epochs
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError, StorageFullError
@@ -137,6 +138,22 @@ def test_a_failed_sync_fails_the_log_before_the_append() -> None:
         with pytest.raises(StorageError):
             served.append(20)
     assert served.log.end_offset == 4
+
+
+@pytest.mark.parametrize("history", ["never written", "written", "replaces a written one"])
+def test_dropping_an_empty_epoch_waits_only_if_the_checkpoint_may_have_one(history: str) -> None:
+    served = ServedLog(0)
+    log = served.log
+    log.assign_epoch(20)
+    if history != "never written":
+        sync(log)
+    if history == "replaces a written one":
+        log.assign_epoch(21)
+    log.truncate_to(log.end_offset)
+    assert log.latest_epoch == 9
+    assert (log.busy() is None) == (history == "never written")
+    finish_changes(log)
+    assert read_epochs(served.storage, "t-0")[-1] == (9, 9)
 
 
 def copied_batch(base_offset: int, epoch: int) -> bytearray:
