@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
+import cbor2
 import pytest
 
 
@@ -25,6 +26,27 @@ def test_most_killed_leaders_are_replaced_in_a_quarter_of_a_second(make_cluster)
         cluster.leader().crash(power_lost=False)
         times.append(cluster.until(lambda c=cluster: any(c._leads(node) for node in c.nodes)))
     assert sorted(times)[15] < 0.25
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_voters_that_notice_a_death_one_after_the_other_wait_for_no_election_timeout(make_cluster, seed):
+    cluster, refusals = make_cluster(3, seed), []
+    cluster.commit([b"a"])
+    cluster.run(0.2)
+    old = cluster.leader()
+    late, early = rest = cluster.others(old)
+
+    def note_refusal(_sender, _receiver, payload):
+        message = cbor2.loads(payload)
+        if message["type"] == "pre_vote_reply" and not message["granted"]:
+            refusals.append(message)
+
+    cluster.network.on_send = note_refusal
+    cluster.isolate(old.node_id)
+    cluster.network.reset(early.node_id, old.node_id)
+    cluster.until(lambda: bool(refusals))
+    cluster.network.reset(late.node_id, old.node_id)
+    assert cluster.until(lambda: any(cluster._leads(node) for node in rest)) < 0.25
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -141,8 +141,13 @@ class Elections:
             raft.election_deadline = PASSED
 
     def on_pre_vote(self, peer: int, message: RaftMessage, now: float, disk_stalled: bool) -> None:
-        """Handle a pre-vote request from `peer`."""
-        raft = self._raft
+        """Handle a pre-vote request from `peer`.
+
+        Voters notice a leader's death at different times, and one that has not noticed it refuses. Its own
+        request shows that it has noticed since. This node then gives way, or asks again if its log is better.
+        """
+        raft, was_refused = self._raft, self._pre_vote.was_refused_by(peer)
+        has_just_asked = self._pre_vote.is_open and now - self._requested_at < self._config.link_grace_max
         own = PreVoteState(
             node_id=self._config.node_id,
             term=raft.term,
@@ -150,13 +155,15 @@ class Elections:
             last_log_index=self._journal.last_index,
             leads=raft.is_leader,
             follows=self._follows(now),
-            is_prospective=self._pre_vote.is_open and now - self._requested_at < self._config.link_grace_max,
+            is_prospective=has_just_asked and not was_refused,
             disk_stalled=disk_stalled,
         )
         granted = would_vote(own, peer, message["term"], message["last_log_term"], message["last_log_index"])
         if granted:
             self._pre_vote.abandon()
             raft.election_deadline = max(raft.election_deadline, now + self._grace())
+        elif was_refused:
+            raft.election_deadline = min(raft.election_deadline, now + self._grace())
         reply = {"type": "pre_vote_reply", "term": raft.term, "round": message["round"], "granted": granted}
         self._transport.send_when_durable(peer, reply)
 
@@ -166,7 +173,9 @@ class Elections:
             self._pre_vote.abandon()
             self._raft.adopt_term(message["term"])
             self._raft.election_deadline = PASSED
-        elif message["granted"] and not self._raft.is_leader and self._members.counts(peer):
+        elif not message["granted"]:
+            self._pre_vote.refused(peer, message["round"])
+        elif not self._raft.is_leader and self._members.counts(peer):
             self._pre_vote.granted(peer, message["round"])
 
     def _follows(self, now: float) -> int | None:

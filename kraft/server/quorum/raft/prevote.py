@@ -16,6 +16,7 @@ class PreVote:
         self._majority = majority
         self._round = 0
         self._granted: set[int] | None = None
+        self._refused: set[int] = set()
 
     @property
     def is_open(self) -> bool:
@@ -25,7 +26,7 @@ class PreVote:
     def begin(self, own_id: int) -> int:
         """Open a round that includes this node's own vote, and return its number."""
         self._round += 1
-        self._granted = {own_id}
+        self._granted, self._refused = {own_id}, set()
         return self._round
 
     def abandon(self) -> None:
@@ -41,6 +42,15 @@ class PreVote:
         """Record that `peer` granted its pre-vote."""
         if self._granted is not None and round_number == self._round:
             self._granted.add(peer)
+
+    def refused(self, peer: int, round_number: int) -> None:
+        """Record that `peer` refused its pre-vote."""
+        if round_number == self._round:
+            self._refused.add(peer)
+
+    def was_refused_by(self, peer: int) -> bool:
+        """Whether `peer` has refused the open round."""
+        return self.is_open and peer in self._refused
 
     def won(self) -> bool:
         """Whether a majority granted the pre-vote. If so, closes the round."""
@@ -61,7 +71,7 @@ class PreVoteState(msgspec.Struct, frozen=True):
     follows: int | None
     """The leader, if it was in contact recently and its link is still open."""
     is_prospective: bool
-    """Whether this node has just requested pre-votes itself."""
+    """Whether this node has just requested pre-votes itself, and the candidate has not refused."""
     disk_stalled: bool
 
 
