@@ -26,6 +26,7 @@ from tests.takeover.oracle.view import (
     View,
     bounds_in,
     bounds_of,
+    demote,
     differences,
     elect_preferred_leaders,
     observe,
@@ -42,8 +43,10 @@ class Recording(msgspec.Struct, frozen=True):
     """The bounds and some subjects `before` Kafka's stop, and the `view` after its restart on a copy."""
 
     reached: Bounds
-    view: View
+    view: View = {}
     before: View = {}
+    away: list[int] = []
+    """The brokers that had stopped earlier than the others."""
 
     @property
     def expected(self) -> View:
@@ -55,9 +58,9 @@ async def run_trial(case: Case, folder: Path, *, only_kafka: bool = False) -> st
     ports, clients = Ports.reserve(case), None
     if case.has_running_clients or not (folder / RECORDING).exists():
         shutil.rmtree(folder, ignore_errors=True)
-        reached, before, clients = await _run_history(case, folder / STOPPED, ports)
-        view = await _restart_kafka(case, _copy(folder, "restarted"), reached)
-        (folder / RECORDING).write_bytes(msgspec.json.encode(Recording(reached, view, before)))
+        recording, clients = await _run_history(case, folder / STOPPED, ports)
+        view = await _restart_kafka(case, _copy(folder, "restarted"), recording)
+        (folder / RECORDING).write_bytes(msgspec.json.encode(msgspec.structs.replace(recording, view=view)))
     recording = msgspec.json.decode((folder / RECORDING).read_bytes(), type=Recording)
     if not only_kafka:
         await _take_over(case, _copy(folder, "taken"), ports, recording, clients)
@@ -67,15 +70,19 @@ async def run_trial(case: Case, folder: Path, *, only_kafka: bool = False) -> st
     return f"{records} records at {offsets} offsets of {len(bounds)} partitions"
 
 
-async def _first_view(case: Case, ports: Ports, reached: Bounds) -> View:
+async def _first_view(case: Case, ports: Ports, recording: Recording) -> View:
     """Observe a cluster that has started on the stopped directories.
 
     A kill may revive records that were just deleted. Which ones depends on the replica that comes to lead.
     """
+    bootstrap, hides_revived = ports.bootstrap, case.is_killed and case.nodes > 1
+    topics = await demote(bootstrap, recording.away) if recording.away else {}
     if case.nodes > 1:
-        await elect_preferred_leaders(ports.bootstrap)
-    hides_revived = case.is_killed and case.nodes > 1
-    return await observe(ports.bootstrap, reached, logins=ports.login_bootstrap, hides_revived=hides_revived)
+        await elect_preferred_leaders(bootstrap)
+    view = await observe(
+        bootstrap, recording.reached, logins=ports.login_bootstrap, hides_revived=hides_revived
+    )
+    return view | topics
 
 
 def _copy(folder: Path, name: str) -> Path:
@@ -86,9 +93,7 @@ def _copy(folder: Path, name: str) -> Path:
 # -- Kafka's half --------------------------------------------------------------------------------------
 
 
-async def _run_history(
-    case: Case, directory: Path, ports: Ports
-) -> tuple[Bounds, View, RunningClients | None]:
+async def _run_history(case: Case, directory: Path, ports: Ports) -> tuple[Recording, RunningClients | None]:
     clients = None
     async with zookeeper_of(case, directory) as address, Kafka(case, directory, ports, address) as kafka:
         await kafka.format()
@@ -100,6 +105,7 @@ async def _run_history(
             clients = await asyncio.to_thread(RunningClients, ports.bootstrap, len(kafka.running), protocol)
             await asyncio.to_thread(clients.begin)
         reached = await bounds_of(ports.bootstrap)
+        away = [node for node in case.node_ids if node not in kafka.running]
         before = await settings_and_users(ports.bootstrap, ports.login_bootstrap)
         await kafka.stop(signal.SIGKILL if case.is_killed else signal.SIGTERM)
         await _await_end_of_sessions(case, address)
@@ -109,7 +115,7 @@ async def _run_history(
             await _await_end_of_sessions(case, address)
         elif case.is_killed:
             _tear_a_write(directory, reached, random.Random(case.seed))
-    return reached, before, clients
+    return Recording(reached, before=before, away=away), clients
 
 
 async def _await_end_of_sessions(case: Case, address: str | None) -> None:
@@ -132,11 +138,11 @@ def _tear_a_write(directory: Path, reached: Bounds, chance: random.Random) -> No
         )
 
 
-async def _restart_kafka(case: Case, directory: Path, reached: Bounds) -> View:
+async def _restart_kafka(case: Case, directory: Path, recording: Recording) -> View:
     ports = Ports.reserve(case)
     async with zookeeper_of(case, directory) as address, Kafka(case, directory, ports, address) as kafka:
         await kafka.start()
-        return await _first_view(case, ports, reached)
+        return await _first_view(case, ports, recording)
 
 
 # -- the nodes' half -----------------------------------------------------------------------------------
@@ -151,7 +157,7 @@ async def _take_over(
         if clients is not None:
             await nodes.command(1, "check")
         await nodes.start("--take-over")
-        view = await _first_view(case, ports, recording.reached)
+        view = await _first_view(case, ports, recording)
         _compare("after the takeover", recording.expected, view)
         if not case.is_killed and case.nodes == 1:  # one of several brokers may hang in its stop
             assert not nodes.have_logged("unclean_election"), "an election was unclean after a clean stop"
@@ -202,7 +208,7 @@ async def _go_back(case: Case, directory: Path, address: str | None, recording: 
     ports = Ports.reserve(case)
     async with Kafka(case, directory, ports, address) as kafka:
         await kafka.start()
-        view = await _first_view(case, ports, recording.reached)
+        view = await _first_view(case, ports, recording)
         _compare("back on Kafka", recording.view, view)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 from urllib.parse import unquote
 
@@ -22,6 +22,7 @@ from kafkawire.protocol.records.offset_for_leader_epoch import OffsetForLeaderEp
 from kafkawire.protocol.security.describe_acls import DescribeAclsRequest
 from kafkawire.protocol.security.describe_user_scram_credentials import DescribeUserScramCredentialsRequest
 from kafkawire.protocol.share_groups.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
+from kafkawire.protocol.topics.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from kafkawire.protocol.topics.elect_leaders import ElectLeadersRequest
 from kafkawire.protocol.topics.list_partition_reassignments import ListPartitionReassignmentsRequest
 from kafkawire.protocol.transactions.describe_producers import DescribeProducersRequest
@@ -104,6 +105,39 @@ async def elect_preferred_leaders(bootstrap: str) -> None:
             lambda seen: all(p.leader == p.replicas[0] for topic in seen.topics for p in topic.partitions),
             despite=FAILED_REQUESTS,
         )
+
+
+async def demote(bootstrap: str, brokers: Collection[int]) -> View:
+    """Put these brokers last among the replicas of each partition. Returns the topics as they were before.
+
+    A broker that was away still has records that the others have compacted. Kafka keeps those, but a node
+    copies such a log again.
+    """
+    async with ClusterClient(bootstrap, OPTIONS) as cluster:
+        observer = _Observer(cluster)
+        await until(observer.unsettled, lambda reasons: not reasons, despite=FAILED_REQUESTS)
+        before = {key: value for key, value in (await observer.topics()).items() if key.startswith("topic ")}
+        asked, moves = AlterPartitionReassignmentsRequest.ReassignableTopic, []
+        for topic in (await cluster.metadata(None)).topics:
+            partitions = [
+                asked.ReassignablePartition(each.partition, sorted(each.replicas, key=brokers.__contains__))
+                for each in topic.partitions
+                if each.replicas[0] in brokers
+            ]
+            if partitions and not topic.name.startswith("__"):
+                moves.append(asked(topic.name, partitions))
+        request = AlterPartitionReassignmentsRequest(topics=moves)
+        await ask(cluster, ApiKey.ALTER_PARTITION_REASSIGNMENTS, request)
+        await until(
+            lambda: cluster.metadata([each.name for each in moves]),
+            lambda seen: all(
+                each.replicas[0] not in brokers or set(each.replicas) <= set(brokers)
+                for topic in seen.topics
+                for each in topic.partitions
+            ),
+            despite=FAILED_REQUESTS,
+        )
+    return _as_json(before)
 
 
 async def settings_and_users(bootstrap: str, logins: str) -> View:
