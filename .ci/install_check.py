@@ -4,7 +4,7 @@ Every other check runs in the checkout, on the versions of a lock file. Here eac
 environment outside the checkout, and the newest libraries that `pyproject.toml` allows.
 
 Without a folder of release files, the script builds the sdist and this machine's wheel. It needs Linux, git,
-a C compiler, a package index, and free ports from 9092 on.
+a C compiler, MIT Kerberos with its headers and its KDC, a package index, and free ports from 9092 on.
 """
 
 from __future__ import annotations

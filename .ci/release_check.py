@@ -17,6 +17,7 @@ from pathlib import Path
 
 CHECKOUT = Path(__file__).resolve().parents[1]
 RESULTS = CHECKOUT / "build" / "release-check"
+KERBEROS = ("krb5-config", "krb5kdc", "kadmin.local")
 STAGES = {
     "lint-platforms": (),
     "test-planted": (),
@@ -24,7 +25,7 @@ STAGES = {
     "test-newest": ("curl", "javac", "jq", "kcat", "mvn"),
     "test-pythons": (),
     "test-lowest": (),
-    "test-install": ("cc",),
+    "test-install": ("cc", *KERBEROS),
     "test-compiled": ("cc",),
     "test-windows": ("wine", "wineserver", "x86_64-w64-mingw32-ld"),
     "test-apache": ("javac", "mvn", "chromium-headless-shell", "curl", "jq"),

@@ -147,6 +147,12 @@ def try_msk() -> None:
     asyncio.run(iam_login(AwsIdentity("eu-west-1"), TIMEOUT).prepare())
 
 
+def try_kerberos() -> None:
+    import gssapi
+
+    expect(str(gssapi.Name("ann@SHOP", gssapi.NameType.kerberos_principal)), "ann@SHOP")
+
+
 def try_bucket() -> None:
     """A node's store writes and reads an object through S3's protocol, on a server of this process."""
     from aiohttp import web
@@ -197,6 +203,7 @@ JOBS: dict[str, list[Callable[[], None]]] = {
     "json-schema": [try_json_schema],
     "registry": [try_avro, try_protobuf, try_json_schema],
     "msk": [try_msk],
+    "kerberos": [try_kerberos],
     "otel": [try_otel],
     "arrow": [try_arrow],
     "iceberg": [try_iceberg],

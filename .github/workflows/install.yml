@@ -24,4 +24,5 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
+      - run: sudo .ci/install-packages krb5-config krb5kdc kadmin.local
       - run: make test-install

@@ -25,7 +25,7 @@ jobs:
         with:
           python-version: "3.13" # runs cibuildwheel, which brings the other Pythons
       - run: python .ci/release.py
-      - run: python .ci/install_check.py dist
+      - run: sudo .ci/install-packages krb5-config krb5kdc kadmin.local && python .ci/install_check.py dist
         if: matrix.os == 'ubuntu-latest'
       - uses: actions/upload-artifact@v7
         with:

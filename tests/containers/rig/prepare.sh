@@ -49,7 +49,11 @@ needs = [*project["dependencies"], *(each for name in extras for each in project
 print(*needs, "hatchling", "mypy", "setuptools", "wheel", sep="\n")
 END
     if ! cat requirements.lock "$RIG/needs" | cmp -s - "$RIG/downloaded"; then
-        "$python" -m pip download --quiet --dest "$SRV/www/wheels" -c requirements.lock -r "$RIG/needs"
+        # gssapi comes as source, and the stand-in for the base has no compiler.
+        local options=(--quiet --find-links "$SRV/www/wheels" -c requirements.lock)
+        .ci/install-packages cc krb5-config
+        "$python" -m pip wheel "${options[@]}" --no-deps --wheel-dir "$SRV/www/wheels" gssapi
+        "$python" -m pip download "${options[@]}" --dest "$SRV/www/wheels" -r "$RIG/needs"
         cat requirements.lock "$RIG/needs" >"$RIG/downloaded"
     fi
     # Testcontainers' Kafka module imports packaging, and does not declare it.
