@@ -47,7 +47,7 @@ LINKS: Final = (
         ConfigType.BOOLEAN,
         False,
         "Ours. Whether a node of a `--secure` cluster adds `User:admin` to a given `super.users`, and SCRAM "
-        "to a given `sasl.enabled.mechanisms`. For the default after an upgrade, see docs/upgrades.md.",
+        "to a given `sasl.enabled.mechanisms`. After an upgrade, see changelogs/older-clusters.md.",
     ),
     node_setting(
         "config.providers",

@@ -65,7 +65,7 @@ def anchors_of(page: Path) -> set[str]:
 def test_each_link_leads_to_a_file_and_a_heading() -> None:
     broken = [
         f"{page.name}: {target.name}#{anchor}"
-        for page in {*PAGES, *ROOT.glob("*.md"), *ROOT.glob("[a-z]*/README.md")}
+        for page in {*PAGES, *ROOT.glob("*.md"), *ROOT.glob("[a-z]*/*.md")}
         for target, anchor in links_of(page)
         if not target.exists() or (anchor and anchor not in anchors_of(target))
     ]

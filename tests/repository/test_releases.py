@@ -17,7 +17,8 @@ def sections_of(changelog):
     return re.findall(r"^## (\S+)(.*?)(?=^## |\Z)", changelog, re.MULTILINE | re.DOTALL)
 
 
-SECTIONS = sections_of((ROOT / "CHANGELOG.md").read_text("utf-8"))
+CHANGELOGS = [ROOT / "CHANGELOG.md", *ROOT.glob("changelogs/0.*.md")]
+SECTIONS = [section for page in CHANGELOGS for section in sections_of(page.read_text("utf-8"))]
 
 
 def file_at(version, name):

@@ -44,7 +44,8 @@ def gather(page: Path, destination: Path) -> None:
 
     text = _FILE_NAME_AS_LABEL.sub(titled, page.read_text(encoding="utf-8"))
     text = _RELATIVE_LINK.sub(follow, text)
-    if page.name == "CHANGELOG.md":  # its long lists have the words of almost any question
+    # A changelog's long lists have the words of almost any question.
+    if text.startswith("# Changelog"):
         text = f"{_NOT_SEARCHED}\n\n{text}"
     copy.write_text(without_github_escapes(text), encoding="utf-8")
 
