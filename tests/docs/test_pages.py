@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ast
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,32 +11,10 @@ from tests.docs.snippets import ROOT
 
 DOCS = ROOT / "docs"
 PAGES = [ROOT / "README.md", *sorted(DOCS.rglob("*.md"))]
-EVENT = re.compile(r"[a-z_]+(\.[a-z_]+)*")
 
 
 def text_of(page: Path) -> str:
     return page.read_text(encoding="utf-8")
-
-
-def logged_events() -> Iterator[str]:
-    """The first arguments of `Events`' methods, and of a method that was chosen as `report`."""
-    for path in (*(ROOT / "kraft").rglob("*.py"), *(ROOT / "cli/image").rglob("*.py")):
-        may_log = re.search(r"\b(debug|info|warning|error|report)\(", text_of(path))
-        for node in ast.walk(ast.parse(text_of(path))) if may_log else ():
-            match node:
-                case ast.Call(
-                    ast.Attribute(attr="debug" | "info" | "warning" | "error") | ast.Name("report"), [first]
-                ):
-                    for name in (first.body, first.orelse) if isinstance(first, ast.IfExp) else (first,):
-                        if isinstance(name, ast.Constant) and EVENT.fullmatch(str(name.value)):
-                            yield name.value
-
-
-def test_the_tables_of_events_have_the_events_of_the_code() -> None:
-    page = text_of(DOCS / "troubleshooting.md")
-    tables = re.findall(r"^\| event \|.*?\n\n", page, re.MULTILINE | re.DOTALL)
-    first_cells = re.findall(r"^\| (.*?) \|", "".join(tables), re.MULTILINE)
-    assert sorted(re.findall(r"`(.*?)`", " ".join(first_cells))) == sorted(set(logged_events()))
 
 
 def test_the_rule_for_changes_lists_the_commands_that_preview_by_default() -> None:

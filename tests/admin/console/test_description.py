@@ -72,7 +72,7 @@ WITH_LOGIN = ("log_in", "log_out")
 
 
 async def test_each_route_is_described_and_documented() -> None:
-    page = PAGE.read_text(encoding="utf-8")
+    page = PAGE.with_name("console-routes.md").read_text(encoding="utf-8")
     async with console_of() as api:
         paths = (await api.get("openapi.json"))["paths"]
     for route in ROUTES:
