@@ -30,7 +30,7 @@ RESULT_PAGES = {
     "docs/security/clients.md": "python -m interop.security.clients",
     "docs/security/matrix.md": "python -m interop.security.matrix",
     "docs/benchmarks.md": "make bench ARGS=--write-page",
-    "benchmarks/README.md": "make bench ARGS=--write-page",
+    "benchmarks/RESULTS.md": "make bench ARGS=--write-page",
 }
 """The pages of results that CI does not renew, each with the way to renew it."""
 

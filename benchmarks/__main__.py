@@ -1,7 +1,7 @@
-"""Measure the project's performance targets: `python -m benchmarks [NAME …]`, or `make bench`.
+"""Measure the project's performance: `python -m benchmarks [NAME …]`, or `make bench`.
 
-The benchmarks use real node processes and real clients. A final table shows each figure, its bound and
-whether the bound is met. benchmarks/README.md explains the figures.
+The benchmarks use real node processes and real clients. A final table shows each figure.
+benchmarks/README.md explains the figures.
 """
 
 from __future__ import annotations
@@ -99,7 +99,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument(
         "--markdown",
         action="store_true",
-        help="print tables as in benchmarks/README.md; by default, that page's",
+        help="print tables as in benchmarks/RESULTS.md; by default, that page's",
     )
     parser.add_argument(
         "--write-page", action="store_true", help="store the figures, and renew the tables of both pages"
@@ -169,7 +169,7 @@ def run(bench: Bench, names: list[str], file: Path | None) -> tuple[list[Figure]
 
 
 def main() -> int:
-    """Return 1 if a benchmark has failed. A missed bound gives 0, since the machine may be loaded."""
+    """Return 1 if a benchmark has failed."""
     chosen = arguments()
     profiles = Profiles(chosen.profile, chosen.clock) if chosen.profile else None
     bench = Bench(chosen.quick, chosen.directory, profiles, chosen.load, chosen.against, chosen.neighbour)

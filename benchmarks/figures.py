@@ -1,4 +1,4 @@
-"""Figures with the bounds they should keep, and the table that shows them."""
+"""Measured figures, and the table that shows them."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ Spread = tuple[float, float]
 
 @dataclass(frozen=True, slots=True)
 class Other:
-    """The same quantity for another product or setup. `bound` applies to the ratio.
+    """The same quantity for another product or setup.
 
     `value` is None if the product has not kept up with the load, so that no ratio exists.
     """
 
     name: str
     value: float | None
-    bound: float | None = None
+    _: dataclasses.KW_ONLY
     spread: Spread | None = None
 
 
@@ -30,16 +30,14 @@ class Other:
 class Figure:
     """One measured number.
 
-    `bound` is its maximum; None for informational figures. With `at_least`, all bounds are minimums.
     `benchmark` names the module that has measured the figure, and `build` the build of kraft-node.
     """
 
     name: str
     value: float
     unit: str
-    bound: float | None = None
+    _: dataclasses.KW_ONLY
     note: str = ""
-    at_least: bool = False
     beside: tuple[Other, ...] = ()
     benchmark: str = ""
     build: str = "plain"
@@ -51,44 +49,34 @@ class Figure:
         """This figure divided by another value. Both count as printed, so the ratio follows from its row."""
         return _rounded(self.value) / _rounded(other) if other else math.inf
 
-    def judged(self, value: float, bound: float | None) -> tuple[str, str]:
-        """The bound with its sign, and `met` or `missed`. Both are empty without a bound."""
-        if bound is None:
-            return "", ""
-        is_met = value >= bound if self.at_least else value <= bound
-        return f"{'≥' if self.at_least else '≤'} {shown(bound)}", "met" if is_met else "missed"
-
     def rows(self) -> Iterator[tuple[str, ...]]:
         """The rows of the terminal's table: this figure, and then its ratios."""
         if not self.has_kept_up:
-            yield self.name, BEHIND, "", "missed", self.note
+            yield self.name, BEHIND, self.note
             return
-        yield self.name, f"{shown(self.value)} {self.unit}", *self.judged(self.value, self.bound), self.note
+        yield self.name, f"{shown(self.value)} {self.unit}", self.note
         for other in self.beside:
             if other.value is None:
-                yield f"  {other.name}", BEHIND, "", "", ""
+                yield f"  {other.name}", BEHIND, ""
             else:
-                name, ratio = (
-                    f"  over {shown(other.value)} {self.unit} of {other.name}",
-                    self.ratio(other.value),
-                )
-                yield name, f"{shown(ratio)} times", *self.judged(ratio, other.bound), ""
+                name = f"  over {shown(other.value)} {self.unit} of {other.name}"
+                yield name, f"{shown(self.ratio(other.value))} times", ""
 
     def as_json(self) -> dict[str, object]:
-        """All fields and the verdict, for `json.dump`."""
-        return {**dataclasses.asdict(self), "verdict": self.judged(self.value, self.bound)[1]}
+        """All fields, for `json.dump`."""
+        return dataclasses.asdict(self)
 
     @classmethod
     def from_json(cls, saved: Mapping[str, Any]) -> Figure:
         """The inverse of `as_json`."""
-        fields = {name: value for name, value in saved.items() if name not in ("verdict", "beside")}
-        beside = tuple(Other(**_with_spread(other)) for other in saved["beside"])
-        return cls(**_with_spread(fields), beside=beside)
+        beside = tuple(Other(**_fields_of(Other, other)) for other in saved["beside"])
+        return cls(**_fields_of(cls, {**saved, "beside": beside}))
 
 
-def _with_spread(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields, with the spread as a tuple again. JSON has only lists."""
-    spread = fields.get("spread")
+def _fields_of(kind: type[Figure | Other], saved: Mapping[str, Any]) -> dict[str, Any]:
+    """The saved values that this class has fields for, with the spread as a tuple. JSON has only lists."""
+    fields = {each.name: saved[each.name] for each in dataclasses.fields(kind) if each.name in saved}
+    spread = saved.get("spread")
     return {**fields, "spread": tuple(spread) if spread else None}
 
 
@@ -97,21 +85,10 @@ def spread_of(rounds: Sequence[float]) -> Spread | None:
     return (min(rounds), max(rounds)) if len(rounds) > 1 else None
 
 
-def compared(
-    name: str,
-    unit: str,
-    own: Sequence[float],
-    other: str,
-    theirs: Sequence[float],
-    bound: float | None = None,
-    *,
-    at_least: bool = False,
-) -> Figure:
-    """The median of some rounds, beside the median of `other`. `bound` applies to the ratio."""
-    beside = Other(other, statistics.median(theirs), bound, spread_of(theirs))
-    return Figure(
-        name, statistics.median(own), unit, at_least=at_least, beside=(beside,), spread=spread_of(own)
-    )
+def compared(name: str, unit: str, own: Sequence[float], other: str, theirs: Sequence[float]) -> Figure:
+    """The median of some rounds, beside the median of `other`."""
+    beside = Other(other, statistics.median(theirs), spread=spread_of(theirs))
+    return Figure(name, statistics.median(own), unit, beside=(beside,), spread=spread_of(own))
 
 
 def _rounded(value: float, significant: int = 3) -> float:
@@ -119,7 +96,7 @@ def _rounded(value: float, significant: int = 3) -> float:
 
 
 BEHIND = "did not keep up"
-HEADINGS = ("figure", "measured", "bound", "", "how")
+HEADINGS = ("figure", "measured", "how")
 
 
 def shown(value: float, significant: int = 3) -> str:
@@ -135,7 +112,7 @@ def text_table(figures: Sequence[Figure]) -> str:
     """The table for a terminal."""
     rows = [HEADINGS, *(row for figure in figures for row in figure.rows())]
     widths = [max(len(row[column]) for row in rows) for column in range(len(HEADINGS))]
-    right = (False, True, True, False, False)
+    right = (False, True, False)
     lines = [
         "  ".join(
             cell.rjust(width) if aligned else cell.ljust(width)

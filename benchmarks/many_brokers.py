@@ -42,7 +42,6 @@ FEW = 5
 RESTARTS = 10
 SETTLING = 10.0
 """Seconds from the last write until a cluster counts as idle."""
-IDLE_BOUND = 1.5
 TOPIC = "counted"
 PAUSE = 0.01
 """Seconds between the records of the counted load."""
@@ -189,8 +188,12 @@ class Run:
         }
 
 
+class Fault(Figure):
+    """A count that must be zero."""
+
+
 def _fault(name: str, count: int, unit: str, note: str = "") -> Figure:
-    return Figure(name, count, unit, 0, note)
+    return Fault(name, count, unit, note=note)
 
 
 def _loopback_packets() -> int:
@@ -235,7 +238,7 @@ async def measure(bench: Bench, brokers: int, partitions: int, niceness: int) ->
         many, other = await run.idle(), f"one among {FEW}"
         return [
             Figure(f"start of {brokers} brokers", run.started_in, "s"),
-            Figure("an idle broker: CPU", many.cpu, "%", beside=(Other(other, few.cpu, IDLE_BOUND),)),
+            Figure("an idle broker: CPU", many.cpu, "%", beside=(Other(other, few.cpu),)),
             Figure("an idle broker: packets", many.packets, "a second", beside=(Other(other, few.packets),)),
             Figure(
                 "the idle machine", many.cores, "cores", note="with the kernel's probes, and the controllers"
@@ -265,7 +268,7 @@ def main() -> int:
     bench = Bench(quick=False, parent=chosen.directory, profiles=None)
     figures = asyncio.run(measure(bench, chosen.brokers, chosen.partitions, chosen.niceness))
     print(f"\n{text_table(figures)}\n\nMachine: {described}.")
-    return int(any(each.bound == 0 and each.value > 0 for each in figures))
+    return int(any(isinstance(each, Fault) and each.value > 0 for each in figures))
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ from benchmarks import results, summary, tables
 from benchmarks.results import Result
 
 USERS_PAGE = Path(__file__).parents[1] / "docs" / "benchmarks.md"
-README = Path(__file__).with_name("README.md")
+RESULTS_PAGE = Path(__file__).with_name("RESULTS.md")
 BEGIN, END = "<!-- written by `python -m benchmarks.pages`: begin -->", "<!-- written: end -->"
 
 
@@ -22,7 +22,7 @@ def rendered(stored: Mapping[str, Result]) -> dict[Path, str]:
         of_machine = list(group)
         figures = [figure for name in of_machine for figure in stored[name].figures]
         full_tables.append(tables.markdown_tables(figures, of_machine, machine))
-    written = {USERS_PAGE: summary.markdown(stored), README: "\n\n".join(full_tables)}
+    written = {USERS_PAGE: summary.markdown(stored), RESULTS_PAGE: "\n\n".join(full_tables)}
     return {page: _with_tables(page.read_text(encoding="utf-8"), text) for page, text in written.items()}
 
 

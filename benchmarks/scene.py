@@ -71,11 +71,10 @@ async def trials(what: str, count: int, trial: Callable[[], Awaitable[float]], b
     return waits
 
 
-def figures(name: str, waits: Sequence[float], bounds: tuple[float, float], note: str = "") -> list[Figure]:
-    """The median and the longest wait, with a bound each. The trials are too few for a percentile."""
-    middle, high = bounds
+def figures(name: str, waits: Sequence[float], note: str = "") -> list[Figure]:
+    """The median and the longest wait. The trials are too few for a percentile."""
     spread = f"{len(waits)} trials, {min(waits) * 1000:.0f} to {max(waits) * 1000:.0f} ms"
     return [
-        Figure(f"{name}, median", statistics.median(waits), "s", middle, spread),
-        Figure(f"{name}, longest of {len(waits)}", max(waits), "s", high, note),
+        Figure(f"{name}, median", statistics.median(waits), "s", note=spread),
+        Figure(f"{name}, longest of {len(waits)}", max(waits), "s", note=note),
     ]

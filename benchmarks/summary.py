@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from benchmarks.figures import BEHIND, Figure, Other, Spread, shown
+from benchmarks.figures import BEHIND, Figure, Other, shown
 from benchmarks.results import Result
+from benchmarks.tables import value_cell
 
 DIGITS = 2
 LOADS = "broker_loads"
-LOAD_TABLES = {"CPU": "CPU of the brokers", "p99": "Latency: p99", "rate": "Throughput"}
-"""The heading for each quantity of the benchmark LOADS. Each load is a row."""
+QUANTITIES = {"CPU": "CPU of the brokers", "rate": "throughput", "p99": "latency: p99"}
+"""The columns of the table of loads, by the end of their figures' names. A load is whatever has a CPU."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,46 +77,77 @@ TABLES = (
 
 
 def markdown(results: Mapping[str, Result]) -> str:
-    """A section for each table that has figures, and then the machines of those figures."""
-    parts = _where_kafka_is_better(results)
-    machines: dict[str, None] = {}
-    for table in (*_load_tables(results), *TABLES):
+    """The comparison with Kafka, a section for each table that has figures, and the machines of those."""
+    compared = [results[name] for name in (LOADS, "beside_kafka") if name in results]
+    loads = {title: (result, row) for result in compared for title, row in _loads_of(result).items()}
+    parts = ["## Loads beside Apache Kafka", *_table_of_loads(loads)] if loads else []
+    parts += _where_else_kafka_is_better(
+        results, [each for _, row in loads.values() for each in row.values()]
+    )
+    machines = dict.fromkeys(result.machine for result in compared)
+    for table in TABLES:
         result = results.get(table.benchmark)
         if result is None or not (rows := _rows_of(table, result)):
             continue
         parts += [f"## {table.heading}", _caption(result.version, list(rows.values())), _table(rows)]
         machines[result.machine] = None
-    parts += [
-        "## The machine",
-        *(textwrap.fill(f"{each}.", 110, break_on_hyphens=False) for each in machines),
-    ]
+    parts += ["## The machine", *(_filled(f"{each}.") for each in machines)]
     return "\n\n".join(parts)
 
 
-def _load_tables(results: Mapping[str, Result]) -> Iterator[Table]:
-    names = [figure.name for figure in results[LOADS].figures] if LOADS in results else []
-    for quantity, heading in LOAD_TABLES.items():
-        ending = f": {quantity}"
-        yield Table(
-            heading, LOADS, {name: name.removesuffix(ending) for name in names if name.endswith(ending)}
+def _loads_of(result: Result) -> dict[str, dict[str, Figure]]:
+    """The figures of each load, by quantity."""
+    rows: dict[str, dict[str, Figure]] = {}
+    for figure in result.figures:
+        title, _, quantity = figure.name.rpartition(": ")
+        if quantity in QUANTITIES and figure.beside:
+            rows.setdefault(title, {})[quantity] = figure
+    return {title: row for title, row in rows.items() if "CPU" in row}
+
+
+def _table_of_loads(loads: Mapping[str, tuple[Result, Mapping[str, Figure]]]) -> list[str]:
+    kafka = " and ".join(dict.fromkeys(row["CPU"].beside[0].name for _, row in loads.values()))
+    caption = f"Each cell has kraft-node's figure, and then that of {kafka}. **Bold: Kafka is better.**"
+    lines = [["load", *QUANTITIES.values(), "version"], ["---", *["---:"] * len(QUANTITIES), "---"]]
+    for title, (result, row) in loads.items():
+        lines.append(
+            [title, *(_pair(row[each]) if each in row else "" for each in QUANTITIES), result.version]
         )
+    return [_filled(caption), _joined(lines)]
 
 
-def _where_kafka_is_better(results: Mapping[str, Result]) -> list[str]:
-    """A section with every such figure of any benchmark, however small the difference."""
+def _pair(figure: Figure) -> str:
+    (kafka,) = figure.beside
+    own = shown(figure.value, DIGITS) if figure.has_kept_up else BEHIND
+    if kafka.value is None:
+        return f"{own} {figure.unit} / {BEHIND}" if figure.has_kept_up else f"both {BEHIND}"
+    text = f"{own} / {shown(kafka.value, DIGITS)} {figure.unit}"
+    return f"**{text}**" if _is_better(kafka, figure) else text
+
+
+def _where_else_kafka_is_better(results: Mapping[str, Result], shown_above: list[Figure]) -> list[str]:
+    """A section with every further figure of any benchmark in which Kafka is better."""
     rows = {
         f"{figure.name} ({result.version})": figure
-        for _, result in sorted(results.items(), key=lambda each: each[0] != LOADS)
+        for result in results.values()
         for figure in result.figures
-        if any(other.name.startswith("Apache Kafka") and _is_better(other, figure) for other in figure.beside)
+        if figure not in shown_above
+        and any(
+            other.name.startswith("Apache Kafka") and _is_better(other, figure) for other in figure.beside
+        )
     }
-    caption = "These are all results in which Kafka was ahead, each with the measured version of kraft-node."
-    return ["## Where Kafka is better", caption, _table(rows)] if rows else []
+    caption = (
+        "These are all other results in which Kafka was ahead, each with the measured version of kraft-node."
+    )
+    return ["## Where else Kafka is better", caption, _table(rows)] if rows else []
 
 
 def _is_better(other: Other, figure: Figure) -> bool:
+    """Figures that are equal as printed are a tie."""
     if other.value is None or not figure.has_kept_up:
         return other.value is not None
+    if shown(other.value, DIGITS) == shown(figure.value, DIGITS):
+        return False
     is_rate = figure.unit.endswith("/s")
     return other.value > figure.value if is_rate else other.value < figure.value
 
@@ -140,14 +172,17 @@ def _table(rows: Mapping[str, Figure]) -> str:
     others = list(dict.fromkeys(other.name for figure in rows.values() for other in figure.beside))
     lines = [["figure", "kraft-node", *others], ["---", *["---:"] * (1 + len(others))]]
     for label, figure in rows.items():
-        theirs = {other.name: _cell(other.value, other.spread, figure.unit) for other in figure.beside}
-        own = _cell(figure.value if figure.has_kept_up else None, figure.spread, figure.unit)
+        theirs = {
+            other.name: value_cell(other.value, other.spread, figure.unit, DIGITS) for other in figure.beside
+        }
+        own = value_cell(figure.value if figure.has_kept_up else None, figure.spread, figure.unit, DIGITS)
         lines.append([label, own, *(theirs.get(name, "") for name in others)])
+    return _joined(lines)
+
+
+def _joined(lines: Iterable[list[str]]) -> str:
     return "\n".join(f"| {' | '.join(line)} |" for line in lines)
 
 
-def _cell(value: float | None, spread: Spread | None, unit: str) -> str:
-    if value is None:
-        return BEHIND
-    text = f"{shown(value, DIGITS)} {unit}"
-    return f"{text} ({shown(spread[0], DIGITS)} to {shown(spread[1], DIGITS)})" if spread else text
+def _filled(text: str) -> str:
+    return textwrap.fill(text, 110, break_on_hyphens=False)

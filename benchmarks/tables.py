@@ -1,4 +1,4 @@
-"""The tables of benchmarks/README.md: all figures of a run, with their ratios and bounds."""
+"""The tables of benchmarks/RESULTS.md: all figures of a run, with their ranges and ratios."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import itertools
 import textwrap
 from collections.abc import Iterator, Sequence
 
-from benchmarks.figures import BEHIND, Figure, shown
+from benchmarks.figures import BEHIND, Figure, Spread, shown
 
 SUBJECTS = {
     "broker_loads": "Loads beside a warm Apache Kafka",
@@ -66,20 +66,20 @@ def _table(figures: Sequence[Figure]) -> str:
 def _cells(figure: Figure, others: Sequence[str]) -> Iterator[str]:
     yield figure.name
     yield figure.build
-    own = f"{shown(figure.value)} {figure.unit}" + _bound(figure, figure.value, figure.bound)
-    yield own if figure.has_kept_up else BEHIND
+    yield value_cell(figure.value if figure.has_kept_up else None, figure.spread, figure.unit)
     beside = {other.name: other for other in figure.beside}
     for other in map(beside.get, others):
-        if other is None or other.value is None:
-            cells = [BEHIND if other else "", ""]
-        elif not figure.has_kept_up:
-            cells = [f"{shown(other.value)} {figure.unit}", ""]
-        else:
-            ratio = figure.ratio(other.value)
-            cells = [f"{shown(other.value)} {figure.unit}", shown(ratio) + _bound(figure, ratio, other.bound)]
-        yield from cells
+        yield value_cell(other.value, other.spread, figure.unit) if other else ""
+        yield (
+            shown(figure.ratio(other.value))
+            if other and other.value is not None and figure.has_kept_up
+            else ""
+        )
 
 
-def _bound(figure: Figure, value: float, bound: float | None) -> str:
-    limit, verdict = figure.judged(value, bound)
-    return {"": "", "met": f" ({limit})", "missed": f" ({limit}, **missed**)"}[verdict]
+def value_cell(value: float | None, spread: Spread | None, unit: str, digits: int = 3) -> str:
+    """A value with its unit and its range. None stands for a product that has not kept up."""
+    if value is None:
+        return BEHIND
+    text = f"{shown(value, digits)} {unit}"
+    return f"{text} ({shown(spread[0], digits)} to {shown(spread[1], digits)})" if spread else text

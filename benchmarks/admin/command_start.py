@@ -28,16 +28,16 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             await target.client.topic(f"topic-{number}").send(b"value")
         listing = f"-m kraft topics list -b {target.address}"
         runs = (
-            ("floor: python -c pass", "-c pass", None),
-            ("kraft --help", "-m kraft --help", 0.25),
-            ("kraft topics list, names", listing, 0.4),
-            ("kraft topics list, table", f"{listing} -o table", 0.4),
+            ("floor: python -c pass", "-c pass"),
+            ("kraft --help", "-m kraft --help"),
+            ("kraft topics list, names", listing),
+            ("kraft topics list, table", f"{listing} -o table"),
         )
         with bench.directory() as cache:
             return [await asyncio.to_thread(_timed, *run, bench.rounds(15, 5), cache) for run in runs]
 
 
-def _timed(name: str, arguments: str, bound: float | None, rounds: int, cache: Path) -> Figure:
+def _timed(name: str, arguments: str, rounds: int, cache: Path) -> Figure:
     """Time a command. A first, discarded run compiles the modules into `cache`, like an installation."""
     environment = os.environ | {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": str(cache)}
     elapsed, used = [], []
@@ -47,7 +47,7 @@ def _timed(name: str, arguments: str, bound: float | None, rounds: int, cache: P
         elapsed.append(time.perf_counter() - started)
         used.append(_cpu_of_children() - before)
     note = f"median of {rounds}; {statistics.median(used[1:]):.3f} s of CPU"
-    return Figure(name, statistics.median(elapsed[1:]), "s", bound, note)
+    return Figure(name, statistics.median(elapsed[1:]), "s", note=note)
 
 
 def _cpu_of_children() -> float:

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from benchmarks.bench import Bench
 from benchmarks.clients import ClientFailedError
-from benchmarks.figures import Figure
+from benchmarks.figures import Figure, Other
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
@@ -42,7 +42,7 @@ class _Run(NamedTuple):
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """The time of each filter, with the time of `kcat | jq` as its bound."""
+    """The time of each filter, beside the time of `kcat | jq`."""
     if not (shutil.which("kcat") and shutil.which("jq")):
         bench.say("skipped: install kcat and jq")
         return []
@@ -59,8 +59,10 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             if not ours.lines or ours.lines != theirs.lines:
                 raise ClientFailedError(f"kraft and jq find different records for {field}")
             note = f"{ours.cpu:.1f} against {theirs.cpu:.1f} CPU-s"
-            label = f"kraft consume filters {count * SIZE / 1e9:.1f} GB by {name}; bound: kcat with jq"
-            figures.append(Figure(label, ours.seconds, "s", theirs.seconds, note))
+            label = f"kraft consume filters {count * SIZE / 1e9:.1f} GB by {name}"
+            figures.append(
+                Figure(label, ours.seconds, "s", note=note, beside=(Other("kcat with jq", theirs.seconds),))
+            )
     return figures
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
 from benchmarks import clients
 from benchmarks.bench import Bench, Measured
@@ -71,11 +71,10 @@ Turn = Callable[[], Outcome]
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """A load. `prepare` connects its clients, and `bounds` limits the ratios by the name of the figure."""
+    """A load. `prepare` connects its clients."""
 
     title: str
     prepare: Callable[[Side], contextlib.AbstractContextManager[Turn]]
-    bounds: Mapping[str, float] = field(default_factory=dict)
     nodes: int = 1
     is_encrypted: bool = False
     shortest_warm_up: float = SHORTEST
@@ -99,19 +98,16 @@ def in_turns(bench: Bench, load: Workload, pair: Sequence[Rival], other: str) ->
             pair[0].settle()
             theirs.append(their_turn())
             bench.say(f"CPU: {shown(own[-1].cpu)} against {shown(theirs[-1].cpu)}")
-    return list(medians(load.title, load.bounds if pair[1].is_kafka else {}, own, other, theirs))
+    return list(medians(load.title, own, other, theirs))
 
 
-def medians(
-    title: str, bounds: Mapping[str, float], own: Sequence[Outcome], other: str, theirs: Sequence[Outcome]
-) -> Iterator[Figure]:
+def medians(title: str, own: Sequence[Outcome], other: str, theirs: Sequence[Outcome]) -> Iterator[Figure]:
     """The medians of the rounds. A product has figures only if it has kept up in most rounds."""
     for name, unit in own[0].values:
         ours, others = ([outcome.values[name, unit] for outcome in side] for side in (own, theirs))
-        bound = bounds.get(name)
-        figure = compared(f"{title}: {name}", unit, ours, other, others, bound, at_least=name == "rate")
+        figure = compared(f"{title}: {name}", unit, ours, other, others)
         if not _has_kept_up(theirs):
-            figure = replace(figure, beside=(Other(other, None, bound),))
+            figure = replace(figure, beside=(Other(other, None),))
         yield replace(figure, has_kept_up=_has_kept_up(own))
 
 

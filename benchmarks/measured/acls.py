@@ -25,7 +25,6 @@ from kafkawire.apis import ApiKey
 from kafkawire.protocol.security.create_acls import CreateAclsRequest
 from metadata.configs.acl_keys import STANDARD_AUTHORIZER
 
-BOUND = 3.0
 RULES = 10_000
 RULES_PER_REQUEST = 1000
 REQUESTS_PER_TURN = 40 * BURST
@@ -110,4 +109,4 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     note = (
         f"quartiles {low:.1f} and {high:.1f}; {shown(statistics.median(costs))} CPU-µs without an authorizer"
     )
-    return [Figure("small produce request, CPU added by 10,000 ACLs", median, "%", BOUND, note)]
+    return [Figure("small produce request, CPU added by 10,000 ACLs", median, "%", note=note)]

@@ -20,7 +20,6 @@ import kraft
 from benchmarks.bench import Bench
 from benchmarks.figures import Figure, Other, spread_of
 
-BOUND = 3.0
 _START = datetime(2026, 1, 1, tzinfo=UTC)
 
 
@@ -59,11 +58,9 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             topic = k.topic("orders", value=kind, key=str)
             direct, by_records = await _compare(bench, topic, fields)
             own, loop = ([count / seconds for seconds in rounds] for rounds in (direct, by_records))
-            beside = (Other("a loop over records", max(loop), BOUND, spread_of(loop)),)
+            beside = (Other("a loop over records", max(loop), spread=spread_of(loop)),)
             name = f"`to_arrow`, {label}"
-            figures.append(
-                Figure(name, max(own), "records/s", at_least=True, beside=beside, spread=spread_of(own))
-            )
+            figures.append(Figure(name, max(own), "records/s", beside=beside, spread=spread_of(own)))
     return figures
 
 

@@ -65,7 +65,7 @@ async def _grow(bench: Bench) -> Sequence[Figure]:
         await _until(target, _is_replicated)
         took = time.perf_counter() - began
         note = "63 partitions, 10 MB; three voters, min.insync.replicas=2, leaders spread"
-        growth = Figure("third node's start until fully replicated", took, "s", 30, note)
+        growth = Figure("third node's start until fully replicated", took, "s", note=note)
 
         load = Load(bench.rounds(100_000, 50_000), 1024)
         bench.say(f"{LARGE_TOPICS} topics of {load.gigabytes * 1000:.0f} MB")
@@ -118,5 +118,5 @@ async def _latencies(bench: Bench, target: Target, send: Callable[[float, int], 
     return [
         Figure("acknowledgement before the moves, p99", calm, "ms"),
         Figure("acknowledgement during the moves, p99", moving, "ms", note=note),
-        Figure("p99 during the moves, against before: median of the clusters' ratios", moving / calm, "x", 2),
+        Figure("p99 during the moves, against before: median of the clusters' ratios", moving / calm, "x"),
     ]

@@ -76,7 +76,7 @@ def _latency(bench: Bench, *pair: LocalCluster) -> Figure:
                 back_up(pair[0])  # or the other cluster would bear the last upload
                 p99s.append(percentile(send(INTERVAL + 0.5, loads.SINGLE_RATE), 0.99) * 1000)
             bench.say(f"p99: {results[0][-1]:.2f} ms, and {results[1][-1]:.2f} ms with {WITHOUT}")
-    return compared("backup, single records: p99", "ms", results[0], WITHOUT, results[1], 1.2)
+    return compared("backup, single records: p99", "ms", results[0], WITHOUT, results[1])
 
 
 def _bulk(bench: Bench, *pair: LocalCluster) -> Figure:
@@ -95,7 +95,7 @@ def _bulk(bench: Bench, *pair: LocalCluster) -> Figure:
                     back_up(cluster)
             costs.append(measured.total_cpu / BULK.gigabytes)
         bench.say(f"bulk: {results[0][-1]:.2f} CPU-s/GB, and {results[1][-1]:.2f} with {WITHOUT}")
-    return compared("backup, bulk with 3 replicas: CPU", "CPU-s/GB", results[0], WITHOUT, results[1], 1.25)
+    return compared("backup, bulk with 3 replicas: CPU", "CPU-s/GB", results[0], WITHOUT, results[1])
 
 
 def _request_counts(cluster: LocalCluster) -> list[float]:
@@ -128,8 +128,8 @@ def _requests(cluster: LocalCluster) -> list[Figure]:
     idle = max(map(sub, _request_counts(cluster), before)) * 60 / INTERVAL
     title = f"{QUIET_PARTITIONS:,} partitions with little traffic"
     return [
-        Figure(f"backup, {title}: requests of a broker", busy, "a minute", 5),
-        Figure("backup, idle: requests of a broker", idle, "a minute", 0),
+        Figure(f"backup, {title}: requests of a broker", busy, "a minute"),
+        Figure("backup, idle: requests of a broker", idle, "a minute"),
     ]
 
 

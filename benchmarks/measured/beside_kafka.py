@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
@@ -32,11 +32,6 @@ from kraft.client.cluster import ClusterClient
 
 IDLE = 5.0
 """Seconds between a new cluster's first record and the measurement of its memory."""
-START_BOUND = 0.8
-MEMORY_BOUND = 70.0
-"""Seconds and megabytes, for one node."""
-CPU_BOUND = 0.5
-"""The bound of the ratio."""
 
 
 @dataclass(slots=True)
@@ -59,15 +54,14 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             theirs = await _new_clusters(bench, jars, nodes, bench.rounds(3, 1))
             start = compared(f"{size}: start to the first record", "s", own.starts, kafka, theirs.starts)
             memory = compared(f"{size}: idle memory", "MB", own.memory, kafka, theirs.memory)
-            if nodes == 1:
-                figures += [replace(start, bound=START_BOUND), replace(memory, bound=MEMORY_BOUND)]
-            else:
+            figures += [start, memory]
+            if nodes > 1:
                 name = f"{size}: a producer's wait after its leader is killed"
                 median = compared(f"{name}, median", "s", own.failovers, kafka, theirs.failovers)
                 longest = compared(
                     f"{name}, longest", "s", [max(own.failovers)], kafka, [max(theirs.failovers)]
                 )
-                figures += [start, memory, replace(median, bound=0.5), replace(longest, bound=1)]
+                figures += [median, longest]
         with bench.attempt(f"{size}: loads"), bench.directory() as directory:
             run = partial(rivals.running, directory, nodes, rivals.write_certificates(directory))
             async with run(None) as first, run(jars) as second:
@@ -97,17 +91,15 @@ def _megabytes(rival: Rival) -> float:
 
 def _loads(bench: Bench, size: str, pair: Sequence[Rival], kafka: str) -> list[Figure]:
     is_replicated = len(pair[0].processes) > 1
-    load = partial(Workload, bounds={"CPU": CPU_BOUND})
-    single_bounds = {"CPU": CPU_BOUND, "p50": 0.8} if is_replicated else {"CPU": CPU_BOUND}
     loads = [
-        load(f"{size}, single records", steady.single_records, bounds=single_bounds),
-        load(f"{size}, single records over TLS", steady.single_records, is_encrypted=True),
-        load(f"{size}, tailing readers", steady.tailing_readers),
+        Workload(f"{size}, single records", steady.single_records),
+        Workload(f"{size}, single records over TLS", steady.single_records, is_encrypted=True),
+        Workload(f"{size}, tailing readers", steady.tailing_readers),
     ]
     for name, bulk in (("bulk produce", records.bulk_produce), ("bulk consume", records.bulk_consume)):
         if is_replicated:  # `broker_loads` has the bulk of one node
-            loads.append(load(f"{size}, {name}", bulk))
-        loads.append(load(f"{size}, {name} over TLS", bulk, is_encrypted=True))
+            loads.append(Workload(f"{size}, {name}", bulk))
+        loads.append(Workload(f"{size}, {name} over TLS", bulk, is_encrypted=True))
     figures: list[Figure] = []
     for each in loads:
         with bench.attempt(each.title):

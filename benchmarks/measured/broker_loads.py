@@ -23,18 +23,16 @@ _small_requests = partial(Workload, shortest_warm_up=SHORTEST_FOR_SMALL_REQUESTS
 
 # Small requests come first. They warm the JVM's code for all requests, which the few large ones would not.
 LOADS = {
-    "requests": _small_requests("a request for each record", records.request_for_each, {"CPU": 0.4}),
-    "commits": _small_requests("commits of ten offsets", coordinators.offset_commits, {"CPU": 0.8}),
-    "transactions": _small_requests("small transactions", coordinators.transactions, {"CPU": 0.8}),
-    "compacted": Workload("produce to a compacted topic", partial(records.compacted, "none"), {"CPU": 1}),
-    "lz4": Workload("produce to a compacted topic, lz4", partial(records.compacted, "lz4"), {"CPU": 1}),
-    "produce": Workload("bulk produce", records.bulk_produce, {"CPU": 0.8}),
-    "consume": Workload("bulk consume", records.bulk_consume, {"CPU": 1}),
-    "beside_bulk": Workload("single records beside bulk", steady.beside_bulk, {"p99": 0.5}),
-    "cleaning": Workload("clean two million keys", cleaning.cleaning, {"CPU": 1}),
-    "replicas": _small_requests(
-        "three replicas, 16 small batches a request", small_batches, {"CPU": 1}, nodes=3
-    ),
+    "requests": _small_requests("a request for each record", records.request_for_each),
+    "commits": _small_requests("commits of ten offsets", coordinators.offset_commits),
+    "transactions": _small_requests("small transactions", coordinators.transactions),
+    "compacted": Workload("produce to a compacted topic", partial(records.compacted, "none")),
+    "lz4": Workload("produce to a compacted topic, lz4", partial(records.compacted, "lz4")),
+    "produce": Workload("bulk produce", records.bulk_produce),
+    "consume": Workload("bulk consume", records.bulk_consume),
+    "beside_bulk": Workload("single records beside bulk", steady.beside_bulk),
+    "cleaning": Workload("clean two million keys", cleaning.cleaning),
+    "replicas": _small_requests("three replicas, 16 small batches a request", small_batches, nodes=3),
 }
 
 

@@ -40,7 +40,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     own, theirs = await _product(bench, None, load), await _product(bench, jars, load)
     title, kafka = f"beside {load.gigabytes:.1f} GB of bulk", f"Apache Kafka {apache_kafka.version(jars)}"
     return [
-        compared(f"{title}: {name}", unit, [value], kafka, [theirs[name, unit]], 1 if name == P99 else None)
+        compared(f"{title}: {name}", unit, [value], kafka, [theirs[name, unit]])
         for (name, unit), value in own.items()
     ]
 

@@ -44,24 +44,24 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         url, pids = f"kraft://{cluster.plan.bootstrap}", node_pids(cluster)
         own, redis = await asyncio.to_thread(_rounds, bench, url, pids)
 
-    def figure(name: str, key: str, unit: str, bound: float | None = None) -> Figure:
-        return compared(name, unit, own[key], "Redis", redis[key], bound, at_least=True)
+    def figure(name: str, key: str, unit: str) -> Figure:
+        return compared(name, unit, own[key], "Redis", redis[key])
 
-    def urgent(key: str, bound: float | None) -> Figure:
+    def urgent(key: str) -> Figure:
         name = f"tasks that start before an urgent task behind {_depth(bench):,} tasks, {key}, p50"
-        return Figure(name, own[key][0], "tasks", bound, f"{redis[key][0]:.0f} on Redis")
+        return Figure(name, own[key][0], "tasks", note=f"{redis[key][0]:.0f} on Redis")
 
     return [
-        compared("round trip from `delay()` to `get()`, p50", "ms", own["trip"], "Redis", redis["trip"], 1.5),
-        figure("completed tasks, from a backlog", "backlog", "tasks/s", 1),
-        figure("completed tasks, while a client sends", "stream", "tasks/s", 1),
+        compared("round trip from `delay()` to `get()`, p50", "ms", own["trip"], "Redis", redis["trip"]),
+        figure("completed tasks, from a backlog", "backlog", "tasks/s"),
+        figure("completed tasks, while a client sends", "stream", "tasks/s"),
         figure("calls of `delay()` by one thread", "sending", "calls/s"),
         *(
             figure(f"CPU of the {part} for each task, while a client sends", part, "µs")
             for part in ("broker", "worker's main process", "client")
         ),
-        urgent(_PREFETCHING, None),
-        urgent(_NOT_PREFETCHING, 0),
+        urgent(_PREFETCHING),
+        urgent(_NOT_PREFETCHING),
     ]
 
 

@@ -5,7 +5,7 @@ median of five rounds counts; aiokafka and kafka-python join three of them. All 
 records, which confluent-kafka wrote, and access each value. Latency is the median time until a lone record is
 acknowledged and read. The notes give the SDK's CPU time too, which depends less on the machine's load.
 
-Three comparisons have no bound, and show the SDK's weaker sides: sending one by one, reading one by one, and
+Three comparisons show the SDK's weaker sides: sending one by one, reading one by one, and
 confluent-kafka's latency with a flush after each record.
 """
 
@@ -25,9 +25,7 @@ from benchmarks.clients import ClientFailedError
 from benchmarks.figures import Figure, Other, spread_of
 from benchmarks.libraries.work import Cost
 
-RATE_BOUNDS = {"aiokafka": 3.0, "kafka-python": 5.0}
-IMPORT_BOUND = 50.0
-"""Milliseconds."""
+OTHERS = ("aiokafka", "kafka-python", "confluent-kafka")
 TIMEOUT = 120.0
 
 DIVISORS = {"confluent-kafka": 1, "kraft": 1, "aiokafka": 8, "kafka-python": 25}
@@ -35,16 +33,15 @@ DIVISORS = {"confluent-kafka": 1, "kraft": 1, "aiokafka": 8, "kafka-python": 25}
 
 
 class Load(NamedTuple):
-    """`records` values of these `sizes`. `bound` applies to the SDK's figure over confluent-kafka's."""
+    """`records` values of these `sizes`."""
 
     name: str
     sizes: Sequence[int]
     records: int
-    bound: float
 
 
-LOADS = (Load("50 to 150 B", range(50, 151), 200_000, 1.5), Load("1 KiB", [1024], 80_000, 1.0))
-ECHOES = Load("latency", [100], 50, 1.0)
+LOADS = (Load("50 to 150 B", range(50, 151), 200_000), Load("1 KiB", [1024], 80_000))
+ECHOES = Load("latency", [100], 50)
 
 WORKS = {
     "produce": "produce",
@@ -82,8 +79,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     flushed = {"kraft": echoes["echo"]["kraft"], **echoes["flushed_echo"]}
     return [
         *(_rates(load, work, costs[load.name]) for load in LOADS for work in WORKS),
-        _latencies("latency, p50", echoes["echo"], ECHOES.bound),
-        _latencies("latency, p50; confluent-kafka flushes each record", flushed, None),
+        _latencies("latency, p50", echoes["echo"]),
+        _latencies("latency, p50; confluent-kafka flushes each record", flushed),
         await _imports(bench),
     ]
 
@@ -132,22 +129,18 @@ def _median(rounds: Sequence[Cost]) -> Cost:
 def _rates(load: Load, work: str, all_costs: Costs) -> Figure:
     costs = all_costs[work.removesuffix("_singly")] | all_costs[work]
     rates = {library: [1 / cost.wall for cost in rounds] for library, rounds in costs.items()}
-    is_bounded = work in ("produce", "consume")
     beside = tuple(
-        Other(library, median(rates[library]), bound if is_bounded else None, spread_of(rates[library]))
-        for library, bound in (RATE_BOUNDS | {"confluent-kafka": load.bound}).items()
+        Other(library, median(rates[library]), spread=spread_of(rates[library])) for library in OTHERS
     )
     name, own = f"{WORKS[work]} {load.name}", rates["kraft"]
     note = f"{_median(costs['kraft']).cpu * 1e6:.2f} µs of CPU each"
-    return Figure(
-        name, median(own), "records/s", note=note, at_least=True, beside=beside, spread=spread_of(own)
-    )
+    return Figure(name, median(own), "records/s", note=note, beside=beside, spread=spread_of(own))
 
 
-def _latencies(name: str, costs: Mapping[str, Sequence[Cost]], bound: float | None) -> Figure:
+def _latencies(name: str, costs: Mapping[str, Sequence[Cost]]) -> Figure:
     medians = {library: _median(rounds) for library, rounds in costs.items()}
     ours = medians.pop("kraft")
-    beside = tuple(Other(library, cost.wall * 1e3, bound) for library, cost in medians.items())
+    beside = tuple(Other(library, cost.wall * 1e3) for library, cost in medians.items())
     return Figure(name, ours.wall * 1e3, "ms", note=f"{ours.cpu * 1e3:.2f} ms of CPU", beside=beside)
 
 
@@ -163,7 +156,6 @@ async def _imports(bench: Bench) -> Figure:
         "import; the SDK also connects",
         ours * 1e3,
         "ms",
-        IMPORT_BOUND,
-        "beyond `import asyncio`",
+        note="beyond `import asyncio`",
         beside=beside,
     )

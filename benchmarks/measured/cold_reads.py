@@ -39,8 +39,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         kafka = f"Apache Kafka {apache_kafka.version(jars)}"
         rows = (("p50", "ms"), ("p99", "ms"), ("the reader", "MB/s"))
         for (name, unit), value, beside in zip(rows, ours, other, strict=True):
-            title, others = f"single records beside a cold reader: {name}", (Other(kafka, beside, 1),)
-            figures.append(Figure(title, value, unit, beside=others, at_least=unit == "MB/s"))
+            title, others = f"single records beside a cold reader: {name}", (Other(kafka, beside),)
+            figures.append(Figure(title, value, unit, beside=others))
     with bench.attempt("slow disk"), bench.directory() as directory:
         figures += await asyncio.to_thread(_on_slow_disk, directory)
     return figures
@@ -78,6 +78,6 @@ def _on_slow_disk(directory: Path) -> list[Figure]:
     return [
         Figure("10 ms for each read: p99 without a reader", alone * 1000, "ms"),
         Figure("10 ms for each read: p99 beside a cold reader", beside * 1000, "ms"),
-        Figure("10 ms for each read: p99 beside the reader, against without", beside / alone, "x", 3),
+        Figure("10 ms for each read: p99 beside the reader, against without", beside / alone, "x"),
         Figure("10 ms for each read: the reader", rate, "MB/s"),
     ]

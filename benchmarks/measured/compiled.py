@@ -23,7 +23,6 @@ from benchmarks.measured.small_requests import BURST, TOPIC, pipeline, size_of_r
 from benchmarks.parts.wire import Wire
 from benchmarks.rivals import Rival
 
-BOUND = 2.0
 REQUESTS = 100 * BURST
 """Requests of one turn."""
 
@@ -40,7 +39,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             ):
                 own, other = await asyncio.to_thread(_rates, compiled, default, bench.rounds(15, 3))
         name = f"{size}, pipelined single records, compiled"
-        figure = compared(name, "requests/CPU-s", own, "the default build", other, BOUND, at_least=True)
+        figure = compared(name, "requests/CPU-s", own, "the default build", other)
         figures.append(replace(figure, build="compiled"))
     return figures
 

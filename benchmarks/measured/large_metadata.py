@@ -138,9 +138,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     creation = statistics.median(each.on_a_broker for each in creations)
     death = statistics.median(each.on_a_broker for each in deaths)
     return [
-        Figure(f"{size}: a new topic, on each broker", creation * 1000, "ms", 1.0),
-        Figure(f"{size}: a broker's death, on each other broker", death, "s", 0.5),
-        Figure(
-            f"{size}: longest step of the controller", statistics.median(longest_steps) * 1000, "ms", 20.0
-        ),
+        Figure(f"{size}: a new topic, on each broker", creation * 1000, "ms"),
+        Figure(f"{size}: a broker's death, on each other broker", death, "s"),
+        Figure(f"{size}: longest step of the controller", statistics.median(longest_steps) * 1000, "ms"),
     ]

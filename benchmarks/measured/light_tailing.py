@@ -13,7 +13,6 @@ from benchmarks.figures import Figure, compared
 from kraft.launch.local_cluster import LocalCluster
 
 RATE = 200
-BOUND = 1.5
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
@@ -41,6 +40,6 @@ def _rounds(bench: Bench, cluster: LocalCluster) -> list[Figure]:
                 costs[readers].append(measured.total_cpu / measured.seconds * 100)
     name = f"{many} readers of {RATE} records/s"
     return [
-        compared(f"{name}: from send to receipt, p50", "ms", waits[many], "one reader", waits[1], BOUND),
+        compared(f"{name}: from send to receipt, p50", "ms", waits[many], "one reader", waits[1]),
         compared(f"{name}: CPU", "% of a core", costs[many], "one reader", costs[1]),
     ]

@@ -26,7 +26,6 @@ from kraft.launch.local_cluster import HOST, LocalCluster, NodePlan
 from kraft.testing.network.callers import OUTSIDE
 from kraft.testing.network.links import Network, both_ways
 
-BOUND = 0.8
 ROUND_TRIP = 0.08
 PARTITIONS = 8
 TOPIC = "far"
@@ -63,7 +62,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
                 plainly.append(load.gigabytes * 1000 / took)
             await asyncio.to_thread(_check_replicas, plan.bootstrap, len(nodes))
     name = f"{PARTITIONS} partitions, round trip of {ROUND_TRIP * 1000:.0f} ms: throughput"
-    return [compared(name, "MB/s", replicated, "plain TCP", plainly, BOUND, at_least=True)]
+    return [compared(name, "MB/s", replicated, "plain TCP", plainly)]
 
 
 def _create_topic(bootstrap: str, brokers: list[int]) -> None:

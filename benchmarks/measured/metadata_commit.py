@@ -35,7 +35,6 @@ from metadata.records import ConfigResourceType
 from metadata.serde import to_wire
 
 SECRET = "0123456789abcdef0123456789abcdef"
-BOUND = 3.0
 SELF_ID = 9000
 TIMEOUT = 20.0
 
@@ -66,8 +65,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             "commit of one metadata record, 3 controllers, median",
             statistics.median(commits) * 1000,
             "ms",
-            BOUND,
-            f"p99 {percentile(commits, 0.99) * 1000:.1f} ms, CPU of the active controller "
+            note=f"p99 {percentile(commits, 0.99) * 1000:.1f} ms, CPU of the active controller "
             f"{used * 1000:.1f} ms; a call without a commit {statistics.median(calls) * 1000:.2f} ms, "
             f"write + fdatasync {sync * 1000:.2f} ms",
         ),

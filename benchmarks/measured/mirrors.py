@@ -58,7 +58,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
                     figures = await asyncio.to_thread(_compare, bench, source, node, other, title, pid)
             async with bench.combined(3) as cluster:
                 seconds = await asyncio.to_thread(_promote, source.bootstrap, cluster.plan.bootstrap)
-    return [*figures, Figure(f"mirror: promotion of {PROMOTED:,} partitions, 3 replicas", seconds, "s", 5)]
+    return [*figures, Figure(f"mirror: promotion of {PROMOTED:,} partitions, 3 replicas", seconds, "s")]
 
 
 def _compare(
@@ -94,9 +94,9 @@ def _compare(
             warm_up_on(bench, source.pids | pids, partial(send, 1, RATE))
             delays.append(statistics.median(send(5, RATE)) * 1000)
     return [
-        Figure("mirror, backlog: rate", rates[0], "MB/s", at_least=True, beside=(Other(title, rates[1], 2),)),
-        Figure("mirror, backlog: CPU", costs[0], "CPU-s/GB", beside=(Other(title, costs[1], 0.2),)),
-        Figure("mirror, single records: delay, p50", delays[0], "ms", 50, beside=(Other(title, delays[1]),)),
+        Figure("mirror, backlog: rate", rates[0], "MB/s", beside=(Other(title, rates[1]),)),
+        Figure("mirror, backlog: CPU", costs[0], "CPU-s/GB", beside=(Other(title, costs[1]),)),
+        Figure("mirror, single records: delay, p50", delays[0], "ms", beside=(Other(title, delays[1]),)),
     ]
 
 

@@ -11,7 +11,7 @@ import itertools
 import resource
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -49,12 +49,11 @@ TIMEOUT = 120.0
 
 
 class Result(NamedTuple):
-    """One figure of one product. Only kraft-node is held to the bound."""
+    """One figure of one product."""
 
     name: str
     value: float
     unit: str
-    bound: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +153,7 @@ async def _beside_waiting(habit: Habit, full_count: int, what: str, trial: Trial
     title = f"{count:,} {what}"
     # A read that is quicker than the acknowledgement has no wait, so a p99 counts as at least a millisecond.
     worst = max(value / max(1.0, alone[kind]) for kind, value in _p99(waits).items())
-    return [*_p99_results(title, waits), Result(f"{title}: worst p99 over that alone", worst, "times", 3)]
+    return [*_p99_results(title, waits), Result(f"{title}: worst p99 over that alone", worst, "times")]
 
 
 @contextlib.asynccontextmanager
@@ -175,7 +174,7 @@ async def _beside_saturating(trial: Trial) -> list[Result]:
         victim = await _warm_victim(trial, rival)
         async with _saturated(trial, rival, directory) as title:
             waits = await trial.watch(victim, BESIDE)
-    longest = Result(f"{title}: longest Metadata request", 1000 * max(waits.seconds[METADATA]), "ms", 250)
+    longest = Result(f"{title}: longest Metadata request", 1000 * max(waits.seconds[METADATA]), "ms")
     return [*_p99_results(title, waits), longest]
 
 
@@ -201,7 +200,7 @@ async def _failover(trial: Trial) -> Result:
             while not survivors.issuperset(await _leaders(client, min(survivors), CROWDED)):  # noqa: ASYNC110
                 await asyncio.sleep(0.05)
             seconds = time.perf_counter() - struck
-    return Result(f"{title}, a node is killed: longest time until new leaders are seen", seconds, "s", 1)
+    return Result(f"{title}, a node is killed: longest time until new leaders are seen", seconds, "s")
 
 
 async def _beside_frozen_disk(trial: Trial) -> list[Result]:
@@ -218,7 +217,7 @@ async def _beside_frozen_disk(trial: Trial) -> list[Result]:
                 await frozen_disk.freeze(disk, FROZEN)
                 await asyncio.sleep(1)
     name = f"another log directory is frozen for {FROZEN:.0f} s: longest wait"
-    return [Result(name, 1000 * _checked(waits).longest, "ms", 100)]
+    return [Result(name, 1000 * _checked(waits).longest, "ms")]
 
 
 TRIALS: Mapping[str, Callable[[Trial], Awaitable[list[Result]]]] = {
@@ -240,13 +239,11 @@ async def measure(bench: Bench) -> AsyncIterator[Sequence[Figure]]:
     for name in bench.neighbours or TRIALS:
         with bench.attempt(name):
             own = await TRIALS[name](Trial(bench, None))
-            figures = [Figure(each.name, each.value, each.unit, each.bound) for each in own]
+            figures = [Figure(each.name, each.value, each.unit) for each in own]
             with bench.attempt(f"{name}, {kafka}"):  # a failure of Kafka keeps the other figures
                 theirs = await TRIALS[name](Trial(bench, jars))
                 figures = [
-                    replace(
-                        compared(each.name, each.unit, [each.value], kafka, [other.value]), bound=each.bound
-                    )
+                    compared(each.name, each.unit, [each.value], kafka, [other.value])
                     for each, other in zip(own, theirs, strict=True)
                 ]
             yield figures

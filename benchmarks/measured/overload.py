@@ -137,10 +137,10 @@ async def _saturate(bench: Bench, cluster: LocalCluster, admin: Admin) -> list[F
             await asyncio.sleep(bench.rounds(60 if count == MANY else 20, 10))
         later_leader_epochs, later_term = await epochs()
         figures += [
-            Figure(f"{name}: leader changes", later_leader_epochs - leader_epochs, "", 0),
-            Figure(f"{name}: new terms", later_term - term, "", 0),
-            Figure(f"{name}: refused batches", crowd.codes.total() - crowd.codes[0], "", 0),
-            Figure(f"{name}: longest pass", max(reports.longest() for reports in passes), "ms of CPU", 50),
+            Figure(f"{name}: leader changes", later_leader_epochs - leader_epochs, ""),
+            Figure(f"{name}: new terms", later_term - term, ""),
+            Figure(f"{name}: refused batches", crowd.codes.total() - crowd.codes[0], ""),
+            Figure(f"{name}: longest pass", max(reports.longest() for reports in passes), "ms of CPU"),
         ]
     return figures
 
@@ -164,7 +164,7 @@ async def _goodput(bench: Bench, cluster: LocalCluster) -> list[Figure]:
             )
             for count, rates in goodput.items()
         ),
-        Figure(f"goodput of {MANY:,} producers over {FEW}", ratio, "times", 0.95, at_least=True),
+        Figure(f"goodput of {MANY:,} producers over {FEW}", ratio, "times"),
     ]
 
 
@@ -192,6 +192,5 @@ async def _kill(cluster: LocalCluster, admin: Admin) -> list[Figure]:
             f"{MANY:,} saturating producers, a node is killed: time until a client sees the new leaders",
             seconds,
             "s",
-            1,
         )
     ]

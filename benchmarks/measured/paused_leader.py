@@ -24,7 +24,6 @@ from kafkawire.protocol.cluster.metadata import MetadataRequest
 from kafkawire.records import build_batch
 from kraft.launch.local_cluster import HOST
 
-BOUND = 5.0
 SOCKET_TIMEOUT_MS = 1000
 METADATA_VERSION = 9
 PRODUCE_VERSION = 9
@@ -37,8 +36,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         waits = await trials("pause a leader", bench.rounds(5, 2), lambda: _pause(setup, accepted), bench)
     client = f"socket.timeout.ms={SOCKET_TIMEOUT_MS}"
     return [
-        *figures("leader paused: time until another broker accepts writes", accepted, (BOUND, BOUND)),
-        *figures(f"leader paused: a producer's wait with {client}", waits, (BOUND, BOUND)),
+        *figures("leader paused: time until another broker accepts writes", accepted),
+        *figures(f"leader paused: a producer's wait with {client}", waits),
     ]
 
 

@@ -29,7 +29,6 @@ from kraft.launch.children import ManagedProcess, reserve_pair
 from kraft.launch.local_cluster import HOST
 from kraft.server.processes.layout import PORT_STEP
 
-BOUND = 1.5
 BURST = 512
 PARTITIONS = 2
 ROUND_SECONDS = 0.5
@@ -133,4 +132,4 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     bench.say(f"the generator takes {share:.0%} of a core")
     single, double = zip(*rates, strict=True)
     name = "small produce requests, `--processes 2`"
-    return [compared(name, "requests/s", double, "one process", single, BOUND, at_least=True)]
+    return [compared(name, "requests/s", double, "one process", single)]

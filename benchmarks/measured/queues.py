@@ -26,10 +26,6 @@ from interop import apache_kafka
 
 WORKERS = 50
 TASK_SECONDS = 0.1
-RATE_BOUND = 0.9 * WORKERS / TASK_SECONDS
-"""Tasks a second."""
-START_BOUND = 5
-"""Milliseconds from a task's send to its start, at p50."""
 PAUSE = 0.01
 """Seconds between the tasks whose start is timed."""
 
@@ -117,8 +113,8 @@ async def _sdk(bench: Bench, bootstrap: str, members: int) -> list[Figure]:
             sent_at = await workers.run(1, 0.0)
             waits.append((workers.started_at - sent_at) * 1000)
     return [
-        Figure(f"{who}: tasks of {TASK_SECONDS * 1000:g} ms", rate, "tasks/s", RATE_BOUND, at_least=True),
-        Figure(f"{who}: from send to start, p50", statistics.median(waits), "ms", START_BOUND),
+        Figure(f"{who}: tasks of {TASK_SECONDS * 1000:g} ms", rate, "tasks/s"),
+        Figure(f"{who}: from send to start, p50", statistics.median(waits), "ms"),
         Figure(f"{who}: from send to start, p99", percentile(waits, 0.99), "ms"),
     ]
 
@@ -158,6 +154,6 @@ def _in_turns(
     rounds = [(*turn(0), *turn(1)) for _ in range(bench.rounds(5, 2))]
     own_rates, own_costs, rates, costs = zip(*rounds, strict=True)
     return [
-        compared(f"{name}: acknowledged records", "records/s", own_rates, kafka, rates, 1, at_least=True),
-        compared(f"{name}: broker's CPU for a record", "µs", own_costs, kafka, costs, 1),
+        compared(f"{name}: acknowledged records", "records/s", own_rates, kafka, rates),
+        compared(f"{name}: broker's CPU for a record", "µs", own_costs, kafka, costs),
     ]

@@ -30,7 +30,6 @@ from metadata.image import SCHEMAS
 SUBJECTS = 10_000
 VERSIONS = 10
 LOOKUPS = 2000
-BOUND_MS = 1.0
 _FIELDS = ",".join(f'{{"name":"field{each}","type":"long","default":0}}' for each in range(8))
 
 
@@ -54,8 +53,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         memory = memory_of(process.pid).rss - empty
     title = f"registry, {count:,} versions"
     return [
-        Figure(f"{title}: lookup by id on the coordinator, p50", near * 1000, "ms", BOUND_MS),
-        Figure(f"{title}: lookup by id on another broker, p50", far * 1000, "ms", BOUND_MS),
+        Figure(f"{title}: lookup by id on the coordinator, p50", near * 1000, "ms"),
+        Figure(f"{title}: lookup by id on another broker, p50", far * 1000, "ms"),
         Figure(f"{title}: a new coordinator loads them", loading, "s"),
         Figure(f"{title}: memory", memory / 1e6, "MB"),
     ]

@@ -25,7 +25,6 @@ from kafkawire.frequent.produce_client import decode_produce_response, encode_pr
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
 
-BOUND = 25.0
 VERSION = 9
 TOPIC = "small"
 BURST = 64
@@ -101,9 +100,9 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         await asyncio.to_thread(pipeline, wire, 10 * BURST, response_size)
         with bench.metered("bare server", {} if bench.profiles else {"bare": pid}) as bare:
             await asyncio.to_thread(pipeline, wire, count, response_size)
-    figures = [_figure("small produce request, pipelined, broker", node, count, BOUND)]
+    figures = [_figure("small produce request, pipelined, broker", node, count)]
     if bare.cpu:
-        figures.append(_figure("small produce request, pipelined, floor: a bare server", bare, count, None))
+        figures.append(_figure("small produce request, pipelined, floor: a bare server", bare, count))
     return figures
 
 
@@ -120,7 +119,7 @@ def bare_server(directory: Path, response_size: int) -> Iterator[tuple[int, Wire
             server.kill()
 
 
-def _figure(name: str, measured: Measured, count: int, bound: float | None) -> Figure:
+def _figure(name: str, measured: Measured, count: int) -> Figure:
     (cpu,) = measured.cpu.values()
     note = f"{count / measured.seconds / 1000:.1f}k requests/s, {cpu.split()}"
-    return Figure(name, cpu.total / count * 1e6, "CPU-µs", bound, note)
+    return Figure(name, cpu.total / count * 1e6, "CPU-µs", note=note)

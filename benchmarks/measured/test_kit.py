@@ -19,15 +19,13 @@ from benchmarks.clients import quiet
 from benchmarks.figures import Figure
 from kraft.testing import Cluster
 
-START_BOUNDS = {(1, 1): 0.6, (1, 3): None, (3, 3): 2.0}
-"""Seconds, by the numbers of controllers and brokers. The fixture's default is 1+3."""
-
-FURTHER_TEST_BOUND = 20.0
+SHAPES = ((1, 1), (1, 3), (3, 3))
+"""The numbers of controllers and brokers. The fixture's default is 1+3."""
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
     """One node, the fixture's default cluster, and six nodes."""
-    return [figure for shape in START_BOUNDS for figure in await asyncio.to_thread(_figures, bench, *shape)]
+    return [figure for shape in SHAPES for figure in await asyncio.to_thread(_figures, bench, *shape)]
 
 
 def _figures(bench: Bench, controllers: int, brokers: int) -> list[Figure]:
@@ -48,9 +46,9 @@ def _figures(bench: Bench, controllers: int, brokers: int) -> list[Figure]:
     finally:
         cluster.stop()
     return [
-        _median(f"test cluster ready, {name}", starts, "s", START_BOUNDS[controllers, brokers]),
-        _median(f"reset between tests, {name}", resets, "ms", FURTHER_TEST_BOUND),
-        _median(f"creation of a topic, {name}", creations, "ms", None),
+        _median(f"test cluster ready, {name}", starts, "s"),
+        _median(f"reset between tests, {name}", resets, "ms"),
+        _median(f"creation of a topic, {name}", creations, "ms"),
         Figure(f"reset after a killed broker, {name}", restart, "s"),
     ]
 
@@ -63,9 +61,9 @@ def _test(cluster: Cluster) -> tuple[float, float]:
     return 1000 * creation, 1000 * _seconds(cluster.reset)
 
 
-def _median(name: str, values: Sequence[float], unit: str, bound: float | None) -> Figure:
+def _median(name: str, values: Sequence[float], unit: str) -> Figure:
     return Figure(
-        name, statistics.median(values), unit, bound, f"median of {len(values)}; best {min(values):.3g}"
+        name, statistics.median(values), unit, note=f"median of {len(values)}; best {min(values):.3g}"
     )
 
 

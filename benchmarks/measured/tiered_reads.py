@@ -51,7 +51,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
                 await _fill(cluster, records)
                 rates = [await _round(bench, cluster, weed.pid, records, store) for _ in range(rounds)]
                 ours, own = zip(*rates, strict=True)
-                figure = compared(name, "MB/s", ours, "the store alone", own, 0.7, at_least=True)
+                figure = compared(name, "MB/s", ours, "the store alone", own)
                 return figure, _peak_memory(cluster)
 
         _, small_peak = await run("", small, {})
@@ -62,7 +62,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             far, _ = await run(
                 "a consumer, with 100 ms for each request", 4 * small, {STORE_ENDPOINT: endpoint}
             )
-    tenth = Other("a tenth of the data", small_peak, 1.25)
+    tenth = Other("a tenth of the data", small_peak)
     return [near, far, Figure("the node's peak memory", peak, "MB", beside=(tenth,))]
 
 

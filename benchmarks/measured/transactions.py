@@ -34,7 +34,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         taken = await asyncio.to_thread(_commit_each, bootstrap, count)
     name = f"transaction of {RECORDS} records, {PARTITIONS} partitions, 3 replicas"
     return [
-        Figure(f"{name}, p50", percentile(taken, 0.5) * 1000, "ms", 25),
+        Figure(f"{name}, p50", percentile(taken, 0.5) * 1000, "ms"),
         Figure(f"{name}, p99", percentile(taken, 0.99) * 1000, "ms"),
     ]
 

@@ -24,13 +24,12 @@ from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
 from kraft.launch.local_cluster import HOST
 
-BOUND = 1.0
 VERSION = 9
 REQUESTS_PER_TURN = 50
 BATCHES = {
-    "batches of 500": (500, Compression.NONE, BOUND),
-    "batches of 500 with lz4": (500, Compression.LZ4, BOUND),
-    "single records": (1, Compression.NONE, None),
+    "batches of 500": (500, Compression.NONE),
+    "batches of 500 with lz4": (500, Compression.LZ4),
+    "single records": (1, Compression.NONE),
 }
 
 
@@ -62,9 +61,9 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             tag = (await response.json())["id"].to_bytes(5)
         now_ms = round(time.time() * 1000)
         with Wire(HOST, node.kafka_port) as wire:
-            for name, (count, codec, bound) in BATCHES.items():
+            for name, (count, codec) in BATCHES.items():
                 records = [(now_ms, b"key-%d" % n, tag + b"%5d" % n * (15 + n % 9)) for n in range(count)]
                 batch = build_batch(records, compression=codec)
                 seconds = await asyncio.to_thread(added_seconds, wire, pid, batch, bench.rounds(21, 7))
-                figures.append(Figure(f"{name}: CPU added to a record", seconds / count * 1e6, "µs", bound))
+                figures.append(Figure(f"{name}: CPU added to a record", seconds / count * 1e6, "µs"))
     return figures

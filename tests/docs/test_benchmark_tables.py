@@ -25,14 +25,14 @@ Machine: two cores, kraft-node 1.2.3.
 
 | figure | build | kraft-node | Kafka | ratio |
 | --- | --- | ---: | ---: | ---: |
-| one node: idle memory | plain | 71.2 MB (≤ 70, **missed**) | 416 MB | 0.171 |
-| CPU | plain | 30 % | 50 % | 0.6 (≤ 0.5, **missed**) |
+| one node: idle memory | plain | 71.2 MB | 416 MB | 0.171 |
+| CPU | plain | 30 % (20 to 90) | 50 % (40 to 60) | 0.6 |
 
 ### The SDK beside other Python clients
 
 | figure | build | kraft-node | aiokafka | ratio | kafka-python | ratio |
 | --- | --- | ---: | ---: | ---: | ---: | ---: |
-| produce | plain | 1,000 records/s | 100 records/s | 10 (≥ 3) |  |  |
+| produce | plain | 1,000 records/s | 100 records/s | 10 |  |  |
 | consume | compiled | 7,000 records/s |  |  | 3,500 records/s | 2 |
 
 ### Transactions
@@ -41,10 +41,10 @@ Not measured in this run.
 """
 MACHINE = "two cores, kraft-node 1.2.3"
 FIGURES = [
-    Figure("one node: idle memory", 71.23, "MB", 70, beside=(Other("Kafka", 416),), benchmark="beside_kafka"),
-    replace(compared("CPU", "%", [30, 20, 90], "Kafka", [40, 50, 60], 0.5), benchmark="beside_kafka"),
+    Figure("one node: idle memory", 71.23, "MB", beside=(Other("Kafka", 416),), benchmark="beside_kafka"),
+    replace(compared("CPU", "%", [30, 20, 90], "Kafka", [40, 50, 60]), benchmark="beside_kafka"),
     # The ratio of the unrounded values would be 10.1.
-    Figure("produce", 1004.9, "records/s", None, "", True, (Other("aiokafka", 99.96, 3),), "clients"),
+    Figure("produce", 1004.9, "records/s", beside=(Other("aiokafka", 99.96),), benchmark="clients"),
     Figure(
         "consume",
         7000,
@@ -53,7 +53,7 @@ FIGURES = [
         benchmark="clients",
         build="compiled",
     ),
-    Figure("leader killed", 0.2, "s", 1, benchmark="restore"),
+    Figure("leader killed", 0.2, "s", benchmark="restore"),
 ]
 
 
@@ -74,7 +74,8 @@ def test_the_pages_have_the_stored_figures_and_describe_each_benchmark() -> None
     assert set(stored) == set(tables.SUBJECTS) == set(NAMES) - {"restore"}  # backup.md has its figures
     for page, text in pages.rendered(stored).items():
         assert page.read_text(encoding="utf-8") == text, "run python -m benchmarks.pages"
-    described = re.findall(r"^(?:\| )?`(\w+)`", pages.README.read_text(encoding="utf-8"), re.MULTILINE)
+    methods = pages.RESULTS_PAGE.with_name("README.md").read_text(encoding="utf-8")
+    described = re.findall(r"^(?:\| )?`(\w+)`", methods, re.MULTILINE)
     assert set(NAMES) <= set(described)
 
 
@@ -90,15 +91,15 @@ def test_users_get_each_load_with_two_digits_and_learn_where_kafka_is_better() -
     figures = [
         compared("bulk: rate", "MB/s", [233, 198.7, 1260], "Apache Kafka", [178]),
         compared("bulk: CPU", "µs", [3], "Apache Kafka", [2]),
+        compared("bulk: p99", "ms", [2740], "Apache Kafka", [2660]),
+        compared("bulk: p50", "ms", [5], "Apache Kafka", [4]),
     ]
     page = summary.markdown({"broker_loads": results.Result(MACHINE, figures)})
     assert re.findall(r"^(?:##|\| bulk).*", page, re.MULTILINE) == [
-        "## Where Kafka is better",
-        "| bulk: CPU (1.2.3) | 3 µs | 2 µs |",
-        "## CPU of the brokers",
-        "| bulk | 3 µs | 2 µs |",
-        "## Throughput",
-        "| bulk | 230 MB/s (200 to 1,300) | 180 MB/s |",
+        "## Loads beside Apache Kafka",
+        "| bulk | **3 / 2 µs** | 230 / 180 MB/s | 2,700 / 2,700 ms | 1.2.3 |",
+        "## Where else Kafka is better",
+        "| bulk: p50 (1.2.3) | 5 ms | 4 ms |",
         "## The machine",
     ]
 
@@ -131,14 +132,14 @@ def test_a_run_replaces_the_figures_of_its_benchmarks_and_keeps_the_rest(
     earlier = results.load()
     monkeypatch.setattr(results, "FILE", tmp_path / "results.json")
     results.save(earlier)
-    for name in ("USERS_PAGE", "README"):
+    for name in ("USERS_PAGE", "RESULTS_PAGE"):
         monkeypatch.setattr(pages, name, tmp_path / name)
         (tmp_path / name).write_text(f"before\n{pages.BEGIN}\nearlier figures\n{pages.END}\nafter\n")
 
     assert status_of(monkeypatch, "--write-page", "--from-json", saved, "beside_kafka") == 0
 
     assert results.load() == earlier | {"beside_kafka": results.Result(MACHINE, FIGURES[:2])}
-    for page in (pages.USERS_PAGE, pages.README):
+    for page in (pages.USERS_PAGE, pages.RESULTS_PAGE):
         text = page.read_text(encoding="utf-8")
         assert text.startswith("before\n")
         assert text.endswith("\nafter\n")
@@ -152,15 +153,15 @@ def test_a_run_replaces_the_figures_of_its_benchmarks_and_keeps_the_rest(
 @pytest.mark.parametrize(
     ("kept_up", "cells"),
     [
-        ((2, 2), "2 ms | 4 ms | 0.5"),
-        ((2, 1), "2 ms | did not keep up | "),
-        ((1, 2), "did not keep up | 4 ms | "),
+        ((2, 2), "2 ms (2 to 2) | 4 ms (4 to 4) | 0.5"),
+        ((2, 1), "2 ms (2 to 2) | did not keep up | "),
+        ((1, 2), "did not keep up | 4 ms (4 to 4) | "),
     ],
 )
 def test_a_ratio_needs_both_products_to_keep_up_in_most_rounds(kept_up: tuple[int, int], cells: str) -> None:
     own = [Outcome({("p50", "ms"): 2}, number < kept_up[0]) for number in range(3)]
     theirs = [Outcome({("p50", "ms"): 4}, number < kept_up[1]) for number in range(3)]
-    figures = [replace(each, benchmark="beside_kafka") for each in medians("load", {}, own, "Kafka", theirs)]
+    figures = [replace(each, benchmark="beside_kafka") for each in medians("load", own, "Kafka", theirs)]
     assert tables.markdown_tables(figures, ["beside_kafka"], "").endswith(f"| load: p50 | plain | {cells} |")
 
 

@@ -1,1 +1,1 @@
-"""The manual's lists of log events, findings, routes and settings. `python -m tests.docs.lists` writes them."""
+"""The lists of log events, findings, routes and settings. `python -m tests.docs.lists` writes them."""
