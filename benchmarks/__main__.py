@@ -102,7 +102,7 @@ def arguments() -> argparse.Namespace:
         help="print tables as in benchmarks/RESULTS.md; by default, that page's",
     )
     parser.add_argument(
-        "--write-page", action="store_true", help="store the figures, and renew the tables of both pages"
+        "--write-page", action="store_true", help="store the figures, and renew the tables of the pages"
     )
     parser.add_argument(
         "--from-json", type=Path, metavar="FILE", help="use the figures of a saved run instead of measuring"

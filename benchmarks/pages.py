@@ -1,4 +1,4 @@
-"""Writes the figures of both pages from the stored results: `python -m benchmarks.pages`."""
+"""Writes the figures of the pages from the stored results: `python -m benchmarks.pages`."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from benchmarks import results, summary, tables
 from benchmarks.results import Result
 
 USERS_PAGE = Path(__file__).parents[1] / "docs" / "benchmarks.md"
+FRONT_PAGE = Path(__file__).parents[1] / "README.md"
 RESULTS_PAGE = Path(__file__).with_name("RESULTS.md")
 BEGIN, END = "<!-- written by `python -m benchmarks.pages`: begin -->", "<!-- written: end -->"
 
@@ -22,12 +23,16 @@ def rendered(stored: Mapping[str, Result]) -> dict[Path, str]:
         of_machine = list(group)
         figures = [figure for name in of_machine for figure in stored[name].figures]
         full_tables.append(tables.markdown_tables(figures, of_machine, machine))
-    written = {USERS_PAGE: summary.markdown(stored), RESULTS_PAGE: "\n\n".join(full_tables)}
+    written = {
+        FRONT_PAGE: summary.headline(stored["beside_kafka"]),
+        USERS_PAGE: summary.markdown(stored),
+        RESULTS_PAGE: "\n\n".join(full_tables),
+    }
     return {page: _with_tables(page.read_text(encoding="utf-8"), text) for page, text in written.items()}
 
 
 def renew(new_results: Mapping[str, Result]) -> None:
-    """Store these results in place of the same benchmarks' earlier results, and write both pages."""
+    """Store these results in place of the same benchmarks' earlier results, and write the pages."""
     stored = results.load()
     for name, result in new_results.items():
         runs_in_parts = name in (summary.LOADS, "neighbours") and name in stored

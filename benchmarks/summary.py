@@ -76,6 +76,31 @@ TABLES = (
 )
 
 
+HEADLINE = Table(
+    "",
+    "beside_kafka",
+    {
+        "one node: start to the first record": "a node's start, until it has stored a record",
+        "one node: idle memory": "an idle node's memory",
+        "after its leader is killed, median": "a producer's wait after its leader is killed",
+    },
+)
+
+
+def headline(result: Result) -> str:
+    """The table on the README's first screen, from the result of `beside_kafka`."""
+    rows = _rows_of(HEADLINE, result)
+    (kafka,) = {figure.beside[0].name for figure in rows.values()}
+    lines = [
+        ["[measured](docs/benchmarks.md)", f"kraft-node {result.version}", kafka],
+        ["---", "---:", "---:"],
+    ]
+    for label, figure in rows.items():
+        values = (figure.value, figure.beside[0].value)
+        lines.append([label, *(value_cell(value, None, figure.unit, DIGITS) for value in values)])
+    return _joined(lines)
+
+
 def markdown(results: Mapping[str, Result]) -> str:
     """The comparison with Kafka, a section for each table that has figures, and the machines of those."""
     compared = [results[name] for name in (LOADS, "beside_kafka") if name in results]

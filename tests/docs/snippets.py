@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs/sdk").glob("*.md"))]
+BROKERS = re.compile(r"localhost:9092(,localhost:\d+)*")
 BLOCK = re.compile(r"^ *```py(?:thon)?\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 
 
@@ -28,7 +29,7 @@ class Snippet(NamedTuple):
 
     def write(self, folder: Path, bootstrap: str = "localhost:9092") -> Path:
         path = folder / f"{self}.py"
-        path.write_text(self.code.replace("localhost:9092", bootstrap), encoding="utf-8")
+        path.write_text(BROKERS.sub(bootstrap, self.code), encoding="utf-8")
         return path
 
 

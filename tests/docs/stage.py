@@ -66,6 +66,7 @@ class Stage:
         self.addresses = {
             "localhost:9092": self.plan.bootstrap,
             "http://localhost:9093": f"http://{HOST}:{self.plan.nodes[0].node_port}",
+            "localhost:9093": self.plan.bootstrap,
             "localhost:9094": self.plan.bootstrap,
             "new-host:9092": self._second.plan.bootstrap,
             **dict.fromkeys(("kafka-1:9092", "site-a:9092"), self._second.plan.bootstrap),

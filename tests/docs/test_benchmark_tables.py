@@ -81,7 +81,7 @@ def test_the_pages_have_the_stored_figures_and_describe_each_benchmark() -> None
 
 def test_each_row_for_users_names_one_stored_figure() -> None:
     stored = results.load()
-    for table in summary.TABLES:
+    for table in (summary.HEADLINE, *summary.TABLES):
         names = [figure.name for figure in stored[table.benchmark].figures]
         for ending in table.rows:
             assert sum(name.endswith(ending) for name in names) == 1, ending
@@ -132,7 +132,7 @@ def test_a_run_replaces_the_figures_of_its_benchmarks_and_keeps_the_rest(
     earlier = results.load()
     monkeypatch.setattr(results, "FILE", tmp_path / "results.json")
     results.save(earlier)
-    for name in ("USERS_PAGE", "RESULTS_PAGE"):
+    for name in ("FRONT_PAGE", "USERS_PAGE", "RESULTS_PAGE"):
         monkeypatch.setattr(pages, name, tmp_path / name)
         (tmp_path / name).write_text(f"before\n{pages.BEGIN}\nearlier figures\n{pages.END}\nafter\n")
 
@@ -146,6 +146,7 @@ def test_a_run_replaces_the_figures_of_its_benchmarks_and_keeps_the_rest(
         assert "earlier figures" not in text
         assert "kraft-node 1.2.3" in text
         assert earlier["queues"].version in text
+    assert "| an idle node's memory | 71 MB | 420 MB |" in pages.FRONT_PAGE.read_text(encoding="utf-8")
     with pytest.raises(SystemExit):
         status_of(monkeypatch, "--write-page", "--from-json", saved, "restore")
 

@@ -14,7 +14,7 @@ from interop import apache_kafka
 from interop.jvm import SHORT_LIVED
 from kraft.testing import Cluster
 from tests.docs.apache_fixture import ApacheCluster
-from tests.docs.snippets import ROOT, SNIPPETS, Snippet
+from tests.docs.snippets import ROOT, SNIPPETS, Snippet, snippets_of
 from tests.sdk.servers.apache import CACHE
 from tests.sdk.servers.entering import entered
 
@@ -57,9 +57,21 @@ def python(*arguments: object, cwd: Path) -> str:
 
 @pytest.mark.parametrize("snippet", PROGRAMS, ids=str)
 def test_a_program_runs(snippet: Snippet, empty_cluster: Cluster | ApacheCluster, tmp_path: Path) -> None:
+    snippet = snippet._replace(code=snippet.code.replace("replicas=3", "replicas=1"))  # there is one broker
     output = python("-Werror", snippet.write(tmp_path, empty_cluster.bootstrap_servers), cwd=tmp_path)
     for leak in ("Exception ignored", "never retrieved", "Task was destroyed"):
         assert leak not in output
+
+
+@pytest.mark.long
+@pytest.mark.kafka(brokers=3, config={"default.replication.factor": 1})  # as in `kraft-node dev`
+def test_the_readmes_program_survives_the_kill_of_a_broker(kafka: Cluster, tmp_path: Path) -> None:
+    (snippet,) = snippets_of(ROOT / "README.md")
+    assert "localhost:9092,localhost:9093,localhost:9094" in snippet.code
+    program = snippet.write(tmp_path, kafka.bootstrap_servers)
+    python(program, cwd=tmp_path)
+    kafka.leader("payments").kill()
+    assert {"ann 450", "bob 120"} <= set(python(program, cwd=tmp_path).splitlines())
 
 
 def test_the_tests_of_pages_and_examples_pass(empty_cluster: Cluster | ApacheCluster, tmp_path: Path) -> None:
