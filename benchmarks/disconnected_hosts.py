@@ -2,7 +2,7 @@
 
     sudo .venv/bin/python -m benchmarks.disconnected_hosts [--combined] [--trials N] [DISCONNECT ...]
 
-Needs Linux, root, `ip` and `nft`. Three hosts run a controller and a broker each, as in docs/operations.md.
+Needs Linux, root, `ip` and `nft`. Three hosts run a controller and a broker each.
 A fourth host has the producer and the bridge. Each host is a network namespace, and no packet leaves them.
 The command fails if a wait exceeds the bound, or an acknowledged record is missing at the end.
 """

@@ -71,7 +71,7 @@ def status_of(monkeypatch: pytest.MonkeyPatch, *arguments: str) -> int:
 
 def test_the_pages_have_the_stored_figures_and_describe_each_benchmark() -> None:
     stored = results.load()
-    assert set(stored) == set(tables.SUBJECTS) == set(NAMES) - {"restore"}  # backup.md has its figures
+    assert set(stored) == set(tables.SUBJECTS) == set(NAMES) - {"restore"}  # its figures are written by hand
     for page, text in pages.rendered(stored).items():
         assert page.read_text(encoding="utf-8") == text, "run python -m benchmarks.pages"
     methods = pages.RESULTS_PAGE.with_name("README.md").read_text(encoding="utf-8")

@@ -30,5 +30,5 @@ async def test_each_described_route_is_served_and_on_the_page(start: Start) -> N
 
 
 def test_the_manual_has_each_error_code() -> None:
-    manual = (ROOT / "docs/http.md").read_text(encoding="utf-8")
+    manual = (ROOT / "docs/http-reference.md").read_text(encoding="utf-8")
     assert [each for each in RestCode if f"{each:d}" not in manual] == []

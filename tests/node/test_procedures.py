@@ -1,4 +1,4 @@
-"""Moving a controller and removing a broker, step by step as docs/operations.md describes them."""
+"""Moving a controller and removing a broker, as in docs/replacing.md and docs/operations.md."""
 
 from __future__ import annotations
 
