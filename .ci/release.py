@@ -6,7 +6,7 @@ it needs Docker. `dist/` appears only if all wheels have passed. Nothing is uplo
 
 There is no wheel for all platforms. pip would prefer it to the sdist, which compiles the kernels if it can.
 
-The script builds nothing while a page of results is about another version.
+The script builds nothing while a page has results of an earlier release, and its subject has changed since.
 """
 
 from __future__ import annotations
@@ -17,9 +17,13 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import tomllib
 import venv
 from collections.abc import Iterator
 from pathlib import Path
+
+import subjects
+from subjects import BENCHMARKS, DEPLOYMENT, EXAMPLES, INTEGRATIONS, MANUAL, MEASUREMENTS, TESTS
 
 CHECKOUT = Path(__file__).resolve().parents[1]
 TOOLS = ("build", "cibuildwheel>=4.4,<5")
@@ -34,14 +38,28 @@ RESULT_PAGES = {
 }
 """The pages of results that CI does not renew, each with the way to renew it."""
 
+_IN_NO_RESULT = MANUAL + MEASUREMENTS + DEPLOYMENT + EXAMPLES + TESTS + ("kraft/version.py",)
+
+
+def _is_current(checkout: Path, page: str, version: str) -> bool:
+    """Whether the checkout differs from the release `version` in nothing that the page tests."""
+    releases = tomllib.loads((checkout / "tests" / "releases.toml").read_text("utf-8"))["releases"]
+    commit = {release["version"]: release.get("commit") for release in releases}.get(version)
+    ignored = _IN_NO_RESULT + (() if "benchmarks" in page else BENCHMARKS + INTEGRATIONS)
+    try:
+        return commit is not None and not subjects.changed_since(checkout, commit, ignored)
+    except subprocess.CalledProcessError:  # a shallow clone lacks the commit
+        return False
+
 
 def stale_results(checkout: Path) -> Iterator[str]:
-    """A line for each page of results that names another version than the checkout's, or no version."""
+    """A line for each page of results that names no version, or one whose results may no longer hold."""
     version = runpy.run_path(str(checkout / "kraft" / "version.py"))["__version__"]
     for page, remedy in RESULT_PAGES.items():
         named = set(re.findall(r"kraft-node\s+(\d+\.\d+\.\d+)", (checkout / page).read_text("utf-8")))
-        if named != {version}:
-            others = ", ".join(sorted(named - {version})) or "no named version"
+        outdated = sorted(each for each in named - {version} if not _is_current(checkout, page, each))
+        if outdated or not named:
+            others = ", ".join(outdated) or "no named version"
             yield f"error: {page} has results of {others}, and this is {version}. Run {remedy}"
 
 

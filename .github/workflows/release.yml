@@ -21,6 +21,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+          fetch-depth: 0 # the pages of results may be of earlier releases
       - uses: actions/setup-python@v6
         with:
           python-version: "3.13" # runs cibuildwheel, which brings the other Pythons

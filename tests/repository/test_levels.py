@@ -6,17 +6,18 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
-from runpy import run_path
 
 import pytest
 
+from tests.repository.ci_scripts import names_of
 from tests.targets import ALL_TARGETS, DEFERRED, TESTS
 
 ROOT = TESTS.parent
 MAKEFILE = (ROOT / "Makefile").read_text()
 CI_SCRIPT = re.sub(r"#.*", "", (ROOT / ".ci/run").read_text())
 IN_CI = {target for line in re.findall(r"make ([a-z -]+)", CI_SCRIPT) for target in line.split()}
-STAGES = run_path(str(ROOT / ".ci/release_check.py"))["STAGES"]
+RELEASE_CHECK = names_of("release_check.py")
+STAGES = RELEASE_CHECK["STAGES"]
 
 
 @pytest.mark.parametrize("target", ALL_TARGETS)
@@ -57,6 +58,7 @@ def test_no_module_hides_its_tests_from_the_collection():
 
 def test_each_stage_is_a_target_of_the_makefile():
     assert STAGES.keys() <= set(re.findall(r"^([a-z-]+):", MAKEFILE, re.MULTILINE))
+    assert RELEASE_CHECK["IGNORED"].keys() <= STAGES.keys()
 
 
 def test_each_deferred_module_exists():
@@ -66,7 +68,7 @@ def test_each_deferred_module_exists():
 @pytest.mark.cluster
 def test_the_release_check_reports_each_stage_and_reruns_one(tmp_path):
     shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
-    (tmp_path / ".gitignore").write_text("build/")
+    (tmp_path / ".gitignore").write_text("build/\n__pycache__/")
     (tmp_path / "Makefile").write_text("test-planted:\n\ttest -e build/repaired\nsearch:\n\ttrue\n")
     subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True)
 
@@ -82,3 +84,25 @@ def test_the_release_check_reports_each_stage_and_reruns_one(tmp_path):
     assert check("test-planted") == (0, "passed", "passed", "not run")
     (tmp_path / "new.py").touch()
     assert check("test-planted") == (0, "passed", "not run", "not run")
+
+
+@pytest.mark.cluster
+def test_the_release_check_repeats_only_the_stages_whose_subject_has_changed(tmp_path):
+    shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
+    (tmp_path / ".ci/install-packages").write_text("#!/bin/sh\n")
+    (tmp_path / ".gitignore").write_text("build/\n__pycache__/")
+    (tmp_path / "Makefile").write_text(f"{' '.join(STAGES)}:\n\ttrue\n")
+    subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True)
+
+    def stages_after(name):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).touch()
+        printed = subprocess.check_output([sys.executable, tmp_path / ".ci/release_check.py"], text=True)
+        return set(re.findall(r"^([a-z-]+): running", printed, re.MULTILINE))
+
+    assert stages_after("logstore/log.py") == STAGES.keys()
+    assert stages_after("logstore/log.py") == set()
+    after_a_page = stages_after("docs/page.md")
+    assert "test-long" in after_a_page
+    assert not after_a_page & {"search", "test-planted", "test-takeover", "test-containers"}
+    assert stages_after("new_package/module.py") == STAGES.keys()

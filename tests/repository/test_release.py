@@ -10,19 +10,21 @@ from runpy import run_path
 
 import pytest
 
+from tests.repository.ci_scripts import names_of
+
 ROOT = Path(__file__).parents[2]
 PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))
-SCRIPT = ROOT / ".ci" / "release.py"
-RELEASE = run_path(str(SCRIPT))
+RELEASE = names_of("release.py")
 
 
 @pytest.fixture
 def checkout(tmp_path):
     files = dict.fromkeys(RELEASE["RESULT_PAGES"], "Apache Kafka 4.4.0 ran beside kraft-node\n1.2.3.")
-    for name, text in (files | {"kraft/version.py": '__version__ = "1.2.3"', ".ci/release.py": ""}).items():
+    files |= {"kraft/version.py": '__version__ = "1.2.3"', "tests/releases.toml": "releases = []"}
+    for name, text in files.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
-    shutil.copy(SCRIPT, tmp_path / ".ci")
+    shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
     return tmp_path
 
 
@@ -65,3 +67,26 @@ def test_a_page_of_another_version_ends_the_release_before_its_build(checkout, t
         f"error: docs/security/matrix.md has results of {named}, and this is 1.2.3. "
         "Run python -m interop.security.matrix\n",
     )
+
+
+@pytest.mark.cluster
+def test_results_of_an_earlier_release_hold_until_their_subject_changes(checkout):
+    def git(*arguments):
+        identity = ("-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false")
+        return subprocess.check_output(["git", *identity, *arguments], cwd=checkout, text=True).strip()
+
+    def stale_after(name, text=""):
+        (checkout / name).parent.mkdir(parents=True, exist_ok=True)
+        (checkout / name).write_text(text)
+        return {line.split()[1] for line in RELEASE["stale_results"](checkout)}
+
+    git("init", "--quiet")
+    git("add", ".")
+    git("commit", "--quiet", "--message", "Release 1.2.3")
+    pages, table = RELEASE["RESULT_PAGES"].keys(), 'releases = [{{ version = "1.2.3", commit = "{}" }}]'
+    assert stale_after("kraft/version.py", '__version__ = "1.2.4"') == pages
+    assert stale_after("tests/releases.toml", table.format("0" * 40)) == pages
+    assert stale_after("tests/releases.toml", table.format(git("rev-parse", "HEAD"))) == set()
+    assert stale_after("deploy/Containerfile") == set()
+    assert stale_after("kraft/celery/transport.py") == {"docs/benchmarks.md", "benchmarks/RESULTS.md"}
+    assert stale_after("logstore/log.py") == pages
