@@ -53,6 +53,11 @@ $(WITH)%: $(RUNTIME) | kernels
 	$(INSTALL) --no-compile --no-build-isolation --group $*
 	touch $@
 
+# gssapi comes as source, and needs krb5-config and Cython. Tests need no optimised build, which takes longer.
+$(WITH)kerberos: $(RUNTIME)
+	CFLAGS="-O0 -g0" $(INSTALL) --no-compile --group kerberos
+	touch $@
+
 # One test runs the wheel beside kafka-python 2, which gets its own folder: the other tests need version 3.
 $(VENV)/kafka-python-2: $(RUNTIME)
 	$(PIP) --upgrade --no-deps --target $@ kafka-python==2.2.15
@@ -70,7 +75,7 @@ $(addprefix $(VENV)/.compiled-,test test-full): $(VENV)/.compiled-%: $(WITH)%
 	$(PYTEST) --target=$* --collect-only -q >/dev/null || true
 	touch $@
 
-# Everything that any target needs from PyPI.
+# Everything from PyPI that needs no system package.
 tools: $(WITH)dev $(VENV)/kafka-python-2
 
 # Both files serve every Python that pyproject.toml allows. The first has the newest versions; the second has the
@@ -132,7 +137,7 @@ test-full: $(VENV)/.compiled-test-full $(VENV)/kafka-python-2 bytecode
 	$(PYTEST) --target=test-full -n $(BUSY_WORKERS) $(ARGS)
 
 # The long tests, and the properties of `make test` again, with random examples and in a random order.
-test-long: $(WITH)test-long $(VENV)/duckdb-reader bytecode
+test-long: $(WITH)test-long $(WITH)kerberos $(VENV)/duckdb-reader bytecode
 	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),random) $(BIN)/python -m pytest --durations=30 \
 		--target=test-long -n auto -o faulthandler_timeout=3000 $(ARGS)
 	$(if $(ARGS),,$(MAKE) test-properties)
@@ -154,8 +159,8 @@ test-planted: $(WITH)test-full bytecode
 search: bytecode
 	$(BIN)/python -m chaos search --for 1h --jobs $(CORES) $(ARGS)
 
-# The console in a browser, the metrics in Prometheus, `kraft top` in a terminal, and buckets on real servers.
-test-tools: lint-console bytecode
+# The console in a browser, the metrics in Prometheus, `kraft top` in a terminal, buckets on real servers, and Kerberos.
+test-tools: lint-console $(WITH)kerberos bytecode
 	$(PYTEST) --target=test-tools -n auto $(ARGS)
 
 # Tests against Apache Kafka and a schema registry. Both need Java 17, and Maven fetches them to ~/.cache/kraft-node.

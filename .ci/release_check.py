@@ -23,7 +23,7 @@ KERBEROS = ("krb5-config", "krb5kdc", "kadmin.local")
 STAGES = {
     "lint-platforms": (),
     "test-planted": (),
-    "test-long": ("curl", "javac", "jq", "kcat", "mvn"),
+    "test-long": ("curl", "javac", "jq", "kcat", "mvn", *KERBEROS, "libsasl2-modules-gssapi-mit"),
     "test-newest": ("curl", "javac", "jq", "kcat", "mvn"),
     "test-pythons": (),
     "test-lowest": (),

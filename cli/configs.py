@@ -111,7 +111,10 @@ def _check_node(given: Mapping[str, Setting], machine: MachineDefaults) -> NodeC
 
 
 def _check_stores(config: NodeConfig) -> None:
-    """Load the key stores and trust stores, as a starting node does."""
+    """Load the keytabs, key stores and trust stores, as a starting node does."""
+    from kraft.server.security.kerberos.start import prepare_kerberos
+
+    prepare_kerberos(config)
     if not any(each.uses_tls for each in config.network.protocols.values()):
         return
     from kraft.server.security.tls.node_tls import NodeTls

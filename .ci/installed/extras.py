@@ -10,15 +10,18 @@ import contextlib
 import hashlib
 import json
 import os
+import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from runpy import run_path
 
 import kraft
 
-EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
+CHECKOUT = Path(__file__).resolve().parents[2]
+EXAMPLES = CHECKOUT / "examples"
 TIMEOUT = 300
 
 
@@ -148,9 +151,20 @@ def try_msk() -> None:
 
 
 def try_kerberos() -> None:
-    import gssapi
-
-    expect(str(gssapi.Name("ann@SHOP", gssapi.NameType.kerberos_principal)), "ann@SHOP")
+    """The SDK logs in at a node with a ticket from a KDC of this process."""
+    run_realm = run_path(str(CHECKOUT / "tests/security/kerberos/realm.py"))["running_realm"]
+    with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
+        address, node = (f"localhost:{each.getsockname()[1]}" for each in (first, second))
+    with run_realm(Path("realm").resolve()) as realm:
+        os.environ.update(realm.environment)
+        command = ("kraft-node", "run", "--node-id", "1", "--log-dirs", "realm/data", "--node-listener", node)
+        jaas = f"listener.name.sasl_plaintext.gssapi.sasl.jaas.config={realm.jaas('kafka/localhost')}"
+        with (
+            running(*command, "--listeners", f"SASL_PLAINTEXT://{address}", "--set", jaas),
+            kraft.sync.connect(address, **realm.login("ann"), default_api_timeout_ms=60_000) as client,
+        ):
+            client.topic("kerberos").create(partitions=1)
+            expect(client.topic("kerberos").send(b"tea").offset, 0)
 
 
 def try_bucket() -> None:

@@ -32,6 +32,7 @@ _OF_KCAT: Final = re.compile(
 )
 _HARMLESS: Final = re.compile(
     r".*\.(protocols?|mechanism|username|location|hostname|verification|type|id|ms|scope|method|class|region)"
+    r"|sasl\.kerberos\.(service\.name|domain\.name|keytab|principal)"
 )
 _HIDDEN: Final = "***"
 

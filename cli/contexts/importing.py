@@ -40,7 +40,7 @@ def context_of(name: str, settings: Mapping[str, str]) -> ClusterContext:
         raise invalid(f"{ADDRESS} is not set", "Pass --bootstrap-server.")
     where = {key: settings[key] for key in (ADDRESS, "security.protocol") if key in settings}
     stored = {
-        key: os.path.abspath(os.path.expanduser(value)) if key.endswith(".location") else value
+        key: os.path.abspath(os.path.expanduser(value)) if key.endswith((".location", ".keytab")) else value
         for key, value in sorted(settings.items())
         if key != ADDRESS and value
     }

@@ -19,7 +19,7 @@ from kraft.server.config.setting import SettingSource
 from kraft.server.config.sources import from_environment
 from kraft.server.config.values import parse_items, parse_listeners, parse_protocols, protocol_of
 from metadata.configs.foreign_keys import find_broker_key
-from metadata.configs.sasl_keys import JAAS_FILE
+from metadata.configs.sasl_keys import JAAS_FILE, KRB5_FILE
 from metadata.configs.types import checked_value
 
 Settings = Mapping[str, Setting]
@@ -35,7 +35,7 @@ _OF_START_SCRIPTS: Final = frozenset(
     {"KAFKA_CREATE_TOPICS", "KAFKA_CREATE_TOPICS_SEPARATOR", _HOST_NAME, _OUTER_NAME, _INNER_NAME}
 )
 _CONTROLLER: Final = "CONTROLLER"
-_BESIDE_ANY_FILE: Final = frozenset({JAAS_FILE, "cluster.id"})
+_BESIDE_ANY_FILE: Final = frozenset({JAAS_FILE, KRB5_FILE, "cluster.id"})
 """Kafka's images pass these values to Java and to `kafka-storage`, and not through the file."""
 _SECURITY_KEY: Final = re.compile(r"(^|\.)(ssl|sasl|authorizer|principal|acl|secret|super)(\.|$)")
 _SECURE_PROTOCOL: Final = re.compile(r"SSL|SASL", re.IGNORECASE)

@@ -87,6 +87,7 @@ class MirrorSource(msgspec.Struct, frozen=True):
     `authorities` are PEM, or None for the system's. `identity` is a certificate chain and its key, as PEM.
     OAUTHBEARER takes its tokens from `issuer`; without an issuer, `password` is the token.
     AWS_MSK_IAM signs with each broker's own AWS credentials, for the `region` in `extensions`.
+    GSSAPI uses each broker's own keytab, for the service whose `name` and `domain` are in `extensions`.
     """
 
     bootstrap: str

@@ -23,7 +23,7 @@ from kafkawire.frequent.client_messages import decode_client_response, encode_cl
 from kafkawire.frequent.client_versions import ApiVersionsRequest, BrokerVersions
 from kafkawire.frequent.client_versions import ApiVersionsResponse as ApiVersionsResponse  # noqa: PLC0414
 from kraft.client.dialing import connect_to_host
-from kraft.client.security.options import PLAINTEXT, SaslMechanism, Security
+from kraft.client.security.options import PLAINTEXT, SaslMechanism, Security, StaleCredentialsError
 from kraft.system.sockets import KEEPALIVE_IDLE_OPTION, error_text
 
 if TYPE_CHECKING:
@@ -484,11 +484,14 @@ async def open_connection(
                 await connection.negotiate()
             else:
                 await connection.negotiate_over_tls(security.tls, host, port)
-        if security.sasl is not None:
+        if (mechanism := security.mechanism_at(host)) is not None:
             left = deadline - now()
-            await security.sasl.prepare()
+            await mechanism.prepare()
             async with asyncio.timeout(left):
-                await connection.authenticate(security.sasl)
+                await connection.authenticate(mechanism)
+    except StaleCredentialsError:  # a refusal of the new credentials is final
+        connection.close()
+        return await open_connection(dial, host, port, client_id, timeout, security, extra_time)
     except BaseException:
         connection.close()
         raise

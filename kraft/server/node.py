@@ -28,6 +28,7 @@ from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.reserve import RESERVE_KEY, DiskReserve
 from kraft.server.config import Address, NodeConfig
+from kraft.server.config.setting import ConfigError
 from kraft.server.config.taken_over import PLAN_FILE
 from kraft.server.controller.controller_levels import with_level
 from kraft.server.controller.join_tokens import serve_rotation
@@ -60,6 +61,7 @@ from kraft.server.registry_port.routes import add_registry_routes
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditLog
 from kraft.server.security.expiry import ExpiryWarnings
+from kraft.server.security.kerberos.start import prepare_kerberos
 from kraft.server.security.open_listeners import warn_if_reachable, without_login
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.security.tls.node_tls import NodeTls
@@ -140,7 +142,8 @@ class Node:
         self._events = Events("node")
         try:
             self._tls = NodeTls(config)
-        except TlsError as error:
+            prepare_kerberos(config)
+        except (TlsError, ConfigError) as error:
             raise NodeFailureError(str(error)) from None
         self._security = link_security(config, self._tls)
         self._roles: tuple[QuorumMember | None, BrokerServer | None] | None = None

@@ -122,6 +122,10 @@ IGNORED_KEYS: Final[dict[str, tuple[KafkaKey, ...]]] = {
     ),
     "Sets how a Kafka broker logs in to other brokers. Nodes prove `cluster.secret` to each other.": (
         KafkaKey("sasl.client.callback.handler.class", ConfigType.CLASS, None),
+        KafkaKey("sasl.kerberos.kinit.cmd", ConfigType.STRING, "/usr/bin/kinit", dynamic=True),
+        KafkaKey("sasl.kerberos.min.time.before.relogin", ConfigType.LONG, 60_000, dynamic=True),
+        KafkaKey("sasl.kerberos.ticket.renew.jitter", ConfigType.DOUBLE, 0.05, dynamic=True),
+        KafkaKey("sasl.kerberos.ticket.renew.window.factor", ConfigType.DOUBLE, 0.8, dynamic=True),
         KafkaKey("sasl.login.callback.handler.class", ConfigType.CLASS, None),
         KafkaKey("sasl.login.class", ConfigType.CLASS, None),
         KafkaKey("sasl.login.connect.timeout.ms", ConfigType.INT, None),

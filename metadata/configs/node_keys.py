@@ -205,6 +205,19 @@ MIRRORS: Final = (
         "Ours. The bootstrap addresses, as `host:port`, at which mirrors may log in with this broker's own "
         "AWS credentials.",
     ),
+    node_setting(
+        "mirror.kerberos.sources",
+        _LIST,
+        (),
+        "Ours. The bootstrap addresses, as `host:port`, at which mirrors may log in with Kerberos.",
+    ),
+    node_setting("mirror.kerberos.keytab", _STRING, None, "Ours. The keytab with which mirrors log in."),
+    node_setting(
+        "mirror.kerberos.principal",
+        _STRING,
+        None,
+        "Ours. The principal as which mirrors log in. The default is the keytab's first.",
+    ),
 )
 
 CONSOLE: Final = (

@@ -1,4 +1,4 @@
-"""Broker keys for logins: SASL, OAuth and delegation tokens."""
+"""Broker keys for logins: SASL, Kerberos, OAuth and delegation tokens."""
 
 from __future__ import annotations
 
@@ -11,20 +11,22 @@ _INT, _LONG, _STRING = ConfigType.INT, ConfigType.LONG, ConfigType.STRING
 _POSITIVE: Final = Between(1, LONG_MAX)
 
 JAAS_FILE: Final = "java.security.auth.login.config"
+KRB5_FILE: Final = "java.security.krb5.conf"
 
 SASL: Final = (
     node_setting(
         "sasl.enabled.mechanisms",
         ConfigType.LIST,
         ("GSSAPI",),
-        "Mechanisms of the SASL listeners: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER. "
-        "Kafka's default is Kerberos, which is not supported.",
+        "Mechanisms of the SASL listeners: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, and GSSAPI "
+        "for Kerberos.",
     ),
     node_setting(
         "sasl.jaas.config",
         ConfigType.PASSWORD,
         None,
-        "The users of PLAIN, as `listener.name.<listener>.plain.sasl.jaas.config`.",
+        "The users of PLAIN or the keytab of GSSAPI, as "
+        "`listener.name.<listener>.<mechanism>.sasl.jaas.config`.",
     ),
     node_setting(
         JAAS_FILE, _STRING, None, "A JAAS file with a `KafkaServer` section. Also read from `KAFKA_OPTS`."
@@ -57,6 +59,24 @@ SASL: Final = (
         100,
         "Time for which the response to a failed login is held back.",
         Between(0, INT_MAX),
+    ),
+)
+
+KERBEROS: Final = (
+    node_setting(
+        "sasl.kerberos.principal.to.local.rules",
+        ConfigType.LIST,
+        ("DEFAULT",),
+        "Turns Kerberos principals into user names. The first rule that applies wins.",
+    ),
+    node_setting(
+        "sasl.kerberos.service.name",
+        _STRING,
+        None,
+        "The first component of the broker's principal. The JAAS entry decides; another name gets a warning.",
+    ),
+    node_setting(
+        KRB5_FILE, _STRING, None, "Replaces `KRB5_CONFIG` and /etc/krb5.conf. Also read from `KAFKA_OPTS`."
     ),
 )
 
@@ -141,4 +161,4 @@ DELEGATION_TOKENS: Final = (
     ),
 )
 
-LOGINS: Final = (*SASL, *OAUTH, *DELEGATION_TOKENS)
+LOGINS: Final = (*SASL, *KERBEROS, *OAUTH, *DELEGATION_TOKENS)

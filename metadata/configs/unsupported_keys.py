@@ -27,14 +27,6 @@ UNSUPPORTED_KEYS: Final[dict[str, tuple[KafkaKey, ...]]] = {
         KafkaKey("sasl.oauthbearer.allow.unverified.audience", ConfigType.BOOLEAN, False),
         KafkaKey("sasl.oauthbearer.allow.unverified.issuer", ConfigType.BOOLEAN, False),
     ),
-    "Kerberos is not supported. Remove the setting, and use SCRAM, OAUTHBEARER or client certificates.": (
-        KafkaKey("sasl.kerberos.kinit.cmd", ConfigType.STRING, "/usr/bin/kinit", dynamic=True),
-        KafkaKey("sasl.kerberos.min.time.before.relogin", ConfigType.LONG, 60_000, dynamic=True),
-        KafkaKey("sasl.kerberos.principal.to.local.rules", ConfigType.LIST, ("DEFAULT",), dynamic=True),
-        KafkaKey("sasl.kerberos.service.name", ConfigType.STRING, None, dynamic=True),
-        KafkaKey("sasl.kerberos.ticket.renew.jitter", ConfigType.DOUBLE, 0.05, dynamic=True),
-        KafkaKey("sasl.kerberos.ticket.renew.window.factor", ConfigType.DOUBLE, 0.8, dynamic=True),
-    ),
     "Java policies cannot be loaded. "
     "Remove the setting, and check new topics in the tool that creates them.": (
         KafkaKey("create.topic.policy.class.name", ConfigType.CLASS, None),

@@ -270,7 +270,7 @@ def test_a_node_needs_an_id() -> None:
 @pytest.mark.parametrize(
     "line",
     [
-        "sasl.kerberos.service.name=kafka",
+        "sasl.kerberos.wishes=hunter2",
         "security.wishes=hunter2",
         "listener.name.plaintext.plain.sasl.wishes=hunter2",
     ],

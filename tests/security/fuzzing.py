@@ -18,6 +18,7 @@ with atheris.instrument_imports(include=["kraft.client.security", "kraft.sdk.set
     from kraft.client.security.stores import key_store_as_pem, pem_blocks, trust_store_as_pem
     from kraft.sdk.settings.jaas import parse_jaas
     from kraft.server.config.jaas import parse_modules, parse_sections
+    from kraft.server.security.kerberos.local_names import LocalNames
     from kraft.server.security.sasl.oauthbearer import OAuthBearer
     from kraft.server.security.sasl.plain import Plain
     from kraft.server.security.sasl.steps import LoginRefused
@@ -68,6 +69,11 @@ PARSERS = [  # the parser, its refusals, and a valid input
         lambda data: MappingRules(text(data)).user_of("CN=ann,O=shop"),
         ValueError,
         b"RULE:CN=(.*?),.*/$1/L,DEFAULT",
+    ),
+    (
+        lambda data: LocalNames(text(data).split(","), "SHOP").user_of("ann/host@SHOP"),
+        ValueError,
+        b"RULE:[2:$1@$0](.*@SHOP)s/@.*//g/L,DEFAULT",
     ),
 ]
 

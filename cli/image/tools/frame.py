@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import json
 import os
 import re
 import sys
@@ -125,8 +126,9 @@ def client_settings(options: argparse.Namespace, given: Mapping[str, str] | None
     file = options.command_config and Path(options.command_config)
     settings = (parse_client_file(read_text(file), file) if file else {}) | canonical(given or {})
     has_login = settings.keys() & {"sasl.jaas.config", "sasl.username"}
-    if "SASL" in settings.get("security.protocol", "").upper() and not has_login:
-        settings |= _login_of_java(os.environ)
+    if "SASL" in settings.get("security.protocol", "").upper():
+        _use_kerberos_of_java()
+        settings |= {} if has_login else _login_of_java(os.environ)
     # Kafka takes `PLAINTEXT://kafka:9092` and `:9092` too.
     listed = options.bootstrap_server or options.bootstrap_controller
     servers = (re.sub(r"^\w+://", "", each.strip()) for each in listed.split(","))
@@ -137,16 +139,33 @@ def client_settings(options: argparse.Namespace, given: Mapping[str, str] | None
 def _login_of_java(environment: Mapping[str, str]) -> dict[str, str]:
     """The user in the section `KafkaClient` of the JAAS file that KAFKA_OPTS names. Raises OperationError."""
     from kraft.server.config.jaas import parse_sections
-    from kraft.server.config.sources import from_environment
     from metadata.configs.sasl_keys import JAAS_FILE
 
-    file = from_environment({"KAFKA_OPTS": environment.get("KAFKA_OPTS", "")}).get(JAAS_FILE)
+    file = _files_of_java(environment).get(JAAS_FILE)
     try:
-        modules = parse_sections(read_text(Path(file.text))).get("KafkaClient", []) if file else []
+        modules = parse_sections(read_text(Path(file))).get("KafkaClient", []) if file else []
     except ValueError as error:
         raise invalid(f"the JAAS file of KAFKA_OPTS: {error}") from None
     named = modules[0].options if modules else {}
+    if modules and modules[0].name == "Krb5LoginModule":
+        options = " ".join(f"{key}={json.dumps(text, ensure_ascii=False)}" for key, text in named.items())
+        return {"sasl.jaas.config": f"Krb5LoginModule required {options};"}
     return {f"sasl.{key}": named[key] for key in ("username", "password") if key in named}
+
+
+def _use_kerberos_of_java() -> None:
+    """Give the Kerberos library the krb5.conf that KAFKA_OPTS names."""
+    from metadata.configs.sasl_keys import KRB5_FILE
+
+    if file := _files_of_java(os.environ).get(KRB5_FILE):
+        os.environ["KRB5_CONFIG"] = file
+
+
+def _files_of_java(environment: Mapping[str, str]) -> dict[str, str]:
+    from kraft.server.config.sources import from_environment
+
+    given = from_environment({"KAFKA_OPTS": environment.get("KAFKA_OPTS", "")})
+    return {key: setting.text for key, setting in given.items()}
 
 
 @asynccontextmanager

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from ssl import SSLContext
-from typing import NamedTuple, Protocol
+from typing import NamedTuple, Protocol, runtime_checkable
 
 TokenResult = str | tuple[str, float]
 """A bearer token, optionally with its expiry in seconds since the epoch."""
@@ -27,11 +27,29 @@ class SaslMechanism(Protocol):
         """Prove the client's identity; raises SecurityError."""
 
 
+class StaleCredentialsError(ConnectionError):
+    """The broker has refused credentials that it accepted before. The next login will have new ones."""
+
+
+@runtime_checkable
+class HostBoundSasl(Protocol):
+    """A mechanism whose credentials depend on the broker, as Kerberos' tickets do."""
+
+    name: str
+
+    def at(self, host: str) -> SaslMechanism:
+        """The mechanism for one connection to `host`."""
+
+
 class Security(NamedTuple):
     """The encryption and the authentication of connections. The default is PLAINTEXT."""
 
     tls: SSLContext | None = None
-    sasl: SaslMechanism | None = None
+    sasl: SaslMechanism | HostBoundSasl | None = None
+
+    def mechanism_at(self, host: str) -> SaslMechanism | None:
+        """The mechanism for one connection to `host`."""
+        return self.sasl.at(host) if isinstance(self.sasl, HostBoundSasl) else self.sasl
 
 
 PLAINTEXT = Security()

@@ -76,7 +76,8 @@ _WITHOUT_EFFECT = """
     topic_metadata_refresh_interval_ms metadata_max_idle_ms metadata_recovery_strategy enable_metrics_push
     delivery_report_only_error
     statistics_interval_ms debug log_level log_connection_close logger loop ssl_truststore_type
-    ssl_keystore_type sasl_oauthbearer_config sasl_kerberos_service_name sasl_kerberos_domain_name
+    ssl_keystore_type sasl_oauthbearer_config sasl_kerberos_kinit_cmd sasl_kerberos_min_time_before_relogin
+    sasl_kerberos_ticket_renew_jitter sasl_kerberos_ticket_renew_window_factor
     compression_gzip_level compression_lz4_level compression_zstd_level
     topic_metadata_propagation_max_ms topic_metadata_refresh_fast_interval_ms topic_metadata_refresh_sparse
     metadata_recovery_rebootstrap_trigger_ms metadata_cluster_check_enable bootstrap_resolve_timeout_ms
@@ -132,7 +133,7 @@ ADVICE: Final = {
     ),
     r"schema_registry_.*|basic_auth_.*": "Pass the registry's settings to kraft.SchemaRegistry",
     r"sasl_(oauthbearer|login)_.*": "Pass a function that returns tokens as sasl_oauth_token_provider",
-    r"sasl_kerberos_.*": "Use PLAIN, SCRAM or OAUTHBEARER",
+    r"sasl_kerberos_name": "Set sasl_kerberos_service_name and sasl_kerberos_domain_name",
     r"enable_ssl_.*|ssl_(crl|cipher|protocol|enabled).*": "Pass your own ssl.SSLContext as ssl_context",
 }
 """Patterns of settings that are refused, because ignoring them would change a program's meaning."""

@@ -75,12 +75,16 @@ class SecuritySettings(TypedDict, total=False):
     ssl_key_location: FilePath
     ssl_key_password: str
     ssl_check_hostname: bool
-    sasl_mechanism: Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "AWS_MSK_IAM"]
+    sasl_mechanism: Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI", "AWS_MSK_IAM"]
     sasl_username: Identifier
     sasl_password: Identifier
     sasl_jaas_config: str
     sasl_oauth_token_provider: TokenFunction
     sasl_aws_region: str
+    sasl_kerberos_service_name: str
+    sasl_kerberos_domain_name: str
+    sasl_kerberos_keytab: FilePath
+    sasl_kerberos_principal: str
     sasl_extensions: dict[str, str]
 
 

@@ -11,12 +11,18 @@ import msgspec
 
 from kraft.client.errors import SettingsError
 from kraft.client.security.aws_iam import AwsIdentity, default_region, iam_login
-from kraft.client.security.options import SaslMechanism, Security
+from kraft.client.security.options import HostBoundSasl, SaslMechanism, Security
 from kraft.client.security.passwords import PlainLogin, ScramLogin
 from kraft.client.security.tls import client_context, load_identity, read_store, read_trust_store
 from kraft.client.security.tokens import TokenLogin
 from kraft.sdk.settings.jaas import JaasEntry, parse_jaas
+from kraft.sdk.settings.kerberos import asks_for_kerberos, kerberos_login
 from kraft.sdk.settings.keywords import ClientSettings, SecuritySettings
+
+_ALSO_WITHOUT_SECURITY = frozenset(
+    {"sasl_mechanism", "ssl_check_hostname", "sasl_kerberos_service_name", "sasl_kerberos_domain_name"}
+)
+"""Other clients' dictionaries have defaults for these settings, even without security."""
 
 
 class SaslSettings(msgspec.Struct, frozen=True):
@@ -44,9 +50,8 @@ def protocol_of(settings: SecuritySettings) -> str:
     """The security protocol. Credentials imply TLS: only SASL_PLAINTEXT sends them unencrypted."""
     if protocol := settings.get("security_protocol"):
         return protocol
-    # Other clients' dictionaries have defaults for these two, even without security.
-    prefixes = {name.partition("_")[0] for name in settings.keys() - {"sasl_mechanism", "ssl_check_hostname"}}
-    if "sasl" in prefixes or settings.get("sasl_mechanism") == "AWS_MSK_IAM":
+    prefixes = {name.partition("_")[0] for name in settings.keys() - _ALSO_WITHOUT_SECURITY}
+    if "sasl" in prefixes or settings.get("sasl_mechanism") in {"AWS_MSK_IAM", "GSSAPI"}:
         return "SASL_SSL"
     return "SSL" if "ssl" in prefixes else "PLAINTEXT"
 
@@ -95,11 +100,13 @@ def authorities_of(settings: SecuritySettings) -> str | Path | None:
     )
 
 
-def _mechanism(settings: ClientSettings) -> SaslMechanism:
+def _mechanism(settings: ClientSettings) -> SaslMechanism | HostBoundSasl:
     sasl = sasl_of(settings)
     timeout = settings.get("default_api_timeout_ms", 30_000) / 1000
     if sasl.mechanism == "AWS_MSK_IAM":
         return iam_login(aws_identity_of(settings), timeout)
+    if sasl.mechanism == "GSSAPI":
+        return kerberos_login(settings, timeout)
     if sasl.mechanism == "OAUTHBEARER":
         return TokenLogin(settings["sasl_oauth_token_provider"], sasl.extensions, timeout)
     if sasl.mechanism == "PLAIN":
@@ -124,6 +131,8 @@ def sasl_of(settings: SecuritySettings) -> SaslSettings:
     function = settings.get("sasl_oauth_token_provider")
     if "sasl_jaas_config" in settings:
         login = parse_jaas(settings["sasl_jaas_config"])
+    elif asks_for_kerberos(settings):
+        login = JaasEntry(("GSSAPI",), {})
     else:
         login = JaasEntry(("PLAIN" if function is None else "OAUTHBEARER",), {})
     if "sasl_mechanism" not in settings and len(login.mechanisms) > 1:
@@ -142,6 +151,8 @@ def sasl_of(settings: SecuritySettings) -> SaslSettings:
             raise SettingsError(
                 f"AWS_MSK_IAM takes its credentials from AWS's configuration. Remove {unused}."
             )
+        return SaslSettings(name)
+    if name == "GSSAPI":
         return SaslSettings(name)
     if name == "OAUTHBEARER":
         if function is None:

@@ -6,9 +6,10 @@ that over `<key>`.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import re
+from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Final
+from typing import Final, TypeAlias
 from urllib.parse import urlsplit
 
 from kraft.server.config.files import read_text
@@ -16,9 +17,11 @@ from kraft.server.config.jaas import LoginModule, parse_modules, parse_sections
 from kraft.server.config.model import NetworkConfig
 from kraft.server.config.reader import SettingsReader
 from kraft.server.config.sasl_model import (
+    GSSAPI,
     MECHANISMS,
     OAUTHBEARER,
     PLAIN,
+    KerberosConfig,
     KeySource,
     ListenerSasl,
     OAuthConfig,
@@ -34,6 +37,7 @@ from metadata.configs.types import checked_value
 _ENABLED: Final = "sasl.enabled.mechanisms"
 _JAAS: Final = "sasl.jaas.config"
 _KEYS_URL: Final = "sasl.oauthbearer.jwks.endpoint.url"
+_SERVICE: Final = "sasl.kerberos.service.name"
 _DELAY: Final = "connection.failed.authentication.delay.ms"
 _CHOICES: Final = f"Use {', '.join(MECHANISMS[:-1])} or {MECHANISMS[-1]}"
 
@@ -42,6 +46,7 @@ _MODULES: Final = {
     "PLAIN": "PlainLoginModule",
     "SCRAM": "ScramLoginModule",
     OAUTHBEARER: "OAuthBearerLoginModule",
+    GSSAPI: "Krb5LoginModule",
 }
 _HANDLERS: Final = {
     "PLAIN": ("plain.internals.PlainServerCallbackHandler",),
@@ -50,6 +55,7 @@ _HANDLERS: Final = {
         "oauthbearer.OAuthBearerValidatorCallbackHandler",
         "oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
     ),
+    GSSAPI: ("authenticator.SaslServerCallbackHandler",),
 }
 _VALIDATORS: Final = ("oauthbearer.DefaultJwtValidator", "oauthbearer.BrokerJwtValidator")
 _ONCE_WITHOUT_EFFECT: Final = (
@@ -58,6 +64,9 @@ _ONCE_WITHOUT_EFFECT: Final = (
     "delegation.token.expiry.time.ms",
     "delegation.token.max.lifetime.ms",
 )
+
+_Report: TypeAlias = Callable[[str, str], None]
+"""Refuses a key for a reason, or warns of it."""
 
 
 def drop_invalid_tunings(reader: SettingsReader) -> None:
@@ -114,10 +123,13 @@ class _ListenerKeys:
 
     def for_clients(self, *, is_encrypted: bool) -> ListenerSasl:
         mechanisms = self._mechanisms()
+        kerberos = self._kerberos(is_alone=len(mechanisms) == 1) if GSSAPI in mechanisms else None
+        if kerberos is None:
+            mechanisms = [each for each in mechanisms if each != GSSAPI]
         for mechanism in mechanisms:
             self._check_class("sasl.server.callback.handler.class", mechanism, _HANDLERS[_family(mechanism)])
             if _family(mechanism) == "SCRAM":
-                self._own_modules(mechanism)
+                self._own_modules(mechanism, self._reader.refuse)
             if mechanism in {PLAIN, OAUTHBEARER} and not is_encrypted:
                 self._reader.warn(
                     self._name(_ENABLED),
@@ -130,6 +142,7 @@ class _ListenerKeys:
             self._oauth() if OAUTHBEARER in mechanisms else None,
             self.number("sasl.server.max.receive.size"),
             self.number("sasl.server.login.timeout.ms") / 1000,
+            kerberos,
         )
 
     def for_http(self, *, is_alone: bool) -> ListenerSasl:
@@ -144,31 +157,55 @@ class _ListenerKeys:
 
     def _mechanisms(self) -> list[str]:
         key, asked = self._name(_ENABLED), self._items(_ENABLED)
-        served = [each for each in asked if each in MECHANISMS]
+        served = [each for each in dict.fromkeys(asked) if each in MECHANISMS]
         # As in Kafka, a name that no client can use does no harm beside a mechanism that works.
         report = self._reader.warn if served else self._reader.refuse
         for each in asked:
-            if each == "GSSAPI" and key in self._values:
-                report(key, f"Kerberos (GSSAPI) is not supported. {_CHOICES}")
-            elif each not in {*MECHANISMS, "GSSAPI"}:
+            if each not in MECHANISMS:
                 report(key, f"{each} is not a SASL mechanism. {_CHOICES}")
-        if key not in self._values:
-            self._reader.refuse(
-                key,
-                f"listener {self._listener} needs this setting, because its default, Kerberos (GSSAPI), "
-                f"is not supported. {_CHOICES}",
-            )
-        elif not asked and self._reader.valid(key):
+        if not asked and self._reader.valid(key):
             self._reader.refuse(key, f"listener {self._listener} needs a mechanism. {_CHOICES}")
         return served
 
+    def _kerberos(self, *, is_alone: bool) -> KerberosConfig | None:
+        """The settings of GSSAPI, if complete. Beside other mechanisms, a lack is only a warning."""
+        from kraft.client.security import gss
+
+        report = self._reader.refuse if is_alone else self._reader.warn
+        source, modules = self._modules(GSSAPI, report)
+        options = next((each.options for each in modules if each.name == _MODULES[GSSAPI]), {})
+        keytab, principal = options.get("keyTab"), options.get("principal")
+        if not self._reader.valid(source):
+            return None
+        if not keytab or not principal:
+            report(
+                self._name(_ENABLED),
+                f"listener {self._listener} has no keytab for Kerberos (GSSAPI). Name "
+                f"{'another mechanism' if is_alone else 'only the other mechanisms'}, or set "
+                f'{self._prefixed(_JAAS, GSSAPI)}={_MODULES[GSSAPI]} required keyTab="…" principal="…";',
+            )
+            return None
+        if not gss.has_library():
+            report(self._name(_ENABLED), gss.MISSING_LIBRARY)
+            return None
+        if (service := self._value(_SERVICE, GSSAPI)) and service != re.split("[/@]", principal)[0]:
+            self._reader.warn(
+                self._name(_SERVICE, GSSAPI),
+                f"listener {self._listener} accepts only tickets for {principal}. Name that service",
+            )
+        rules = self._items("sasl.kerberos.principal.to.local.rules", GSSAPI)
+        return KerberosConfig(keytab, principal, rules)
+
+    def _modules(self, mechanism: str, report: _Report) -> tuple[str, list[LoginModule]]:
+        """The key that gives the mechanism its JAAS entries, and those entries."""
+        key = self._prefixed(_JAAS, mechanism)
+        if not self._values.get(key) and (path := self._value(JAAS_FILE)):
+            return JAAS_FILE, self._modules_of_file(str(path), report)
+        return key, self._own_modules(mechanism, report)
+
     def _plain_users(self) -> dict[str, Secret]:
-        key = self._prefixed(_JAAS, PLAIN)
-        if self._values.get(key):
-            modules = self._own_modules(PLAIN)
-        elif path := self._value(JAAS_FILE):
-            key, modules = JAAS_FILE, self._modules_of_file(str(path))
-        else:
+        key, modules = self._modules(PLAIN, self._reader.refuse)
+        if not self._values.get(key):
             self._reader.refuse(key, 'PLAIN needs users. Set: PlainLoginModule required user_alice="…";')
             return {}
         users = {
@@ -182,7 +219,7 @@ class _ListenerKeys:
             self._reader.warn(key, 'PLAIN has no user. Give PlainLoginModule options like user_alice="…"')
         return users
 
-    def _own_modules(self, mechanism: str) -> list[LoginModule]:
+    def _own_modules(self, mechanism: str, report: _Report) -> list[LoginModule]:
         """The entry in the mechanism's `sasl.jaas.config`, if that key is set and right."""
         key, expected = self._prefixed(_JAAS, mechanism), _MODULES[_family(mechanism)]
         if not (text := self._values.get(key)):
@@ -190,25 +227,25 @@ class _ListenerKeys:
         try:
             modules = parse_modules(str(text))
         except ValueError as error:
-            self._reader.refuse(key, f'{error} of the value. Write: {expected} required option="…";')
+            report(key, f'{error} of the value. Write: {expected} required option="…";')
             return []
         if [each.name for each in modules] != [expected]:
-            self._reader.refuse(key, f"Java classes cannot be loaded. Name one login module, {expected}")
+            report(key, f"Java classes cannot be loaded. Name one login module, {expected}")
             return []
         return modules
 
-    def _modules_of_file(self, path: str) -> list[LoginModule]:
+    def _modules_of_file(self, path: str, report: _Report) -> list[LoginModule]:
         try:
             sections = parse_sections(read_text(path))
         except ConfigError as error:
-            self._reader.refuse(JAAS_FILE, str(error))
+            report(JAAS_FILE, str(error))
         except ValueError as error:
-            self._reader.refuse(JAAS_FILE, f"{error} of {path}")
+            report(JAAS_FILE, f"{error} of {path}")
         else:
             for name in (f"{self._listener.lower()}.KafkaServer", "KafkaServer"):
                 if name in sections:
                     return sections[name]
-            self._reader.refuse(JAAS_FILE, f"{path} has no section KafkaServer. Add the section")
+            report(JAAS_FILE, f"{path} has no section KafkaServer. Add the section")
         return []
 
     def _oauth(self) -> OAuthConfig:
@@ -216,7 +253,7 @@ class _ListenerKeys:
             return self.number(f"sasl.oauthbearer.jwks.endpoint.{key}", OAUTHBEARER) / 1000
 
         self._check_class("sasl.oauthbearer.jwt.validator.class", OAUTHBEARER, _VALIDATORS)
-        options = next((each.options for each in self._own_modules(OAUTHBEARER)), {})
+        options = next((each.options for each in self._own_modules(OAUTHBEARER, self._reader.refuse)), {})
         audience = "sasl.oauthbearer.expected.audience"
         self._required(audience, "tokens for other services would be accepted")
         return OAuthConfig(

@@ -13,7 +13,8 @@ PLAIN: Final = "PLAIN"
 SCRAM_SHA_256: Final = "SCRAM-SHA-256"
 SCRAM_SHA_512: Final = "SCRAM-SHA-512"
 OAUTHBEARER: Final = "OAUTHBEARER"
-MECHANISMS: Final = (PLAIN, SCRAM_SHA_256, SCRAM_SHA_512, OAUTHBEARER)
+GSSAPI: Final = "GSSAPI"
+MECHANISMS: Final = (PLAIN, SCRAM_SHA_256, SCRAM_SHA_512, OAUTHBEARER, GSSAPI)
 
 
 class KeySource(msgspec.Struct, frozen=True):
@@ -38,6 +39,14 @@ class OAuthConfig(msgspec.Struct, frozen=True):
     clock_skew: float = 30.0
 
 
+class KerberosConfig(msgspec.Struct, frozen=True):
+    """A listener's service principal, and the rules for its users' names."""
+
+    keytab: str
+    principal: str
+    rules: tuple[str, ...] = ("DEFAULT",)
+
+
 class ListenerSasl(msgspec.Struct, frozen=True):
     """The logins of one listener."""
 
@@ -47,6 +56,7 @@ class ListenerSasl(msgspec.Struct, frozen=True):
     oauth: OAuthConfig | None = None
     max_frame: int = 524_288
     timeout: float = 30.0
+    kerberos: KerberosConfig | None = None
 
 
 class SaslConfig(msgspec.Struct, frozen=True):

@@ -9,7 +9,7 @@ from typing import Final
 
 from kraft.server.config.files import read_file, read_text
 from kraft.server.config.setting import ConfigError, Setting, SettingSource
-from metadata.configs.sasl_keys import JAAS_FILE
+from metadata.configs.sasl_keys import JAAS_FILE, KRB5_FILE
 
 VARIABLE_PREFIXES: Final = {SettingSource.KAFKA_VARIABLE: "KAFKA_", SettingSource.KRAFT_VARIABLE: "KRAFT_"}
 
@@ -29,7 +29,9 @@ _NOT_CONFIGURATION: Final = re.compile(
     r"|KAFKA_(HOME|VERSION|(\w+_)?OPTS|JMX_\w+|(TOOLS_)?LOG4J_\w+)"  # read by Kafka's start scripts
     r"|\w+_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP)(_\w+)?)?)"  # set by Kubernetes for services
 )
-_JAAS_OPTION: Final = re.compile(rf"""-D{re.escape(JAAS_FILE)}==?["']?(?:file:)?([^\s"']+)""")
+_JAVA_FILE: Final = re.compile(
+    rf"""-D({re.escape(JAAS_FILE)}|{re.escape(KRB5_FILE)})==?["']?(?:file:)?([^\s"']+)"""
+)
 _IMAGE_SECRETS: Final = "/etc/kafka/secrets"
 _SECRET_FILES: Final = {
     "KAFKA_SSL_KEYSTORE_FILENAME": "ssl.keystore.location",
@@ -63,8 +65,8 @@ def from_environment(environment: Mapping[str, str], *, for_broker: bool = False
         settings["cluster.id"] = Setting(
             environment["CLUSTER_ID"], "CLUSTER_ID", SettingSource.KAFKA_VARIABLE
         )
-    if jaas_files := _JAAS_OPTION.findall(environment.get("KAFKA_OPTS", "")):
-        settings[JAAS_FILE] = Setting(jaas_files[-1], "KAFKA_OPTS", SettingSource.KAFKA_VARIABLE)
+    for key, path in _JAVA_FILE.findall(environment.get("KAFKA_OPTS", "")):
+        settings[key] = Setting(path, "KAFKA_OPTS", SettingSource.KAFKA_VARIABLE)
     for source, prefix in VARIABLE_PREFIXES.items():
         for name, value in sorted(environment.items(), key=lambda each: each[0].startswith(_BITNAMI_PREFIX)):
             if not name.startswith(prefix) or _NOT_CONFIGURATION.fullmatch(name):

@@ -80,6 +80,8 @@ def saved_mirror(image: MetadataImage, cluster_id: str, command: SaveMirror) -> 
         return replace(find_mirror(image, name), settings=command.settings)
     if command.source.mechanism == "AWS_MSK_IAM":
         require(image, Level.RESTORABLE_TABLES, "A mirror with AWS_MSK_IAM")
+    if command.source.mechanism == "GSSAPI":
+        require(image, Level.READABLE_REPLICAS, "A mirror with GSSAPI")
     if command.source_cluster_id == cluster_id:
         raise refusal(f"The source has this cluster's own id, {cluster_id}. Name another cluster.")
     if known is None:

@@ -169,7 +169,7 @@ async def test_handshakes_out_of_turn_get_kafkas_codes(start: Any, logged: Any) 
     kerberos = await (await node.connect()).handshake("GSSAPI")
     assert kerberos.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM
     assert kerberos.mechanisms == ["PLAIN", SHA_256, SHA_512]
-    assert logged(FAILED)[0]["reason"].startswith("Kerberos (GSSAPI) is not supported")
+    assert logged(FAILED)[0]["reason"].startswith("GSSAPI is not enabled")
     twice = await node.connect()
     assert [(await twice.handshake("PLAIN")).error_code for _ in range(2)] == [
         0,

@@ -62,15 +62,15 @@ def test_a_listeners_keys_win_and_kafkas_other_keys_are_accepted() -> None:
     listener = config.sasl.listeners["LOGIN"]
     assert listener.mechanisms == {"OAUTHBEARER": 1, SHA_512: 2}
     assert (listener.plain_users, listener.oauth.audiences) == ({}, ("a", "b"))
-    assert "Kerberos (GSSAPI) is not supported" in " ".join(config.warnings)
+    assert "has no keytab for Kerberos" in " ".join(config.warnings)
     assert "SASL_SSL is not a SASL mechanism" in " ".join(config.warnings)
 
 
 @pytest.mark.parametrize(
     ("given_settings", "reason"),
     [
-        ({ENABLED: None}, "its default, Kerberos"),
-        ({ENABLED: "GSSAPI"}, "Kerberos (GSSAPI) is not supported"),
+        ({ENABLED: None}, "has no keytab for Kerberos"),
+        ({ENABLED: "GSSAPI"}, "has no keytab for Kerberos"),
         ({ENABLED: ""}, "needs a mechanism"),
         ({ENABLED: "scram-sha-256"}, "is not a SASL mechanism"),
         ({JAAS: None}, "PLAIN needs users"),

@@ -14,6 +14,7 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.tokens import ENDPOINT, IssuedTokens
 from kraft.client.security.tls import read_trust_store
 from kraft.sdk.settings import ClientSettings
+from kraft.sdk.settings.kerberos import kerberos_service_of
 from kraft.sdk.settings.security import authorities_of, aws_identity_of, identity_of, protocol_of, sasl_of
 
 
@@ -45,6 +46,13 @@ def source_warnings(source: MirrorSource) -> tuple[str, ...]:
             (
                 "The brokers log in with their own AWS credentials, not with yours. "
                 f"Each broker needs the extra `msk`, and {source.bootstrap} in mirror.aws.iam.sources."
+            ),
+        )
+    if source.mechanism == "GSSAPI":
+        return (
+            (
+                "The brokers log in with their own mirror.kerberos.keytab, not with your credentials. "
+                f"Each broker needs the extra `kerberos`, and {source.bootstrap} in mirror.kerberos.sources."
             ),
         )
     if source.extensions.get("tokenauth", "").lower() == "true":
@@ -79,6 +87,8 @@ async def _with_sasl(source: MirrorSource, settings: ClientSettings) -> MirrorSo
     source = replace(source, mechanism=sasl.mechanism, extensions=sasl.extensions)
     if sasl.mechanism == "AWS_MSK_IAM":
         return replace(source, extensions={"region": aws_identity_of(settings).region})
+    if sasl.mechanism == "GSSAPI":
+        return replace(source, extensions=kerberos_service_of(settings)._asdict())
     if sasl.mechanism != "OAUTHBEARER":
         return replace(source, username=sasl.username, password=sasl.password)
     function = settings["sasl_oauth_token_provider"]

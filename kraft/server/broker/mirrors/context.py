@@ -26,6 +26,20 @@ Dial = Callable[[Callable[[], Any], str, int], Awaitable[None]]
 """As `kraft.client.connections.Dial`, which a node without mirrors does not import."""
 
 
+class OwnCredentials(msgspec.Struct, frozen=True):
+    """A broker's own credentials, and the addresses at which mirrors may use them.
+
+    Only the broker's settings give these. Whoever may create a mirror must not be able to have the broker
+    read a file, or log in at an address of their choice: a token for Amazon MSK is valid for every cluster
+    of its region, and a keytab opens every cluster of its realm.
+    """
+
+    iam_sources: tuple[str, ...] = ()
+    kerberos_sources: tuple[str, ...] = ()
+    keytab: str = ""
+    principal: str = ""
+
+
 class MirrorContext(msgspec.Struct, frozen=True):
     """This cluster, as a mirror sees it."""
 
@@ -41,11 +55,13 @@ class MirrorContext(msgspec.Struct, frozen=True):
         return self.base.metadata.image
 
     @property
-    def iam_sources(self) -> tuple[str, ...]:
-        """The addresses at which this broker may use its AWS credentials."""
-        addresses = self.base.configuration.value("mirror.aws.iam.sources")
-        assert isinstance(addresses, tuple)
-        return addresses
+    def credentials(self) -> OwnCredentials:
+        value = self.base.configuration.value
+        iam_sources, kerberos_sources = value("mirror.aws.iam.sources"), value("mirror.kerberos.sources")
+        assert isinstance(iam_sources, tuple)
+        assert isinstance(kerberos_sources, tuple)
+        keytab, principal = value("mirror.kerberos.keytab"), value("mirror.kerberos.principal")
+        return OwnCredentials(iam_sources, kerberos_sources, str(keytab or ""), str(principal or ""))
 
     async def command(self, command: MirrorCommand) -> MirrorReply:
         """Have a command decided, and wait until this broker has the result. Raises KafkaError."""

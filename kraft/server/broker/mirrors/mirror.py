@@ -65,7 +65,7 @@ class Mirror:
 
     def __init__(self, context: MirrorContext, record: MirrorRecord) -> None:
         self.source = SourceCluster(
-            record.name, record.source, record.source_cluster_id, context.dial, context.iam_sources
+            record.name, record.source, record.source_cluster_id, context.dial, context.credentials
         )
         self._context = context
         self._record = record

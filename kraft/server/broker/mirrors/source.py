@@ -30,6 +30,7 @@ from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import CONNECTION_FAILURES, Dial, dial_tcp, failure_reason
 from kraft.client.errors import SecurityError, SettingsError
 from kraft.process.events import Events
+from kraft.server.broker.mirrors.context import OwnCredentials
 from kraft.server.broker.mirrors.login import security_for
 from kraft.server.transport.bug_log import BugLog
 from logstore.disk.storage import StorageError
@@ -126,13 +127,13 @@ class SourceCluster:
         source: MirrorSource,
         cluster_id: str,
         dial: Dial | None = None,
-        iam_sources: Collection[str] = (),
+        credentials: OwnCredentials | None = None,
     ) -> None:
         self.cluster_id = cluster_id
         self.fetch_limit = FetchLimit()
         self._client_id = f"kraft-mirror-{mirror[:100]}"
         self._source = source
-        self._iam_sources = iam_sources
+        self._credentials = credentials or OwnCredentials()
         self._dial = dial or dial_tcp
         self._client: ClusterClient | None = None
         self._asked = 0
@@ -162,7 +163,7 @@ class SourceCluster:
                 options = ClusterOptions(
                     self._client_id,
                     request_timeout=REQUEST_TIMEOUT,
-                    security=security_for(self._source, self._iam_sources),
+                    security=security_for(self._source, self._credentials),
                     slow_metadata_timeout=REQUEST_TIMEOUT,
                 )
                 self._client = ClusterClient(self._source.bootstrap, options, self._dial)

@@ -228,11 +228,9 @@ class Login:
     def _handshake(self, header: RequestHeader, name: str) -> None:
         enabled = list(self._settings.mechanisms)
         if name not in enabled:
-            what = "Kerberos (GSSAPI) is not supported" if name == "GSSAPI" else f"{name:.20} is not enabled"
+            reason = f"{name:.20} is not enabled. The listener has {', '.join(enabled)}"
             response = SaslHandshakeResponse(ErrorCode.UNSUPPORTED_SASL_MECHANISM, enabled)
-            self._fail(
-                LoginRefused(f"{what}. The listener has {', '.join(enabled)}"), _encode(header, response)
-            )
+            self._fail(LoginRefused(reason), _encode(header, response))
             return
         response = SaslHandshakeResponse(ErrorCode.NONE, enabled)
         if self._exchange is not None:

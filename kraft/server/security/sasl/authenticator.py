@@ -11,7 +11,15 @@ from typing import TYPE_CHECKING, Final
 
 from kafkawire.access.scram_keys import DIGESTS, derive_keys
 from kraft.process.clock import Clock
-from kraft.server.config.sasl_model import OAUTHBEARER, PLAIN, ListenerSasl, OAuthConfig, SaslConfig
+from kraft.server.config.sasl_model import (
+    GSSAPI,
+    OAUTHBEARER,
+    PLAIN,
+    KerberosConfig,
+    ListenerSasl,
+    OAuthConfig,
+    SaslConfig,
+)
 from kraft.server.config.values import Secret
 from kraft.server.security.sasl.accounts import ScramAccounts
 from kraft.server.security.sasl.derivations import Derivations
@@ -45,6 +53,11 @@ class Authenticator:
 
             if all(each.source != oauth.keys for each in self._providers):
                 self._providers.append(provider_keys.ProviderKeys(oauth.keys))
+        self._kerberos: dict[KerberosConfig | None, Callable[[], Mechanism]] = {}
+        for kerberos in filter(None, (each.kerberos for each in config.listeners.values())):
+            from kraft.server.security.kerberos import acceptor, exchange  # loads gssapi
+
+            self._kerberos[kerberos] = partial(exchange.Kerberos, acceptor.Acceptor(kerberos))
 
     async def run(self) -> None:
         """Keep the OAuth providers' keys fresh, until cancelled."""
@@ -173,6 +186,8 @@ class Authenticator:
             return Plain(listener.plain_users)
         if name == OAUTHBEARER:
             return OAuthBearer()
+        if name == GSSAPI:
+            return self._kerberos[listener.kerberos]()
         scram = ScramMechanism.of(name)
         return Scram(DIGESTS[name], partial(self._find, scram), secrets.token_hex(16).encode())
 

@@ -59,7 +59,7 @@ Outcome: TypeAlias = Challenge | Accepted | LoginRefused
 
 
 class Derive(msgspec.Struct, frozen=True):
-    """Call `work`, which derives a key and takes milliseconds, off the event loop. Then go on with `then`."""
+    """Call `work`, which derives a key or reads a keytab, off the event loop. Then go on with `then`."""
 
     work: Callable[[], object]
     then: Callable[[], Outcome]
