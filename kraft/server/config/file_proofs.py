@@ -36,7 +36,8 @@ _MECHANISM_KEYS: Final = {
     Role.CONTROLLER: "sasl.mechanism.controller.protocol",
     Role.BROKER: "sasl.mechanism.inter.broker.protocol",
 }
-_PASSWORD_OPTIONS: Final = ("password", "clientSecret")
+_PASSWORD_OPTIONS: Final = {"plain": "password", "scram": "password", "oauthbearer": "clientSecret"}
+"""The JAAS option that each family of mechanisms logs in with. Kafka's default, GSSAPI, uses none."""
 
 
 class _NoProofError(Exception):
@@ -147,10 +148,11 @@ class _File:
     def _login(self, listener: str, role: Role) -> Secret:
         """The secret that stands for the password with which a node logs in at this listener."""
         mechanism = self._text(_MECHANISM_KEYS[role]).lower()
-        modules = self._modules(listener, mechanism)
         family = mechanism.partition("-")[0]
+        # A section may also have the password of a mechanism that only clients use.
+        modules = self._modules(listener, mechanism) if family in _PASSWORD_OPTIONS else []
         for module in sorted(modules, key=lambda each: not each.name.lower().startswith(family)):
-            if password := next(filter(None, map(module.options.get, _PASSWORD_OPTIONS)), None):
+            if password := module.options.get(_PASSWORD_OPTIONS[family]):
                 return _stretched(password.encode(errors="replace"))
         if (of_script := self._passwords.get(role)) is None:
             raise _NoProofError

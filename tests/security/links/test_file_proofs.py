@@ -195,6 +195,14 @@ def test_a_proof_that_nodes_cannot_give_needs_a_secret(
     assert controller == "SSL" or (proofs and proofs.between_brokers.tls_listener == "INNER")
 
 
+@pytest.mark.parametrize("mechanism", ["GSSAPI", "OAUTHBEARER"])
+def test_the_password_of_another_mechanism_is_no_proof(mechanism: str, tmp_path: Path) -> None:
+    (jaas := tmp_path / "jaas.conf").write_text(f"KafkaServer {{ {LOGIN} }};")
+    more = {"java.security.auth.login.config": str(jaas), "sasl.mechanism.inter.broker.protocol": mechanism}
+    with pytest.raises(ConfigError, match=r"cluster\.secret: not set"):
+        config_of(tmp_path, None, "SASL_PLAINTEXT", more)
+
+
 @pytest.mark.parametrize("inner", ["SSL required", "SASL_SSL"])
 async def test_brokers_replicate_by_their_own_proof_beside_an_open_controller(
     inner: str, tmp_path: Path
