@@ -72,6 +72,8 @@ class ContainerNode(msgspec.Struct, frozen=True):
     has_default_listener: bool = False
     warnings: tuple[str, ...] = ()
     is_zookeeper_guarded: bool = False
+    monitoring: tuple[str, ...] = ()
+    """See `java.monitoring_options`. Their warning needs the node's port."""
 
 
 def read_container(request: StartRequest, environment: Mapping[str, str]) -> ContainerNode:
@@ -101,7 +103,7 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
         given |= _unless_given(bitnami.tls_defaults(given, of_bitnami, files, _read), given)
     if request.keeps_cluster_id and os.path.exists(f"{start.directory}/meta.properties"):
         given = {key: each for key, each in given.items() if each.origin != "CLUSTER_ID"}
-    warnings = java.ignored_options(environment, given)
+    warnings = java.tuning_warnings(environment)
     if replaced := replaced_variables(sources):
         warnings.append(f"{', '.join(replaced)}: ignored, as in Kafka, because a file has the settings.")
     if users and not bitnami.sasl_listeners(given) and text_of(given, "process.roles") != "controller":
@@ -118,6 +120,7 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
         not any(text_of(given, key) for key in ("listeners", "advertised.listeners")),
         tuple(warnings),
         text_of(given, "zookeeper.set.acl").lower() == "true",
+        java.monitoring_options(environment, given),
     )
 
 

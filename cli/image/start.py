@@ -12,7 +12,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from cli.configs import report_mistakes
-from cli.image import bitnami
+from cli.image import bitnami, java
 from cli.image.announcement import announcing
 from cli.image.container import ContainerNode, StartRequest, read_container
 from cli.image.first_topics import parse_topics
@@ -64,7 +64,7 @@ def _configure(
     topics = parse_topics(environment)
     node = read_container(request, environment)
     config = _node_config(node, stop, at_end)
-    warnings = (*node.warnings, *_changed_users(node, config))
+    warnings = (*node.warnings, *monitoring_warnings(node, config), *_changed_users(node, config))
     config = replace(config, warnings=(*config.warnings, *warnings))
     store_first_users(node, config)
     # In Kubernetes, nothing publishes a port.
@@ -82,6 +82,13 @@ def _node_config(node: ContainerNode, stop: Callable[[ConfigError], None], at_en
     meeting = Meeting(node.zookeeper)
     at_end.callback(meeting.leave)
     return form_cluster(node, meeting, stop)
+
+
+def monitoring_warnings(node: ContainerNode, config: NodeConfig) -> list[str]:
+    """The warning if the file asks for JMX or the like."""
+    port = config.network.node_listener.port
+    where = f"port {port}" if port else "the port that node.ready logs"
+    return java.monitoring_warnings(node.monitoring, f"/metrics on {where}")
 
 
 def _changed_users(node: ContainerNode, config: NodeConfig) -> list[str]:

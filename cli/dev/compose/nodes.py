@@ -58,6 +58,7 @@ class ServiceNode(msgspec.Struct):
     users: list[InitialUser]
     ignored: list[str]
     warnings: tuple[str, ...]
+    monitoring: tuple[str, ...]
 
     @property
     def name(self) -> str:
@@ -102,6 +103,7 @@ def read_node(known: KnownService, directory: Path, overrides: Mapping[str, Sett
             [initial_user(*user, each) for user in container.users.items() for each in mechanisms],
             ignored,
             tuple(map(files.inside, container.warnings)),
+            tuple(map(files.inside, container.monitoring)),
         )
 
 

@@ -19,9 +19,10 @@ from cli.dev.compose.omissions import omission_lines
 from cli.dev.options import DEFAULT_PORT, DevOptions
 from cli.dev.prepared import PreparedCluster
 from cli.dev.report import Say
+from cli.image.java import monitoring_warnings
 from cli.kafka_data import has_kafka_logs
 from kraft.admin.operations.errors import OperationError
-from kraft.launch.local_cluster import MAX_NODES
+from kraft.launch.local_cluster import HOST, MAX_NODES
 from kraft.server.config import ConfigError, Setting
 from kraft.server.config.reader import SettingsReader
 from kraft.server.config.taken_over import is_taken_over
@@ -86,6 +87,9 @@ def _prepare(
     prepared = [
         each.finish(directory, is_applied=each is drafts[0] and bool(options.files)) for each in drafts
     ]
+    first = f"http://{HOST}:{prepared[0].cluster.plan.nodes[0].node_port}/metrics"
+    instead = first if len(nodes) == 1 else f"{first}, and that path at each node's http address,"
+    notes += monitoring_warnings((name for each in nodes for name in each.monitoring), instead)
     for line in notes:
         say(line)
     return prepared

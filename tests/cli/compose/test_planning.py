@@ -168,6 +168,14 @@ def test_omissions_are_named_once(tmp_path):
     ]
 
 
+def test_the_options_of_java_are_named_with_what_replaces_them(tmp_path):
+    a, b = (kafka(f"KAFKA_ZOOKEEPER_CONNECT: z, KAFKA_HEAP_OPTS: x, {it}: 1") for it in ("JMX_A", "JMX_B"))
+    (prepared,), (heap, monitoring) = planned(tmp_path, f"services: {{a: {a}, b: {b}}}")
+    assert heap == "KAFKA_HEAP_OPTS: ignored, since the node has no Java heap and no Log4j."
+    assert monitoring.startswith("JMX_A, JMX_B: ")
+    assert f"Scrape http://127.0.0.1:{prepared.cluster.plan.nodes[0].node_port}/metrics" in monitoring
+
+
 SASL = "KAFKA_LISTENERS: 'SASL_PLAINTEXT://:1', KAFKA_OPTS: '-Djava.security.auth.login.config=/s/jaas'"
 
 

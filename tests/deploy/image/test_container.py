@@ -12,6 +12,7 @@ from cli.image.container import ContainerNode, StartRequest, read_container
 from cli.image.first_topics import FirstTopic, open_listener, parse_topics
 from cli.image.programs import command_of
 from cli.image.published_port import published_port
+from cli.image.start import monitoring_warnings
 from cli.image.zookeeper.session import parse_connect
 from cli.kafka_data import refuse_kafka_data
 from cli.plain_arguments import read_arguments
@@ -185,7 +186,7 @@ def test_no_empty_variable_stops_a_node_unless_it_is_about_security(tmp_path: Pa
 @pytest.mark.parametrize(
     ("name", "text", "remedy"),
     [
-        ("KAFKA_JMX_PORT", "9101", "/metrics"),
+        ("KAFKA_JMX_PORT", "9101", "/metrics on port 9093"),
         ("JMX_PORT", "9101", "/metrics"),
         ("KAFKA_OPTS", "-javaagent:/agent.jar=7071:/kafka.yml", "/metrics"),
         ("EXTRA_ARGS", "-javaagent:/agent.jar", "/metrics"),
@@ -195,10 +196,8 @@ def test_no_empty_variable_stops_a_node_unless_it_is_about_security(tmp_path: Pa
 )
 def test_what_only_java_does_is_named_once(name: str, text: str, remedy: str, tmp_path: Path) -> None:
     assert node_of(tmp_path, SINGLE).warnings == ()
-    warnings = (
-        *node_of(tmp_path, SINGLE | {name: text}).warnings,
-        *config_of(tmp_path, SINGLE | {name: text}).warnings,
-    )
+    node, config = node_of(tmp_path, SINGLE | {name: text}), config_of(tmp_path, SINGLE | {name: text})
+    warnings = (*node.warnings, *monitoring_warnings(node, config), *config.warnings)
     (line,) = (each for each in warnings if name in each)
     assert remedy in line
 
