@@ -527,6 +527,7 @@ class Node:
             is_standalone=bool(config.settings["controller.quorum.standalone"]),
             are_brokers_controllers=config.is_member,
             keeps_voters_odd=config.cluster.keeps_voters_odd,
+            later_servers=config.cluster.later_servers,
         )
         addresses = {node_id: (address.host, address.port) for node_id, address in voters.items()}
         setup = VoterSetup(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import secrets
 import socket
 import uuid
 from collections.abc import Callable
@@ -18,8 +19,9 @@ from cli.image.settings import DEFAULT_ORIGIN, default
 from cli.image.zookeeper.meeting import Meeting
 from cli.image.zookeeper.seating import Broker, Seat
 from cli.run import node_config
-from kraft.server.config import Address, ConfigError, NodeConfig, build_config
+from kraft.server.config import Address, ConfigError, NodeConfig, Setting, build_config
 from kraft.server.config.network import DEFAULT_NODE_PORT
+from kraft.server.config.setting import SettingSource
 from kraft.server.config.start import Start
 from kraft.server.data_directories import FormatError, id_text
 from kraft.server.system.disks import open_storage
@@ -39,7 +41,9 @@ def form_cluster(node: ContainerNode, meeting: Meeting, stop: Callable[[ConfigEr
     alone = node_config(start)  # reports all mistakes before the broker registers
     stored = _read_seat(start)
     has_data = any(os.path.exists(f"{each}/{META_PROPERTIES}") for each in (start.directory, *start.log_dirs))
-    draft = Seat(uuid.uuid4().hex, start.text("cluster.id") or id_text(uuid.uuid4().bytes), alone.node_id)
+    draft = Seat(
+        secrets.token_hex(16), start.text("cluster.id") or id_text(uuid.uuid4().bytes), alone.node_id
+    )
     is_new = not has_data and stored is None
     meeting.connect(is_new=is_new)
     start, address = _reachable(start, alone, meeting)
@@ -53,7 +57,8 @@ def form_cluster(node: ContainerNode, meeting: Meeting, stop: Callable[[ConfigEr
         seat = meeting.take_seat(own, draft, is_new=is_new)
         if seat != stored:
             _write_seat(start, seat)
-        config = node_config(_seated(start, seat, address))
+        config = node_config(_without_open_links(_seated(start, seat, address), seat))
+        config = replace(config, cluster=replace(config.cluster, later_servers=meeting.other_addresses))
     is_silent = meeting.session is None
     meeting.stay(replace(own, node_id=seat.node_id, seat=seat), stop)
     warning = (
@@ -70,7 +75,7 @@ def _reason_to_stay_alone(
     if has_data or start.text(RESTORE_URL):
         return "has the volume of a single node. Give all brokers new volumes; `kraft copy` keeps records"
     remedy = "Give all brokers the same KAFKA_CLUSTER_SECRET, and new volumes"
-    if node.is_zookeeper_guarded and not start.given.keys() & {"cluster.secret", "cluster.secret.file"}:
+    if node.is_zookeeper_guarded and not _has_secret(start):
         return f"cannot guard its znodes, as zookeeper.set.acl asks. {remedy}"
     seated = _seated(start, draft, address)
     try:
@@ -131,6 +136,22 @@ def _seated(start: Start, seat: Seat, address: Address) -> Start:
         )
     given = {**start.given, **{key: default(text, "ZooKeeper") for key, text in own.items()}}
     return replace(start, given=given, machine=start.machine._replace(meets_in_zookeeper=True))
+
+
+def _without_open_links(seated: Start, seat: Seat) -> Start:
+    """The start with the seat's secret, if anybody could otherwise pass for a node.
+
+    Kafka has no `node.listener`, so a file may publish that port by chance, and keep its open inter-broker
+    listener to itself. Only callers of ZooKeeper learn the secret, and they control Kafka's cluster too.
+    """
+    if _has_secret(seated) or not build_config(seated.given, seated.process, seated.machine).cluster.is_open:
+        return seated
+    secret = Setting(seat.origin, "ZooKeeper", SettingSource.KAFKA_VARIABLE)
+    return replace(seated, given={**seated.given, "cluster.secret": secret})
+
+
+def _has_secret(start: Start) -> bool:
+    return not start.given.keys().isdisjoint({"cluster.secret", "cluster.secret.file"})
 
 
 def _read_seat(start: Start) -> Seat | None:

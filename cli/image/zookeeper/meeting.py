@@ -17,10 +17,10 @@ import sys
 import threading
 import time
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from math import inf
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -44,6 +44,8 @@ _WITHOUT_ZOOKEEPER: Final = (
     "For a single broker, set KAFKA_CONTROLLER_QUORUM_STANDALONE=true."
 )
 
+_Stored = TypeVar("_Stored", Roll, Broker)
+
 
 class Meeting:
     """One process's part in the meeting. Call `connect`, `take_seat` and `stay`, and `leave` at the end."""
@@ -56,7 +58,16 @@ class Meeting:
         self._token = secrets.token_hex(8)
         self._has_left = threading.Event()
         self._is_first = False
+        self._others: dict[str, Broker] = {}
+        """The other registered brokers that have a seat, by the names of their znodes."""
         self.session: Session | None = None
+
+    def other_addresses(self) -> tuple[Address, ...]:
+        """Where the other brokers run now. Any thread may call this.
+
+        Containers may all come back with new addresses. The first to start then knows no current one.
+        """
+        return tuple(sorted(each.address for each in self._others.values()))
 
     @property
     def shares_network(self) -> bool:
@@ -125,10 +136,13 @@ class Meeting:
             self._has_left.wait(_RETRY_SECONDS)
 
     def _keep_alive(self, session: Session) -> None:
-        """Repeat the claims, whose holder may have ended. Raises OSError."""
+        """Repeat the claims, whose holder may have ended, and follow the other brokers. Raises OSError."""
         while True:
             session.create(self._old_claim, b"cluster", is_ephemeral=True)
             self._is_first = self._claim_loopback()
+            with suppress(ConfigError):  # a foreign znode does not stop a broker that has its seat
+                registered = self._registered(session, known=self._others)
+                self._others = {name: each for name, each in registered.items() if each.seat is not None}
             if self._has_left.wait(max(_PAUSE, session.timeout / 4)):
                 return
 
@@ -161,7 +175,8 @@ class Meeting:
             if time.monotonic() > deadline:
                 return Wait(f"another broker holds the znode {lock}. Check whether that broker hangs")
             time.sleep(_PAUSE / 10)
-        roll, others = self._read(session)
+        roll = self._decoded(session.read(self._root) or b"{}", Roll)
+        others = list(self._registered(session, known={}).values())
         self._is_first = self._claim_loopback()
         draft = draft if self._is_first else None
         outcome = self._unreachable(session, own, others) or seat_of(own, others, roll, draft, _responds)
@@ -174,13 +189,19 @@ class Meeting:
         session.delete(lock)
         return outcome
 
-    def _read(self, session: Session) -> tuple[Roll, list[Broker]]:
-        """The roll and the other brokers. Raises ConfigError, OSError."""
-        names = sorted(set(session.children(self._root)) - {_LOCK, self._token})
-        entries = filter(None, (session.read(f"{self._root}/{name}") for name in names))
+    def _registered(self, session: Session, known: Mapping[str, Broker]) -> dict[str, Broker]:
+        """The other brokers. Those that are `known` are not read again. Raises ConfigError, OSError."""
+        brokers = {}
+        for name in sorted(set(session.children(self._root)) - {_LOCK, self._token}):
+            if name in known:
+                brokers[name] = known[name]
+            elif entry := session.read(f"{self._root}/{name}"):
+                brokers[name] = self._decoded(entry, Broker)
+        return brokers
+
+    def _decoded(self, data: bytes, kind: type[_Stored]) -> _Stored:
         try:
-            roll = msgspec.json.decode(session.read(self._root) or b"{}", type=Roll)
-            return roll, [msgspec.json.decode(each, type=Broker) for each in entries]
+            return msgspec.json.decode(data, type=kind)
         except msgspec.DecodeError:
             reason = f"the znode {self._root} has foreign data. Remove the znode"
             raise ConfigError(f"zookeeper.connect={self._connect}: {reason}.") from None

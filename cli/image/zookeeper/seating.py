@@ -19,7 +19,10 @@ FIRST_GENERATED_ID: Final = 1001
 
 
 class Seat(msgspec.Struct, frozen=True):
-    """A broker's place in a cluster. `origin` tells clusters apart, even if the file gives them one id.
+    """A broker's place in a cluster.
+
+    `origin` is random, and tells clusters apart even if the file gives them one id. It is also the secret of
+    nodes whose file has no other proof, so no message may show it.
 
     `others` are addresses of further brokers. A broker that is not the founder always has some, because a
     controller that names no other would create a quorum of its own.

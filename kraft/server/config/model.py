@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final, Literal
 
@@ -60,6 +60,8 @@ class ClusterConfig(msgspec.Struct, frozen=True):
     """Whether `secret` comes from `proofs`, and not from `cluster.secret`."""
     keeps_voters_odd: bool = False
     """Whether learners that ask to vote must wait until they make three or five voters."""
+    later_servers: Callable[[], tuple[Address, ...]] = tuple
+    """Further `bootstrap_servers`, which become known while the node runs."""
 
     @property
     def is_open(self) -> bool:

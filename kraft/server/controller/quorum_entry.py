@@ -55,6 +55,8 @@ class EntrySettings(msgspec.Struct, frozen=True):
     are_brokers_controllers: bool = False
     """Whether each node has both roles, as after `--init` and `--join`."""
     keeps_voters_odd: bool = False
+    later_servers: Callable[[], Sequence[tuple[str, int]]] = tuple
+    """Further `servers`, which become known while the controller runs."""
 
 
 async def known_quorum(peer: Peer) -> KnownQuorum | None:
@@ -137,15 +139,19 @@ class QuorumEntry:
         if self._settings.auto_join and not self._driver.is_voter and not is_removed:
             self._links.notify(leader_id, APPLY, None)
 
+    def _servers(self) -> list[tuple[str, int]]:
+        known = dict.fromkeys((*self._settings.servers, *self._settings.later_servers()))
+        return [each for each in known if each != self._driver.own.address]
+
     async def _search(self) -> None:
-        servers = [each for each in self._settings.servers if each != self._driver.own.address]
+        servers = self._servers()
         connected, began = asyncio.Event(), self._monotonic()
         peers = [self._make_peer(ANY_NODE, server, connected.set, lambda: None) for server in servers]
         async with contextlib.AsyncExitStack() as stack:
             for peer in peers:
                 peer.start()
                 stack.push_async_callback(peer.close)
-            while peers and self._leader_id() is None:
+            while peers and self._leader_id() is None and servers == self._servers():
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(ASK_INTERVAL):
                         await connected.wait()

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import json
 import re
 import socket
 import sys
@@ -13,10 +15,13 @@ from pathlib import Path
 
 import pytest
 
+from cli.image.zookeeper.forming import SEAT_FILE
 from kraft.launch.children import reserve_port
+from kraft.server.config.values import PUBLIC_SECRET
+from kraft.server.transport.client.client import Peer
 from tests.containers.compose.zookeeper_stand_in import StandIn
 from tests.deploy.image.image_files import ENTRY_POINT, Image
-from tests.waiting import eventually
+from tests.waiting import eventually, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.linux]
 
@@ -133,6 +138,46 @@ def test_brokers_form_one_cluster_which_outlives_zookeepers_data_and_its_founder
         ]
         list(threads.map(running.enter_context, starts[1:]))
         assert "orders" in images[0].run("kafka-topics", "--list", "--bootstrap-server", last).stdout
+
+
+def test_the_first_broker_to_return_finds_the_others_at_their_new_addresses(tmp_path: Path) -> None:
+    """The second of two brokers has no vote, so the founder never looks for it."""
+    port = reserve_port()
+    founder, second = Image(tmp_path / "founder"), Image(tmp_path / "second")
+
+    def serving(image: Image, broker_id: int) -> contextlib.AbstractContextManager[str]:
+        return image.serving(ENTRY_POINT, variables=broker(f"127.0.0.1:{port}", broker_id))
+
+    with zookeeper(port), ThreadPoolExecutor() as threads:
+        with serving(founder, 1), serving(second, 2):
+            pass
+        (log := second.root / "node.log").write_text("")
+        with contextlib.ExitStack() as of_founder, contextlib.ExitStack() as of_second:
+            returning = threads.submit(of_second.enter_context, serving(second, 2))
+            eventually(log.read_text, lambda seen: "peer.down" in seen)
+            of_founder.enter_context(serving(founder, 1))
+            returning.result()
+
+
+def test_only_callers_of_zookeeper_pass_for_nodes_beside_an_open_listener(image: Image) -> None:
+    port = reserve_port()
+    variables = broker(f"127.0.0.1:{port}", 1)
+
+    async def is_admitted(secret: bytes, cluster_id: str) -> bool:
+        host, _, node_port = variables["KAFKA_NODE_LISTENER"].partition(":")
+        peer = Peer(2, cluster_id, secret, 1, (host, int(node_port)))
+        undialled = peer.last_error
+        peer.start()
+        async with contextlib.AsyncExitStack() as stack:
+            stack.push_async_callback(peer.close)
+            await until(lambda: peer.connected or peer.last_error is not undialled, bool)
+            return peer.connected
+
+    with zookeeper(port), image.serving(ENTRY_POINT, variables=variables) as log:
+        seat = json.loads(next(image.root.rglob(SEAT_FILE)).read_text())
+        assert not asyncio.run(is_admitted(PUBLIC_SECRET.reveal(), seat["cluster_id"]))
+        assert asyncio.run(is_admitted(seat["origin"].encode(), seat["cluster_id"]))
+    assert seat["origin"] not in log
 
 
 def test_a_node_stops_when_a_late_zookeeper_has_brokers_of_kafka(image: Image) -> None:
