@@ -7,6 +7,7 @@ import json
 import subprocess
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from tests.containers.engines import Engine
@@ -32,11 +33,12 @@ class Namespace:
         return self.rig.run("helm", "-n", self.name, *words, TIMEOUT, stdin=stdin, check=check)
 
     def deploy(
-        self, values: Mapping[str, Any], *flags: str, check: bool = True
+        self, values: Mapping[str, Any], *flags: str, check: bool = True, chart: Path | None = None
     ) -> subprocess.CompletedProcess[str]:
-        """Install or upgrade the release. Waits only for the hooks."""
-        chart, text = str(self.rig.source / "deploy/chart"), json.dumps({"image": self.rig.image, **values})
-        return self.helm("upgrade", "--install", "kraft", chart, "-f", "-", *flags, stdin=text, check=check)
+        """Install or upgrade the release, by default with the checkout's chart. Waits only for the hooks."""
+        path = str(chart or self.rig.source / "deploy/chart")
+        text = json.dumps({"image": self.rig.image, **values})
+        return self.helm("upgrade", "--install", "kraft", path, "-f", "-", *flags, stdin=text, check=check)
 
     def uninstall(self) -> None:
         self.helm("uninstall", "kraft")

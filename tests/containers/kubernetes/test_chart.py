@@ -13,6 +13,7 @@ import pytest
 from kraft.version import __version__
 from tests.containers.engines import CHECKOUT
 from tests.containers.kubernetes.namespaces import OLD_COMMIT, OLD_IMAGE, TIMEOUT, TOPIC, Namespace
+from tests.deploy.chart import released_chart
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.containers, pytest.mark.linux]
@@ -29,6 +30,13 @@ SMALL = {
 }
 """For a machine whose few cores serve Kubernetes and all pods."""
 WITH_TOKEN = {"identity": {"secretName": "kraft-join-token", "hasToken": True}}
+POD_VALUES = {
+    "serviceAccount": {"create": True},
+    "commonLabels": {"team": "shop"},
+    "podAnnotations": {"owner": "shop"},
+    "volumes": [{"name": "own", "secret": {"secretName": "own"}}],
+    "volumeMounts": [{"name": "own", "mountPath": "/own"}],
+}
 POD_MONITORS = """
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -191,9 +199,13 @@ def test_restored_volumes_stay_out_of_the_original_cluster(new_namespace: NewNam
     for each in (live, drill):
         each.kubectl("create", "secret", "generic", "own", "--from-literal=join-secret=0123456789abcdef")
     values = SMALL | {"identity": {"secretName": "own"}}
-    live.deploy(values | {"apply": {"topics": {TOPIC: {"partitions": 3, "replication_factor": 3}}}})
-    with live.counted_load():
-        pass
+    topics = {"apply": {"topics": {TOPIC: {"partitions": 3, "replication_factor": 3}}}}
+    live.deploy(values | topics, chart=released_chart(live.rig.new_folder()))
+    with live.counted_load() as load:
+        live.deploy(values | POD_VALUES)
+        live.until_ready()
+        load.goes_on("the upgrade of the chart")
+    live.kubectl("exec", "kraft-0", "--", "test", "-s", "/own/join-secret")
     written = live.numbers()
     live.kubectl("scale", "statefulset/kraft", "--replicas=0")
     live.until_gone()
