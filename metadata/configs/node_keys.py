@@ -173,6 +173,19 @@ IDENTITY: Final = (
         SomeOf(("metrics", "status", "registry", "http", "controller"), may_be_empty=True),
     ),
     node_setting(
+        "anonymous.http.user",
+        _STRING,
+        "ANONYMOUS",
+        "Ours. The user whose rights an anonymous caller of the HTTP API or the Iceberg catalog gets, as "
+        "behind a REST proxy with a login of its own.",
+    ),
+    node_setting(
+        "anonymous.registry.user",
+        _STRING,
+        "ANONYMOUS",
+        "Ours. The user whose rights an anonymous caller of the schema registry gets.",
+    ),
+    node_setting(
         "cluster.id",
         _STRING,
         None,

@@ -30,7 +30,7 @@ from kraft.credentials.initial_users import InitialUser, write_initial_users
 from kraft.credentials.private_files import replace_file
 from kraft.launch.local_cluster import HOST, ClusterPlan, LocalCluster, NodePlan
 from kraft.server.config import ConfigError, SecurityProtocol, Setting, build_config
-from kraft.server.config.model import ANONYMOUS_ACCESS
+from kraft.server.config.model import ANONYMOUS_ACCESS, ANONYMOUS_USERS
 from kraft.server.config.values import parse_items
 from logstore.checkpoints import META_PROPERTIES
 from metadata.configs.foreign_keys import listener_key_name
@@ -59,6 +59,7 @@ class ClusterDraft:
         """The client listeners of each node. Each `published` port is claimed."""
         self._controller_ports: dict[int, int] = {}
         self._http_ports: dict[Kind, dict[int, int]] = {Kind.REGISTRY: {}, Kind.PROXY: {}}
+        self._proxy_users: dict[int, str] = {}
         self._defaults = {"console.writes.enable": "true"}
         self._open_to_anonymous = ["metrics", "status"]
         self._topics = [topic for node in cluster.nodes.values() for topic in node.topics]
@@ -98,12 +99,17 @@ class ClusterDraft:
         if service.kind is Kind.REGISTRY:
             self._open_to_anonymous.append("registry")
             self._defaults["schema.registry.first.id"] = "1"
+            if any(text_of(each.given, "authorizer.class.name") for each in self.cluster.nodes.values()):
+                self._defaults[ANONYMOUS_USERS["registry"]] = _OWN_USER  # no ACL guards Confluent's subjects
             self._compatibility = _checked_compatibility(service) or self._compatibility
         else:
             self._open_to_anonymous.append("http")
             self._defaults["http.api.enable"] = "true"
-        if not self._allows_anonymous():
-            yield f"{service.name}: the cluster's ACLs judge its callers, as {ANONYMOUS} unless they log in"
+            if service.user:
+                self._proxy_users[broker] = service.user
+            elif not self._allows_anonymous():
+                remedy = f"For another user, add --set {ANONYMOUS_USERS['http']}=NAME"
+                yield f"{service.name}: the cluster's ACLs judge its callers as {ANONYMOUS}. {remedy}"
 
     def declare(self, resource: FirstTopic | InitialUser) -> None:
         """Add a topic or a user that a command would create."""
@@ -184,8 +190,13 @@ class ClusterDraft:
         settings[ANONYMOUS_ACCESS] = ",".join(dict.fromkeys(opened))
         if listeners:
             settings |= _listener_settings(listeners)
-        if password:
-            settings |= _own_login(settings, password, is_broker=bool(listeners))
+        if node_id in self._proxy_users:
+            settings.setdefault(ANONYMOUS_USERS["http"], self._proxy_users[node_id])
+        if password and listeners:
+            settings |= _own_login(password)
+        if settings.get("authorizer.class.name") and (password or self._http_ports[Kind.REGISTRY]):
+            super_users = (settings.get("super.users"), f"User:{_OWN_USER}")
+            settings["super.users"] = ";".join(filter(None, super_users))
         usual = min(listeners, key=lambda each: each.name != usual_listener, default=None)
         console_port = (
             DEFAULT_PORT - CONSOLE_PORT_DISTANCE if node_id == next(iter(self.cluster.nodes)) else 0
@@ -257,16 +268,13 @@ def _listener_settings(listeners: list[Listener]) -> dict[str, str]:
     }
 
 
-def _own_login(settings: dict[str, str], password: str, *, is_broker: bool) -> dict[str, str]:
+def _own_login(password: str) -> dict[str, str]:
     """The settings that let `dev` create topics, without opening any listener of the file."""
-    own = {}
-    if settings.get("authorizer.class.name"):
-        own["super.users"] = ";".join(filter(None, (settings.get("super.users"), f"User:{_OWN_USER}")))
-    if is_broker:
-        own[listener_key_name(_OWN_LISTENER, "sasl.enabled.mechanisms")] = "PLAIN"
-        entry = f'{_PLAIN_LOGIN} "user_{_OWN_USER}"="{password}";'
-        own[listener_key_name(_OWN_LISTENER, "plain.sasl.jaas.config")] = entry
-    return own
+    entry = f'{_PLAIN_LOGIN} "user_{_OWN_USER}"="{password}";'
+    return {
+        listener_key_name(_OWN_LISTENER, "sasl.enabled.mechanisms"): "PLAIN",
+        listener_key_name(_OWN_LISTENER, "plain.sasl.jaas.config"): entry,
+    }
 
 
 def _write_login(path: Path, password: str) -> None:

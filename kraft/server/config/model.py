@@ -24,6 +24,11 @@ from metadata.configs.keys import ConfigValue
 ANONYMOUS_ACCESS: Final = "anonymous.access"
 Service = Literal["metrics", "status", "registry", "http", "controller"]
 """The services that `anonymous.access` can name."""
+ANONYMOUS_USERS: Final[Mapping[Service, str]] = {
+    "registry": "anonymous.registry.user",
+    "http": "anonymous.http.user",
+}
+"""The keys that name the user of a service's anonymous callers."""
 
 
 class LinkProof(msgspec.Struct, frozen=True):

@@ -12,7 +12,6 @@ from typing import Final, NamedTuple, cast
 
 from aiohttp import web
 
-from kafkawire.access.acls import ANONYMOUS
 from kraft.process.clock import Clock
 from kraft.process.http_requests import (
     HttpRefusalError,
@@ -21,7 +20,7 @@ from kraft.process.http_requests import (
     is_known_host,
 )
 from kraft.server.config import NodeConfig
-from kraft.server.config.model import Service
+from kraft.server.config.model import ANONYMOUS_USERS, Service
 from kraft.server.config.sasl_model import ListenerSasl
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditedAction, AuditedCaller
@@ -34,7 +33,6 @@ from kraft.server.security.tls.node_tls import NodeTls
 
 _HOSTS: Final = "console.allowed.hosts"
 _ORIGINS: Final = "access.control.allow.origin"
-_NOBODY: Final = LoginIdentity(ANONYMOUS)
 
 
 class HttpCaller(NamedTuple):
@@ -109,7 +107,7 @@ class HttpCallers(HttpLogins):
             reason = f"Browsers cannot use this host name. Use an IP address, or add the name to {_HOSTS}."
             raise HttpRefusalError(403, reason)
         else:
-            identity = _NOBODY
+            identity = LoginIdentity(f"User:{self._config.settings[ANONYMOUS_USERS[service]] or 'ANONYMOUS'}")
         line = f"{request.method} {request.path}"
         return HttpCaller(identity, AuditedCaller(identity.principal, address, self._listener, line))
 

@@ -176,6 +176,13 @@ def test_the_options_of_java_are_named_with_what_replaces_them(tmp_path):
     assert f"Scrape http://127.0.0.1:{prepared.cluster.plan.nodes[0].node_port}/metrics" in monitoring
 
 
+def test_a_proxy_whose_user_is_unknown_names_the_setting(tmp_path):
+    node = kafka("KAFKA_AUTHORIZER_CLASS_NAME: kafka.security.auth.SimpleAclAuthorizer")
+    _, (line,) = planned(tmp_path, f"services: {{k: {node}, rest: {{image: cp-kafka-rest}}}}")
+    assert line.startswith("rest: the cluster's ACLs judge its callers as User:ANONYMOUS")
+    assert line.endswith("--set anonymous.http.user=NAME")
+
+
 SASL = "KAFKA_LISTENERS: 'SASL_PLAINTEXT://:1', KAFKA_OPTS: '-Djava.security.auth.login.config=/s/jaas'"
 
 

@@ -35,7 +35,12 @@ FILE = """
         image: confluentinc/cp-schema-registry
         ports: ["${REGISTRY}:8081"]
         environment: {SCHEMA_REGISTRY_SCHEMA_COMPATIBILITY_LEVEL: full}
-      proxy: {image: confluentinc/cp-kafka-rest, ports: ["${PROXY}:8082"]}
+      proxy:
+        image: confluentinc/cp-kafka-rest
+        ports: ["${PROXY}:8082"]
+        environment:
+          KAFKA_REST_CLIENT_SECURITY_PROTOCOL: SASL_SSL
+          KAFKA_REST_CLIENT_SASL_JAAS_CONFIG: ScramLoginModule required username="ann" password="of-ann";
       init:
         image: confluentinc/cp-kafka:7.6.0
         entrypoint: [/bin/sh, -c]
@@ -56,7 +61,7 @@ BROKER = """
     KAFKA_SSL_KEYSTORE_TYPE=PEM
     KAFKA_SSL_KEYSTORE_LOCATION=/etc/kafka/secrets/broker.pem
     KAFKA_AUTHORIZER_CLASS_NAME=kafka.security.auth.SimpleAclAuthorizer
-    KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND=true
+    KAFKA_SUPER_USERS=User:ann
 """
 
 

@@ -41,3 +41,19 @@ async def test_the_acls_judge_anonymous_callers(is_allowed: bool, tmp_path: Path
         assert await get(node, path="/topics/orders") == (404 if is_allowed else 403)
         code = (await controllers(await connect(node))).error_code
         assert code == (0 if is_allowed else ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
+
+
+@pytest.mark.parametrize("service", ["registry", "http"])
+async def test_anonymous_callers_of_one_service_can_have_the_rights_of_a_user(
+    service: str, tmp_path: Path
+) -> None:
+    settings = {
+        "anonymous.access": "registry,http",
+        f"anonymous.{service}.user": "proxy",
+        "authorizer.class.name": STANDARD_AUTHORIZER,
+        "super.users": "User:proxy",
+    }
+    async with running(node_config(tmp_path, settings)) as node:
+        for name, path in {"registry": "/subjects/orders-value/versions", "http": "/topics/orders"}.items():
+            assert await get(node, path=path) == (404 if name == service else 403)
+            assert await get(node, basic("ann", "a"), path) == 403
