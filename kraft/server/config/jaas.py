@@ -14,10 +14,10 @@ import msgspec
 _FLAGS: Final = frozenset({"required", "requisite", "sufficient", "optional"})
 # The repeated group is atomic, because Python 3.11.2 (Debian 12) keeps a part of a failed repetition.
 _TOKEN: Final = re.compile(
-    r"""(?P<blank>[\x00-\x20]++|//[^\r\n]*+|/\*.*?\*/)
+    r"""(?P<blank>[\x00-\x20]++|\\[ \t]|//[^\r\n]*+|/\*.*?\*/)
     |(?P<quoted>"(?:[^"\\\r\n]|\\.)*+"|'(?:[^'\\\r\n]|\\.)*+')
     |(?P<mark>[={};])
-    |(?P<word>(?>[^\x00-\x20={};"'/]|/(?![/*]))++)""",
+    |(?P<word>(?>[^\x00-\x20={};"'/\\]|/(?![/*])|\\(?![ \t]))++)""",
     re.DOTALL | re.VERBOSE,
 )
 _ESCAPES: Final = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
@@ -48,7 +48,8 @@ class _Token(NamedTuple):
 def parse_modules(text: str) -> list[LoginModule]:
     """The entries of a `sasl.jaas.config`. Raises ValueError.
 
-    A backslash continues a line, because Kafka's images write a variable into a properties file.
+    A backslash continues a line, because Kafka's images write a variable into a properties file. YAML may
+    fold such lines into one, and a properties file reads the backslash and the blank after it as a blank.
     """
     return _Parser(re.sub(r"\\\r?\n[ \t]*", "", text)).modules(until="end")
 

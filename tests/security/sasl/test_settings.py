@@ -157,6 +157,12 @@ def test_a_backslash_continues_a_line_of_a_variable() -> None:
     assert parse_modules(text) == [LoginModule("PlainLoginModule", {"username": "ann", "user_ann": "a-b"})]
 
 
+def test_continued_lines_may_be_folded_into_one() -> None:
+    text = r'PlainLoginModule required\ username=a\b \ user_ann="a\\ b" \ ;'
+    options = {"username": r"a\b", "user_ann": r"a\ b"}
+    assert parse_modules(text) == [LoginModule("PlainLoginModule", options)]
+
+
 @SEEDED
 @given(st.integers(0, len(FILE)), st.integers(0, 5), st.text("{};=\"'/*\\\n a", max_size=3))
 def test_a_damaged_file_parses_or_gets_a_position(start: int, length: int, piece: str) -> None:
