@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 
 from cli.image import bitnami, first_voters, java, membership
+from cli.image.older_values import with_current_limits
 from cli.image.settings import (
     Settings,
     Sources,
@@ -103,7 +104,8 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
         given |= _unless_given(bitnami.tls_defaults(given, of_bitnami, files, _read), given)
     if request.keeps_cluster_id and os.path.exists(f"{start.directory}/meta.properties"):
         given = {key: each for key, each in given.items() if each.origin != "CLUSTER_ID"}
-    warnings = java.tuning_warnings(environment)
+    given, warnings = with_current_limits(given)
+    warnings += java.tuning_warnings(environment)
     if replaced := replaced_variables(sources):
         warnings.append(f"{', '.join(replaced)}: ignored, as in Kafka, because a file has the settings.")
     if users and not bitnami.sasl_listeners(given) and text_of(given, "process.roles") != "controller":

@@ -202,6 +202,20 @@ def test_what_only_java_does_is_named_once(name: str, text: str, remedy: str, tm
     assert remedy in line
 
 
+@pytest.mark.parametrize(("given", "used"), [(14, 1 << 20), (16384, 1 << 20), (1 << 21, 1 << 21)])
+def test_a_segment_size_of_kafka_3_becomes_the_nearest_valid(given: int, used: int, tmp_path: Path) -> None:
+    variables = SINGLE | {"KAFKA_LOG_SEGMENT_BYTES": str(given)}
+    assert config_of(tmp_path, variables).static["log.segment.bytes"] == str(used)
+    warnings = node_of(tmp_path, variables).warnings
+    assert [f"={given} becomes {used}" in each for each in warnings] == [True] * (given != used)
+
+
+@pytest.mark.parametrize("text", ["13", "small", "9" * 5000], ids=lambda text: text[:5])
+def test_a_segment_size_that_no_kafka_accepts_is_refused(text: str, tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match="KAFKA_LOG_SEGMENT_BYTES"):
+        config_of(tmp_path, SINGLE | {"KAFKA_LOG_SEGMENT_BYTES": text})
+
+
 def test_the_only_controller_of_a_dynamic_quorum_founds_it(tmp_path: Path) -> None:
     variables = {name: text for name, text in BITNAMI.items() if "VOTERS" not in name}
     own, other = (
