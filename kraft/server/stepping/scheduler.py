@@ -21,7 +21,7 @@ PASS_BUDGET = 0.005
 TURN = 0.002
 """Seconds after which a piece of work gives way to the next."""
 
-Work = Callable[[float], bool]
+Resumable = Callable[[float], bool]
 """Takes at least one step, and more until the given time. Returns whether the work is complete."""
 
 
@@ -93,7 +93,7 @@ class Scheduler:
             self.spent, self._is_pass_scheduled = 0.0, False
             return
         now, left = asyncio.get_running_loop().time(), PASS_BUDGET
-        unfinished: list[tuple[Lane, Work]] = []
+        unfinished: list[tuple[Lane, Resumable]] = []
         try:
             while (lane := self.shares.pop(now)) is not None:
                 left -= lane.take_turn(unfinished)
@@ -133,7 +133,7 @@ class Lane(Account):
         super().__init__(work_class)
         self.queue = queue
         self.now = now
-        self.waiting: deque[Work | asyncio.Future[float]] = deque()
+        self.waiting: deque[Resumable | asyncio.Future[float]] = deque()
         """Work, and the futures of coroutines. The lane waits for a turn exactly while this has entries."""
         self.enqueued_at = 0.0
         self._is_in_turn = False
@@ -174,17 +174,17 @@ class Lane(Account):
             if scheduler.spent >= TURN:
                 scheduler.schedule_pass()
 
-    def try_now(self, work: Work) -> bool:
+    def try_now(self, work: Resumable) -> bool:
         """Give work one turn if there is time. Returns whether the work is complete."""
         return self.has_time() and self.run_now(work)
 
-    def run_later(self, work: Work | asyncio.Future[float]) -> None:
+    def run_later(self, work: Resumable | asyncio.Future[float]) -> None:
         """Queue work, and give it turns until it is complete. The work should not raise."""
         if not self.waiting and not self._is_in_turn:
             self.scheduler.enqueue(self)
         self.waiting.append(work)
 
-    def run(self, work: Work) -> None:
+    def run(self, work: Resumable) -> None:
         """Complete work, and begin at once if there is time."""
         if not self.try_now(work):
             self.run_later(work)
@@ -206,7 +206,7 @@ class Lane(Account):
         if self.scheduler.is_congested:
             self.scheduler.shares.queues[self.work_class].charge(self, seconds)
 
-    def take_turn(self, unfinished: list[tuple[Lane, Work]]) -> float:
+    def take_turn(self, unfinished: list[tuple[Lane, Resumable]]) -> float:
         """Serve the first entry, for the scheduler. Returns the seconds that count against the pass."""
         scheduler, work = self.scheduler, self.waiting.popleft()
         began = self.now()
@@ -248,6 +248,6 @@ class Lane(Account):
 
 
 def single_step(step: Callable[[], object], _until: float) -> bool:
-    """A function as `Work`, by way of `partial`."""
+    """A function as `Resumable`, by way of `partial`."""
     step()
     return True

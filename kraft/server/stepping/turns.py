@@ -22,7 +22,7 @@ import msgspec
 
 from kafkawire.steps import Done, Steps, advance
 from kraft.server.stepping.fair_shares import RequestQueue, WorkClass
-from kraft.server.stepping.scheduler import Lane, Work
+from kraft.server.stepping.scheduler import Lane, Resumable
 from kraft.server.stepping.steps import collect
 
 T = TypeVar("T")
@@ -67,9 +67,9 @@ class _Stage:
     def __init__(self, lane: Lane, concurrency: float) -> None:
         self.lane = lane
         self._free_places = concurrency
-        self._waiting: deque[Work] = deque()
+        self._waiting: deque[Resumable] = deque()
 
-    def enter(self, work: Work) -> None:
+    def enter(self, work: Resumable) -> None:
         """Add a request."""
         if self._free_places:
             self._free_places -= 1

@@ -480,7 +480,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             raise
 
     def _take_turn(self, until: float) -> bool:
-        """Start the buffered requests, write the responses, and prepare for more bytes. See `Work`."""
+        """Start the buffered requests, write the responses, and prepare for more bytes. See `Resumable`."""
         flow = self._flow
         if flow.life in WITHOUT_SOCKET:
             return True

@@ -501,7 +501,7 @@ class _DelayedFetch:
             self._read_later()
 
     def _read_and_respond(self, until: float) -> bool:
-        """See `scheduler.Work`."""
+        """See `scheduler.Resumable`."""
         if self._slot is None:
             return True
         try:

@@ -165,7 +165,7 @@ class FetchCoalescer:
         return True
 
     def _send_copies(self, response: _SharedResponse, coalesced: CoalescedFetches, until: float) -> bool:
-        """See `scheduler.Work`."""
+        """See `scheduler.Resumable`."""
         while coalesced.joined:
             self._send_copy(response, coalesced.joined.popitem(last=False)[1])
             if self._now() > until:
