@@ -59,9 +59,9 @@ class Hold(Generic[Replica]):
         """The offset from which retention must spare the records."""
         return NO_LIMIT
 
-    def delays_role(self, replica: Replica, image: PartitionImage) -> bool:
-        """Prepare the log for the role in `image`. True means that the role must wait for a busy log."""
-        return False
+    def prepare_role(self, replica: Replica, image: PartitionImage) -> bool:
+        """Prepare the log for the role in `image`. False means that the role must wait for a busy log."""
+        return True
 
     def offset_to_join(self, replica: Replica, leader: LeaderRole, follower_id: int) -> int:
         """The offset that a follower must have reached before it joins the ISR."""
@@ -124,6 +124,14 @@ class Holds(Generic[Replica]):
     @property
     def names(self) -> list[str]:
         return [hold.name for hold in self.all]
+
+    def prepare_role(self, replica: Replica, image: PartitionImage) -> bool:
+        """Let each hold prepare the log, which may truncate it. Stops with False at one that must wait."""
+        for hold in self.all:
+            is_prepared = hold.prepare_role(replica, image)
+            if not is_prepared:
+                return False
+        return True
 
     def place(self, hold: Hold[Replica], *, first: bool = False) -> None:
         """Add a hold, unless it is placed. If two holds refuse an append, the first gives the error."""

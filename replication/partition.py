@@ -181,7 +181,7 @@ class LocalReplica:
         if image.partition_epoch < self.partition_epoch or image.leader_epoch < self.role.epoch:
             return
         # While the role waits, the replica is usually offline in the new epoch: it neither leads nor fetches.
-        is_held = bool(self.holds.all) and any(hold.delays_role(self, image) for hold in self.holds.all)
+        is_held = not self.holds.prepare_role(self, image)
         waits = is_held or self._must_wait_to_lead(image)
         self.postponed_image = image if waits else None
         if image.leader == self.local_id and not waits:

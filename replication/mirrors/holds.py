@@ -30,11 +30,11 @@ class _Mirror(Hold[LocalReplica]):
     def deletable_end(self, replica: LocalReplica) -> int:
         return replica.log.start_offset  # the log start follows the source's
 
-    def delays_role(self, replica: LocalReplica, image: PartitionImage) -> bool:
+    def prepare_role(self, replica: LocalReplica, image: PartitionImage) -> bool:
         if not _begin_at_promoted_start(replica, image):
-            return True
+            return False
         offset = due_truncation(replica.settings.mirrored, replica.index, replica.log, image.leader_epoch)
-        return offset is not None and replica.truncate_between_epochs(offset) is not None
+        return offset is None or replica.truncate_between_epochs(offset) is None
 
     def configured(self, replica: LocalReplica) -> None:
         forget_deleted_transactions(replica)
@@ -46,8 +46,8 @@ class _Mirror(Hold[LocalReplica]):
 class _PromotedMirror(Hold[LocalReplica]):
     """Keeps the former source's transactions and producers from disturbing ours (see `promoted`)."""
 
-    def delays_role(self, replica: LocalReplica, image: PartitionImage) -> bool:
-        return not _begin_at_promoted_start(replica, image)
+    def prepare_role(self, replica: LocalReplica, image: PartitionImage) -> bool:
+        return _begin_at_promoted_start(replica, image)
 
     def configured(self, replica: LocalReplica) -> None:
         forget_deleted_transactions(replica)
