@@ -32,7 +32,7 @@ def _figures(bench: Bench, controllers: int, brokers: int) -> list[Figure]:
     name = (
         "one node"
         if brokers == 1
-        else f"{controllers} controller{'s' * (controllers > 1)} and {brokers} brokers"
+        else f"{controllers} controller{'s' if controllers > 1 else ''} and {brokers} brokers"
     )
     cluster = Cluster(brokers=brokers, controllers=controllers)
     starts = []

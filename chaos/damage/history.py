@@ -92,7 +92,9 @@ class DamageHistory(ClusterHistory):
             super()._on_process_start(process)
 
     def _missing(self) -> list[str]:
-        return super()._missing() + ["the reverted founder runs"] * (self._faults.reverted is not None)
+        return super()._missing() + (
+            ["the reverted founder runs"] if self._faults.reverted is not None else []
+        )
 
     def _needs_operator(self) -> bool:
         return True

@@ -140,7 +140,7 @@ def parse_options(text: RunText, records: int | None, out: Path | None, *, keep:
         f"--every {text.every} --seed {seed} --records {records} --workload {text.workload}"
     )
     command += "" if text.failovers is None else f" --failovers {text.failovers}"
-    command += " --secure" * text.secure
+    command += " --secure" if text.secure else ""
     command += "" if store is None else f" --store {store}"
     return HarnessOptions(
         controllers=controllers,

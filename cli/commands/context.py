@@ -73,7 +73,7 @@ async def list_(session: Invocation) -> None:
     shown = [_shown(stored, name) for name in stored.names]
     rows = (
         (
-            Styled(each.name + "*" * each.current, f"bold {each.colour or ''}"),
+            Styled(each.name + ("*" if each.current else ""), f"bold {each.colour or ''}"),
             each.protected,
             each.settings.get("security.protocol"),
             each.address,

@@ -261,13 +261,13 @@ async def alter(
     given |= {"validateNewSchemas": validate_new_schemas, "validateFields": validate_fields}
     plan = await changes.plan_settings_change(session.target, subject, given, inherits=inherit)
     name = "the registry" if subject == DEFAULT_CONTEXT else subject
-    parts = [f"let {name} inherit its settings"] * inherit
+    parts = [f"let {name} inherit its settings"] if inherit else []
     action = "; ".join(parts + [f"set the {key} of {name} to {value}" for key, value in plan.values.items()])
     if session.proceeds(action):
         await changes.apply_settings_change(session.target, plan)
         session.done(action)
     before = f", from {plan.before}" if plan.before and list(plan.values) == ["compatibility"] else ""
-    line = f"{'would ' * session.is_preview}{action}{before}"
+    line = f"{'would ' if session.is_preview else ''}{action}{before}"
     session.show(plan, lambda: [line], [subject])
 
 
@@ -295,7 +295,7 @@ async def delete(
     what = f"version {version} of {subject}"
     if plan.is_whole:
         what = f"subject {subject} with {counted(len(plan.versions), 'version')}"
-    what += " permanently" * permanent
+    what += " permanently" if permanent else ""
     if session.proceeds(f"delete {what}", Impact.DESTROYS):
         await changes.apply_subject_deletion(session.target, plan)
         session.done(f"deleted {what}")

@@ -193,7 +193,8 @@ def summary_of(command: Any) -> str:
 
 def _term(parameter: TyperArgument | TyperOption) -> str:
     if isinstance(parameter, TyperArgument):
-        name = (parameter.metavar or parameter.name.upper()).strip("[].…") + "..." * (parameter.nargs == -1)
+        name = (parameter.metavar or parameter.name.upper()).strip("[].…")
+        name += "..." if parameter.nargs == -1 else ""
         return name if parameter.required else f"[{name}]"
     flags = ", ".join([*sorted(parameter.opts, key=len), *parameter.secondary_opts])
     if parameter.is_flag:

@@ -109,7 +109,7 @@ class Invocation:
             return
         target, context = self._chosen
         if context is not None and self.terminal.err.isatty():
-            mark = f" {context.name}{' (protected)' * context.protected} "
+            mark = f" {context.name}{' (protected)' if context.protected else ''} "
             self.terminal.note(Styled(mark, f"reverse {context.colour or 'dim'}"))
         failure = await self._try_to_open()
         if failure is not None and retry:

@@ -120,7 +120,7 @@ class _Part(Invocation):
             return
         blocks = list(view())
         if any(isinstance(each, Table) for each in blocks):
-            blocks = [*[Heading(self._name)] * isinstance(blocks[0], Table), *blocks, ""]
+            blocks = [*([Heading(self._name)] if isinstance(blocks[0], Table) else []), *blocks, ""]
         super().show(value, lambda: blocks, names)
 
     def note(self, text: str) -> None:

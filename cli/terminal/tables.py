@@ -123,7 +123,7 @@ def render(blocks: Iterable[Block], *, styled: bool) -> str:
                     [(Styled(label, "dim"), value) for label, value in values.items()], styled, False
                 )
             case Heading(text):
-                lines += [""] * any(lines[-1:]) + [_line([Styled(text, "bold cyan")], styled)]
+                lines += ([""] if any(lines[-1:]) else []) + [_line([Styled(text, "bold cyan")], styled)]
             case Remark(text):
                 lines.append(_line([text], styled))
             case list():

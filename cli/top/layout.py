@@ -34,7 +34,7 @@ def draw_screen(navigator: TopNavigator, width: int, height: int) -> list[Strip]
 
 def _status(navigator: TopNavigator, width: int) -> Strip:
     context, cluster = navigator.context, navigator.cluster
-    name = f" {context.name.partition(',')[0]}{' (protected)' * context.protected} "
+    name = f" {context.name.partition(',')[0]}{' (protected)' if context.protected else ''} "
     parts = [Styled(name, f"bold reverse {context.colour or 'blue'}")]
     if navigator.outage:
         parts.append(Styled("● unreachable", "bold red"))
@@ -63,7 +63,9 @@ def _tabs(navigator: TopNavigator, width: int) -> Strip:
     """A narrow terminal leaves out the last tabs, but never the open tab."""
     current, hint = navigator.stack[0].title, _hint("?", "help ")
     tabs = {
-        name: line(Styled(f" {number} ", "cyan"), Styled(name, "bold underline" * (name == current)), " ")
+        name: line(
+            Styled(f" {number} ", "cyan"), Styled(name, "bold underline" if name == current else ""), " "
+        )
         for number, name in enumerate(TABS, 1)
     }
     for name in reversed(TABS):

@@ -59,7 +59,7 @@ async def mark_for_resending(
             changes = {"status": READY, "send_at": timezone.now(), "sent_to": None}
             if count := await in_database(partial(_rows_of(sending).update, **changes)):
                 text = "tasks to send again, because %s is a new topic: %d"
-                text += ", with any that only `kraft queues cancel` has cancelled" * has_delay_topic
+                text += ", with any that only `kraft queues cancel` has cancelled" if has_delay_topic else ""
                 _log.warning(text, " or ".join(topics), count)
 
 

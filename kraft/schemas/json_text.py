@@ -99,7 +99,7 @@ def _java_double(number: Decimal) -> str:
     if not number or -3 <= number.adjusted() < 7:
         return str(number)
     sign, digits, _ = number.normalize().as_tuple()
-    return f"{'-' * sign}{digits[0]}.{''.join(map(str, digits[1:])) or 0}E{number.adjusted()}"
+    return f"{'-' if sign else ''}{digits[0]}.{''.join(map(str, digits[1:])) or 0}E{number.adjusted()}"
 
 
 def with_sorted_keys(value: Any) -> Any:

@@ -326,7 +326,7 @@ def without_credentials(text: str) -> str:
     """A refused value as an error may quote it. A URL loses its user, its password and its query."""
     scheme, mark, rest = text.partition("://")
     place, query, _ = rest.rpartition("@")[2].partition("?")
-    return f"{scheme}{mark}{'***@' * ('@' in rest)}{place}{query and '?***'}"
+    return f"{scheme}{mark}{'***@' if '@' in rest else ''}{place}{query and '?***'}"
 
 
 def format_value(value: ConfigValue) -> str | None:

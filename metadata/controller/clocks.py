@@ -44,8 +44,8 @@ class MachineClocks:
         self.note(machine, wall_ms, now, now_ms)
         own = wall_ms - now_ms
         leads = [own - reading.lead_ms for each, reading in self._readings.items() if each != machine]
-        near = [each for each in leads if _is_near(each)] or [own] * _is_near(own)
-        far = [each for each in leads if not _is_near(each)] or [own] * (not _is_near(own))
+        near = [each for each in leads if _is_near(each)] or ([own] if _is_near(own) else [])
+        far = [each for each in leads if not _is_near(each)] or ([own] if not _is_near(own) else [])
         if len(far) > len(near):
             lead = min(far, key=abs)
             raise KafkaError(

@@ -54,8 +54,8 @@ def _check_places(image: MetadataImage, drain: DrainedBroker, drains: Sequence[D
             noun = "broker" if places == len(left) else "machine"
             raise _refusal(
                 f"{topic.name}-{number} has {len(replicas)} replicas, and only {places} "
-                f"{noun}{'s' * (places > 1)} would be left. Add a {noun} first, or lower the replication "
-                "factor with `kraft reassign plan`."
+                f"{noun}{'s' if places > 1 else ''} would be left. Add a {noun} first, or lower the "
+                "replication factor with `kraft reassign plan`."
             )
 
 

@@ -60,7 +60,7 @@ class NoSpace(Nemesis):
             await self.stage.faults.kill(victim)
             await self.stage.faults.restart(victim)
         who = f"node {victim}, {part}" if self.hit == [victim] else "every node"
-        return f"{who}, {room:,} bytes left" + f", node {victim} restarted" * restarts
+        return f"{who}, {room:,} bytes left" + (f", node {victim} restarted" if restarts else "")
 
     async def heal(self) -> None:
         """Free the disks. Raises NodeEndedError if a node has stopped."""

@@ -44,8 +44,9 @@ class ChangeVoters(Nemesis):
             await observer.until(self._note_directory)
             await self.stage.faults.kill(victim)
             await asyncio.to_thread(empty, self.stage.home(victim))
-        fates = ["is removed from the voters"] * self._is_removed + ["has lost its disk"] * loses_disk
-        return f"node {victim}{', the active controller,' * (victim == active)} {' and '.join(fates)}"
+        fates = ["is removed from the voters"] if self._is_removed else []
+        fates += ["has lost its disk"] if loses_disk else []
+        return f"node {victim}{', the active controller,' if victim == active else ''} {' and '.join(fates)}"
 
     async def heal(self) -> None:
         """Returns when the node votes again, since the next nemesis counts on all voters."""

@@ -90,7 +90,7 @@ async def set_password(
         for credential, line in zip(plan.changed, lines, strict=True):
             await users.set_credential(session.target, credential, password)
             session.done(line)
-    session.show(plan, lambda: ["would " * session.is_preview + line for line in lines], [user])
+    session.show(plan, lambda: [("would " if session.is_preview else "") + line for line in lines], [user])
     session.warn(*(f"the {each.mechanism} password of {user} is unchanged" for each in plan.kept))
     await _warn_if_unused(session)
 

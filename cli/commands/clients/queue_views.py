@@ -36,7 +36,7 @@ def dead_letters_cell(queue: QueueDetails) -> Styled:
     """The number of dead letters; an upper bound in a topic of several queues."""
     if (dlq := queue.dead_letters) is None:
         return Styled("off", "dim", is_quantity=True) if queue.are_settings_known else count(None)
-    return bound("<=", count(dlq.count, "yellow" * bool(dlq.count)), dlq.is_shared and bool(dlq.count))
+    return bound("<=", count(dlq.count, "yellow" if dlq.count else ""), dlq.is_shared and bool(dlq.count))
 
 
 def queue_note(queue: QueueDetails) -> Styled | None:

@@ -131,8 +131,8 @@ def _view(detail: BrokerDetail) -> Iterator[Block]:
             "broker": node.node_id,
             "state": node_state_cell(node, "green"),
             "roles": ", ".join(node.roles)
-            + " (active)" * node.active_controller
-            + " (learner)" * node.learner,
+            + (" (active)" if node.active_controller else "")
+            + (" (learner)" if node.learner else ""),
             "address": node.address,
             **({} if node.machine is None else {"machine": node.machine}),
             "rack": node.rack,

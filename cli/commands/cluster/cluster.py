@@ -126,14 +126,14 @@ def broker_table(overview: ClusterOverview) -> Table:
     rows: list[list[Cell]] = []
     has_machines = any(each.machine is not None for each in overview.brokers)
     for each in overview.brokers:
-        machine = [each.node_id if each.machine is None else each.machine] * has_machines
+        machine = [each.node_id if each.machine is None else each.machine] if has_machines else []
         counts = (each.leaders, each.preferred, each.replicas, each.in_sync)
         known = [None if overview.partitions is None else count for count in counts]
         if overview.outdated:
             known[-1] = None
         lag = lags.get(each.node_id) if each.state == "up" else None
         rows.append([each.node_id, node_state_cell(each), each.address, *machine, each.rack, *known, lag])
-    places = ("address", *["machine"] * has_machines, "rack")
+    places = ("address", *(["machine"] if has_machines else []), "rack")
     header = ("broker", "state", *places, "leads", "preferred", "replicas", "in sync", "behind")
     return _node_table(overview, header, rows)
 

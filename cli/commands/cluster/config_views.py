@@ -37,7 +37,7 @@ def configs_view(found: ConfigList) -> Iterator[Block]:
         yield config_table(resource.configs)
         for each in resource.configs:
             if each.documentation:
-                yield Heading(each.key + " (read-only)" * each.read_only)
+                yield Heading(each.key + (" (read-only)" if each.read_only else ""))
                 yield " ".join(each.documentation.split())
 
 

@@ -87,7 +87,7 @@ def _view(report: DoctorReport) -> Iterator[Block]:
         ]
         if each.subjects:
             rest = len(each.subjects) - _SHOWN_SUBJECTS
-            shown = [*each.subjects[:_SHOWN_SUBJECTS], *[f"and {rest:,} more"] * (rest > 0)]
+            shown = [*each.subjects[:_SHOWN_SUBJECTS], *([f"and {rest:,} more"] if rest > 0 else [])]
             are_sentences = any(
                 ". " in subject or len(subject.split()) > _LONGEST_PHRASE for subject in shown
             )

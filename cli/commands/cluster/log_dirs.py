@@ -216,14 +216,18 @@ def directory_table(directories: Sequence[BrokerDirectory]) -> Table:
             _state(each),
             None if each.error else count(len(each.replicas)),
             None if each.error else size(each.size),
-            *[f"{each.strays} ({format_size(each.stray_size)})" if each.strays else None] * has_strays,
+            *(
+                [f"{each.strays} ({format_size(each.stray_size)})" if each.strays else None]
+                if has_strays
+                else []
+            ),
             size(each.free),
             None if each.used_share is None else Styled(f"{each.used_share:.0%}", is_quantity=True),
             each.path,
         )
         for each in directories
     )
-    strays = ["strays"] * has_strays
+    strays = ["strays"] if has_strays else []
     return Table(("broker", "state", "replicas", "size", *strays, "disk free", "disk used", "path"), rows)
 
 
@@ -238,7 +242,13 @@ def _replica_table(directories: Iterable[BrokerDirectory]) -> Table:
         ((each, home) for home in directories for each in home.replicas), key=lambda pair: -pair[0].size
     )
     rows = (
-        (each.topic, each.partition, home.broker, size(each.size), home.path + " (future)" * each.is_future)
+        (
+            each.topic,
+            each.partition,
+            home.broker,
+            size(each.size),
+            home.path + (" (future)" if each.is_future else ""),
+        )
         for each, home in stored
     )
     return Table(("topic", "partition", "broker", "size", "path"), rows, "No replicas.")

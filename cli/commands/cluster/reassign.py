@@ -111,7 +111,7 @@ async def plan_moves(
     session.warn(*map(_drain_warning, drain or ()))
     elect = elect or bool(drain)
     if plan.moves and save and session.is_preview:
-        words = [str(save), *(("--throttle", throttle) if throttle else ()), *["--elect"] * elect]
+        words = [str(save), *(("--throttle", throttle) if throttle else ()), *(["--elect"] if elect else [])]
         session.note(
             f"This is a preview. Run `kraft reassign apply {shlex.join(words)}` to move the replicas."
         )

@@ -30,7 +30,7 @@ def topic_table(topics: Sequence[TopicSummary]) -> Table:
             count(each.replication_factor),
             records_cell(each.records),
             size_cell(each),
-            *[size(each.bucket_size)] * has_bucket,
+            *([size(each.bucket_size)] if has_bucket else []),
             count(each.rate),
             _leaders(each),
             health_cell(each),
@@ -38,7 +38,7 @@ def topic_table(topics: Sequence[TopicSummary]) -> Table:
         )
         for each in topics
     )
-    sizes = ("size", *["in bucket"] * has_bucket)
+    sizes = ("size", *(["in bucket"] if has_bucket else []))
     header = ("topic", "partitions", "replicas", "records", *sizes, "in/s", "leaders", "health", "cleanup")
     return Table(header, rows, optional=("leaders", "in/s", "cleanup", "replicas"))
 
@@ -57,7 +57,7 @@ def size_cell(topic: TopicSummary) -> Styled:
 def size_notes(topics: Iterable[TopicSummary]) -> list[str]:
     """The remark for the sizes of tiered topics, if there are any."""
     is_local = any(each.size_is_local for each in topics)
-    return ["The size of a tiered topic leaves out its remote segments."] * is_local
+    return ["The size of a tiered topic leaves out its remote segments."] if is_local else []
 
 
 def topic_page(topic: TopicDetail) -> Iterator[Block]:

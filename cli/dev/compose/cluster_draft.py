@@ -204,7 +204,7 @@ class ClusterDraft:
         is_voter = node_id in self.cluster.voters
         return NodePlan(
             node_id,
-            ",".join(["controller"] * is_voter + ["broker"] * bool(listeners)),
+            ",".join((["controller"] if is_voter else []) + (["broker"] if listeners else [])),
             self._controller_ports.get(node_id) or self._ports.prefer(console_port, node.name),
             usual and usual.published,
             registry_port=self._http_ports[Kind.REGISTRY].get(node_id),

@@ -190,7 +190,11 @@ class TextPane(Pane):
     @property
     def position(self) -> str:
         """The range of the visible lines; empty if all lines are visible."""
-        return f"{self._top + 1:,}-{self._top + self.page:,}/{self._length:,}" * (self._length > self.page)
+        return (
+            f"{self._top + 1:,}-{self._top + self.page:,}/{self._length:,}"
+            if self._length > self.page
+            else ""
+        )
 
     def move(self, distance: int) -> None:
         """Scroll."""

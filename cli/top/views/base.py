@@ -165,7 +165,7 @@ class TableView(TopView, Generic[T]):
         """The summary and the details each get at most half of the remaining height."""
         items = self.items()
         above = self.summary(width)[: height // 2]
-        above += [BLANK] * bool(above)
+        above += [BLANK] if above else []
         if items is None:
             return above + paragraph("" if self.problem else "Loading…", width, "dim")
         if (selected := self.pane.selected) is None:
@@ -174,7 +174,7 @@ class TableView(TopView, Generic[T]):
             )
         room = max(0, height - len(above))
         below = self.details(selected, width)[: room // 2]
-        below = [line(Styled("─" * width, "dim"))] * bool(below) + below
+        below = ([line(Styled("─" * width, "dim"))] if below else []) + below
         table = self.pane.lines(width, room - len(below))
         return above + table + [BLANK] * (room - len(below) - len(table)) + below
 

@@ -44,7 +44,7 @@ class ConfigsView(TableView[DescribedConfig]):
         """The broker's documentation of the key. The height is fixed, so the table does not jump."""
         text = " ".join(_HTML_TAG.sub("", config.documentation or "").split())
         lines = paragraph(
-            f"{config.key}{' (read-only)' * config.read_only}: {text}".removesuffix(": "), width
+            f"{config.key}{' (read-only)' if config.read_only else ''}: {text}".removesuffix(": "), width
         )
         return (lines + [BLANK] * _DETAIL_LINES)[:_DETAIL_LINES]
 

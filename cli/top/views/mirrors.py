@@ -136,7 +136,9 @@ def _explained(problems: Sequence[Problem], width: int) -> list[Strip]:
     lines = []
     for kind, number in Counter(problem.kind for problem in problems).items():
         first = next(problem for problem in problems if problem.kind is kind)
-        lines += paragraph(first.summary + f" (and {number - 1:,} more)" * (number > 1), width, "red")
+        lines += paragraph(
+            first.summary + (f" (and {number - 1:,} more)" if number > 1 else ""), width, "red"
+        )
         lines += paragraph(first.remedy, width)
     return lines
 

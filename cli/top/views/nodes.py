@@ -58,7 +58,7 @@ def node_columns(navigator: Navigator) -> list[Column[NodeOverview]]:
 
 def _roles(node: NodeOverview) -> str:
     roles = ("learner" if each == "controller" and node.learner else each for each in node.roles)
-    return "+".join(roles) + "*" * node.active_controller
+    return "+".join(roles) + ("*" if node.active_controller else "")
 
 
 def quorum_facts(cluster: ClusterView | None, width: int) -> list[Strip]:

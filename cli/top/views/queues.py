@@ -26,7 +26,7 @@ _PARTITIONS: Final[Sequence[Column[QueuePartition]]] = (
     numbers("DEPTH", lambda each: each.depth),
     Column("OLDEST", lambda each: age(each.oldest_ms), lambda each: each.oldest_ms),
     numbers("IN FLIGHT", lambda each: each.in_flight),
-    Column("NOTE", lambda each: Styled("stuck" * each.stuck, "bold red")),
+    Column("NOTE", lambda each: Styled("stuck" if each.stuck else "", "bold red")),
     numbers("REDELIVERED", lambda each: each.redeliveries, optional=True),
     numbers("WORKERS", lambda each: each.workers, optional=True),
 )

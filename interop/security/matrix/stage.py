@@ -87,7 +87,9 @@ async def prepare(root: Connection, principal: Principal) -> Stage:
     if acls := list(principal.acls()):
         await root.achieve(ApiKey.CREATE_ACLS, {"creations": acls})
     for role, owner in stage.token_owners().items():
-        renewers = [{"principal_type": "User", "principal_name": principal.name}] * (role == _RENEWABLE)
+        renewers = (
+            [{"principal_type": "User", "principal_name": principal.name}] if role == _RENEWABLE else []
+        )
         token = await root.achieve(ApiKey.CREATE_DELEGATION_TOKEN, {**token_for(owner), "renewers": renewers})
         stage.tokens[role] = token.hmac
     ids = await root.create_topics([stage.topic(role) for role in (*BOTH, *_SPARE)])

@@ -266,7 +266,7 @@ class RegistryApi:
 
     async def check(self, subject: str, schema: StoredSchema, *, only_latest: bool) -> CheckResult:
         """Check a schema as a registration would. Older registries can check against `only_latest`."""
-        steps = ("compatibility", "subjects", subject, "versions", *["latest"] * only_latest)
+        steps = ("compatibility", "subjects", subject, "versions", *(["latest"] if only_latest else []))
         result = await self.call(CheckResult, "POST", steps, schema, _flags(verbose=True, warnings=True))
         return result or CheckResult(True)
 

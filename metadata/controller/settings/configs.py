@@ -208,7 +208,7 @@ def _alter(
         names += [name for name in before if name not in after]
     if target.type is ConfigResourceType.GROUP and allows(view.image, Level.BEST_COPY):
         note_sponsor(after, names, command.client)
-        names += [SPONSOR_KEY] * (SPONSOR_KEY not in names)
+        names += [SPONSOR_KEY] if SPONSOR_KEY not in names else []
     return [
         ConfigRecord(target.type, target.name, name, after.get(name))
         for name in names

@@ -35,7 +35,7 @@ class _Selected(RouteArguments, frozen=True):
     def resources(self) -> list[tuple[str, str]]:
         named = {"topic": self.topic, "group": self.group, "transactional-id": self.transactional_id}
         resources = [(kind, name) for kind, names in named.items() for name in names]
-        return resources + [("cluster", CLUSTER_NAME)] * self.cluster
+        return resources + ([("cluster", CLUSTER_NAME)] if self.cluster else [])
 
 
 class _Actions(_Selected, frozen=True):

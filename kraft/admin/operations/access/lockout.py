@@ -37,4 +37,4 @@ async def find_lockout(
     if can or not could:
         return None
     reason = f"{login}, the user that this command is logged in as, loses the permission to change ACLs"
-    return Lockout(reason + ", unless the user is a super user" * bool(doubts), not doubts)
+    return Lockout(reason + (", unless the user is a super user" if doubts else ""), not doubts)

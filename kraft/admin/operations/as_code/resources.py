@@ -111,7 +111,7 @@ class Resource(msgspec.Struct, frozen=True):
         """The subject as text. The cluster's name is empty."""
         if not isinstance(acl := self.subject, Acl):
             return str(acl)
-        name = acl.resource_name + "*" * (acl.pattern == "prefixed")
+        name = acl.resource_name + ("*" if acl.pattern == "prefixed" else "")
         host = "" if acl.host == "*" else f" from {acl.host}"
         return f"{acl.permission} {acl.principal} {acl.operation} {acl.resource_type} {name}{host}"
 

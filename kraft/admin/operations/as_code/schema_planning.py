@@ -140,7 +140,7 @@ class _Planner:
         for name, subject in sorted(self._subjects.items()):
             for index, listed in enumerate(subject.versions):
                 needed = (self._needed(name, each) for each in listed.schema.references or ())
-                sorter.add((name, index), *[(name, index - 1)] * (index > 0), *filter(None, needed))
+                sorter.add((name, index), *[(name, index - 1)] if index > 0 else [], *filter(None, needed))
         try:
             return list(sorter.static_order())
         except CycleError as error:

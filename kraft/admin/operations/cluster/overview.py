@@ -154,7 +154,7 @@ def _with_symptoms(overview: ClusterOverview, symptoms: Sequence[Symptom]) -> Cl
     """The worst symptom decides the health."""
     health = max((each.health for each in symptoms), key=list(Health).index, default=Health.HEALTHY)
     is_partial = health is Health.UNAVAILABLE and overview.offline < (overview.partitions or 0)
-    text = "partly " * is_partial + health.value
+    text = ("partly " if is_partial else "") + health.value
     return replace(overview, health=health, symptoms=tuple(symptoms), health_text=text)
 
 

@@ -79,7 +79,7 @@ class Survey(msgspec.Struct, frozen=True):
     def hidden(self) -> tuple[str, ...]:
         """The parts of the cluster that ACLs hide from the caller."""
         hides_quorum = isinstance(self.quorum, Unknown) and self.quorum.kind is FailureKind.DENIED
-        return (HIDDEN_QUORUM,) * hides_quorum + (HIDDEN_TOPICS,) * self.hides_topics
+        return ((HIDDEN_QUORUM,) if hides_quorum else ()) + ((HIDDEN_TOPICS,) if self.hides_topics else ())
 
     @property
     def lacks_quorum(self) -> bool:

@@ -158,7 +158,7 @@ async def _counted_losses(target: Target, limits: Mapping[str, Mapping[str, floa
                 f"now about {deleted:,} of {records}"
             )
         elif deleted:
-            spared = ", except the unfinished tasks" * (KEEPS_TASKS in limits[name])
+            spared = ", except the unfinished tasks" if KEEPS_TASKS in limits[name] else ""
             losses[name] = f"the new retention deletes about {deleted:,} of {records}{spared}"
         elif _POLICY in limits[name]:
             losses[name] = f"compaction keeps only the newest record of each key among {records}"

@@ -84,7 +84,7 @@ def origins(evidence: Evidence) -> Iterator[Finding]:
         names = tuple(topic.name for topic in status.topics if topic.needs_origin == origin)
         summary = f"{counted(len(names), 'restored topic')} with records that are only in {origin}."
         advice = "Keep that backup until the brokers have copied the records into this cluster's bucket."
-        advice += f" {TURN_ON}" * (status.url is None)
+        advice += f" {TURN_ON}" if status.url is None else ""
         if status.moving_to and origin == status.url:
             summary = f"The cluster is moving from {origin} to {status.moving_to}."
             advice = (

@@ -159,8 +159,8 @@ def _about(
 
 def _lags(groups: list[GroupDetails]) -> tuple[str, ...]:
     def text(group: GroupDetails) -> str:
-        age = f", {'>=' * group.lag_ms_is_partial}{format_age(group.lag_ms)}" if group.lag_ms else ""
-        return f"{group.group_id} ({'>=' * group.lag_is_partial}{group.lag:,}{age})"
+        age = f", {'>=' if group.lag_ms_is_partial else ''}{format_age(group.lag_ms)}" if group.lag_ms else ""
+        return f"{group.group_id} ({'>=' if group.lag_is_partial else ''}{group.lag:,}{age})"
 
     return tuple(map(text, groups))
 
@@ -181,4 +181,4 @@ def _stall(partition: PartitionLag) -> str:
 
 
 def _describe(group_id: str) -> str:
-    return f"kraft groups describe {'-- ' * group_id.startswith('-')}{shlex.quote(group_id)}"
+    return f"kraft groups describe {'-- ' if group_id.startswith('-') else ''}{shlex.quote(group_id)}"

@@ -168,7 +168,7 @@ async def examine_cluster(
     if isinstance(survey.quorum, Unknown):
         is_hidden = HIDDEN_QUORUM in survey.hidden
         coverage.note(Source.QUORUM, [HIDDEN_QUORUM if is_hidden else survey.quorum.reason])
-    coverage.note(Source.TOPICS, [HIDDEN_TOPICS] * survey.hides_topics)
+    coverage.note(Source.TOPICS, [HIDDEN_TOPICS] if survey.hides_topics else [])
     if any(not each.replicas for topic in evidence.topics for each in topic.partitions):
         coverage.note(Source.REPLICAS, [UNKNOWN_REPLICAS])
     await target.open()

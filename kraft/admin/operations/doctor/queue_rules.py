@@ -166,17 +166,17 @@ def _about(
         summary,
         tuple(f"{name} ({detail})" for name, detail in details.items()),
         partly_covered(advice, 1, len(details), "queue"),
-        f"kraft queues {verb} {'-- ' * first.startswith('-')}{shlex.quote(first)}",
+        f"kraft queues {verb} {'-- ' if first.startswith('-') else ''}{shlex.quote(first)}",
     )
 
 
 def _backlog(queue: QueueDetails) -> str:
     age = (
-        f", the oldest {'>=' * queue.oldest_is_partial}{format_age(queue.oldest_ms)}"
+        f", the oldest {'>=' if queue.oldest_is_partial else ''}{format_age(queue.oldest_ms)}"
         if queue.oldest_ms
         else ""
     )
-    return ">=" * queue.is_partial + counted(queue.depth or 0, "task") + age
+    return (">=" if queue.is_partial else "") + counted(queue.depth or 0, "task") + age
 
 
 def _task(partition: QueuePartition) -> str:

@@ -279,9 +279,11 @@ def _is_named(topic: str, pattern: str) -> bool:
 async def _other_readers(target: Target, queue: str, topics: Mapping[str, int]) -> list[str]:
     others = (await list_groups(target, where=lambda each: each.group_id != queue)).groups if topics else ()
     readers = sum(not topics.keys().isdisjoint(each.topics) for each in others)
-    return [
-        f"{counted(readers, 'other group')} will read the tasks again too; see `kraft groups list --topic`"
-    ] * bool(readers)
+    return (
+        [f"{counted(readers, 'other group')} will read the tasks again too; see `kraft groups list --topic`"]
+        if readers
+        else []
+    )
 
 
 async def apply_dead_letter_replay(

@@ -124,7 +124,7 @@ class QueueReader:
                 topic.name,
                 _distance(keys, starts.offsets, ends.offsets),
                 _distance(keys, firsts.offsets, ends.offsets),
-                problem=f"topic {topic.name} lacks {TAKES_DEAD_LETTERS}=true" * is_closed,
+                problem=f"topic {topic.name} lacks {TAKES_DEAD_LETTERS}=true" if is_closed else "",
             )
         gaps = (*starts.gaps, *firsts.gaps, *ends.gaps)
         if missing := set(names) - set(found):
@@ -134,7 +134,7 @@ class QueueReader:
             count = None if hidden else 0
             for name in missing:
                 found[name] = DeadLetterTopic(
-                    name, count, count, False, f"topic {name} does not exist" * is_fault
+                    name, count, count, False, f"topic {name} does not exist" if is_fault else ""
                 )
         return found, gaps
 

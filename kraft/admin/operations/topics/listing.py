@@ -119,12 +119,12 @@ def records_text(records: int | None) -> str:
     """A count from offsets: `0 records`, `at most 2,002 records`."""
     if records is None:
         return "an unknown number of records"
-    return "at most " * is_upper_bound(records) + counted(records, "record")
+    return ("at most " if is_upper_bound(records) else "") + counted(records, "record")
 
 
 def size_text(size: int | None, is_local: bool = False) -> str:
     """`1.5 GiB`, or `at least 1.5 GiB` for the local part of a tiered topic."""
-    return "an unknown size" if size is None else "at least " * is_local + format_size(size)
+    return "an unknown size" if size is None else ("at least " if is_local else "") + format_size(size)
 
 
 async def list_topics(target: Target, *, internal: bool = False, measured: bool = True) -> TopicList:

@@ -45,7 +45,12 @@ class Promotions:
         if listed is None:
             is_doubted = self._is_denied and destination is not None
             return WayBack(
-                {}, "without DESCRIBE on the source cluster, a mirror's promotion is not seen" * is_doubted
+                {},
+                (
+                    "without DESCRIBE on the source cluster, a mirror's promotion is not seen"
+                    if is_doubted
+                    else ""
+                ),
             )
         other = f"the destination is not the source of mirror {listed.mirror!r}"
         if cluster_id not in listed.origins[:1]:

@@ -71,7 +71,7 @@ def _notes_on_positions(query: RecordQuery, end: int) -> Iterator[str]:
     start, until = query.start, query.until
     for each in (start, until):
         if each.kind == "offset" and each.value > end and (each is start or each.value >= _LIKE_TIME):
-            hint = "; write a time like 2025-01-31 or @1700000000000" * (each.value >= _LIKE_TIME)
+            hint = "; write a time like 2025-01-31 or @1700000000000" if each.value >= _LIKE_TIME else ""
             yield f"offset {each.value} is beyond the end of {query.topic}{hint}"
     sign = {"offset": 1, "time": 1, "before_end": -1}.get(start.kind)
     if sign and start.kind == until.kind and sign * start.value >= sign * until.value:
