@@ -125,6 +125,7 @@ def test_a_flush_warns_only_of_records_that_cannot_be_decoded(lake):
     lake.produce(topic, {"n": 0.5})
     remark = lake.kraft(flush, topic).stderr
     assert remark.startswith(f"{topic}: outside `kraft sql`, the field n is stored in 2 columns")
+    assert lake.status(topic)["remarks"] == lake.status(topic)["warnings"] != []
     lake.produce(topic, b"no json")
     assert "1 record could not be decoded" in lake.kraft(flush, topic).stderr
 

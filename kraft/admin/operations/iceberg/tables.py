@@ -15,6 +15,7 @@ from kafkawire.private.call import A, Nothing, PrivateCall, R
 from kafkawire.private.iceberg import (
     DROP_TABLE,
     FLUSH_TABLE,
+    FOR_OTHER_ENGINES,
     IDLE_COMMIT_MS,
     LIST_TABLES,
     FlushTable,
@@ -34,9 +35,13 @@ _PAUSE: Final = 0.1
 
 
 class IcebergTable(TableStatus, frozen=True):
-    """A table with its `lag`: the offsets that the table lacks. None if some leader did not say."""
+    """A table with its `lag`: the offsets that the table lacks. None if some leader did not say.
+
+    `remarks` are those of the `warnings` that only describe the table's columns to other engines.
+    """
 
     lag: int | None = None
+    remarks: tuple[str, ...] = ()
 
     def is_overdue(self, now_ms: int) -> bool:
         """Whether records have waited for longer than a writer that keeps up would let them."""
@@ -71,6 +76,11 @@ async def _ask(target: Target, call: PrivateCall[A, R], argument: A, broker_id: 
     )
 
 
+def _table(status: TableStatus, lag: int | None) -> IcebergTable:
+    remarks = tuple(line for line in status.warnings if line.startswith(FOR_OTHER_ENGINES))
+    return IcebergTable(**msgspec.structs.asdict(status), lag=lag, remarks=remarks)
+
+
 async def list_tables(target: Target, broker_id: int | None = None) -> IcebergTables:
     """All tables, by name. Raises OperationError."""
     statuses = await _ask(target, LIST_TABLES, Nothing(), broker_id)
@@ -86,7 +96,7 @@ async def list_tables(target: Target, broker_id: int | None = None) -> IcebergTa
         lags[name] += max(0, ends.offsets[key] - max(starts.offsets[key], offsets[name].get(partition, 0)))
     for name, _ in (*starts.failures, *ends.failures):
         lags.pop(name, None)
-    tables = (IcebergTable(**msgspec.structs.asdict(it), lag=lags.get(it.topic)) for it in statuses)
+    tables = (_table(it, lags.get(it.topic)) for it in statuses)
     return IcebergTables(tuple(tables), tuple(dict.fromkeys((*starts.gaps, *ends.gaps))))
 
 

@@ -27,7 +27,7 @@ function tablePanel(table) {
       table.problem && notice("bad", prose(sentence(table.problem))),
       lost.length > 0 && notice("warn", `The table lacks the offsets ${lost.join(", ")}.`),
       table.warnings.map((line) =>
-        notice(line.startsWith("outside `kraft sql`") ? "plain" : "warn", prose(sentence(line))),
+        notice(table.remarks.includes(line) ? "plain" : "warn", prose(sentence(line))),
       ),
       facts([
         ["Kind", table.has_upserts ? "the last row of each key" : "a row for each record"],
