@@ -71,10 +71,13 @@ class TaskRunner:
         self._counting = threading.Lock()
         self.is_stopping = threading.Event()
         """Ends the waits for the database before a task's start."""
+        self.busy_threads: set[int] = set()
+        """The ids of the threads that are inside `run`."""
 
     def run(self, record: QueueTask[Any, Ticket]) -> None:
         """Run the record's task, unless the task has finished. The result is stored before the acceptance."""
         reset_connections()
+        self.busy_threads.add(threading.get_ident())
         try:
             with ExitStack() as held:
                 if (call := self._start_within_limit(record, held)) is not None:
@@ -82,6 +85,7 @@ class TaskRunner:
                 elif record.is_lost:
                     record.release()
         finally:
+            self.busy_threads.discard(threading.get_ident())
             reset_connections()
 
     def _start_within_limit(self, record: QueueTask[Any, Ticket], held: ExitStack) -> _Started | None:

@@ -68,6 +68,11 @@ class Worker:
         """Whether only `stop_for_restart` has ended `run`."""
         return self._has_new_code and not self._has_signal
 
+    @property
+    def has_abandoned_tasks(self) -> bool:
+        """After `run`: whether a task still runs in this process."""
+        return self._processes is None and bool(self._runner.busy_threads)
+
     async def run(self) -> None:
         """Work until SIGTERM or SIGINT. A second signal gives the running tasks back, and cancels."""
         main, loop = asyncio.current_task(), asyncio.get_running_loop()

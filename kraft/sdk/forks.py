@@ -46,16 +46,16 @@ def ending_forked_children() -> Iterator[None]:
         yield
     except BaseException as error:
         if os.getpid() != worker_pid:
-            _exit_child(error)
+            exit_at_once(error)
         raise
     if os.getpid() != worker_pid:
-        _exit_child(SystemExit())
+        exit_at_once(SystemExit())
 
 
-def _exit_child(error: BaseException) -> NoReturn:
-    """Exit with the status that the interpreter gives a program with this exception."""
+def exit_at_once(error: BaseException) -> NoReturn:
+    """Exit without any cleanup, with the status that the interpreter gives for this exception."""
     status = 1
-    with suppress(OSError, ValueError):  # the child may have closed its streams
+    with suppress(OSError, ValueError):  # the program may have closed its streams
         if isinstance(error, SystemExit) and isinstance(error.code, int | None):
             status = error.code or 0
         else:

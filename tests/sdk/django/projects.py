@@ -58,7 +58,7 @@ class Project:
             "unserved",
             "limited",
             "renewed",
-            "stopping",
+            "abandoning",
             "reloaded",
             "converting",
             "pricing",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import atexit
 import fcntl
 import logging
 import multiprocessing
@@ -114,6 +115,23 @@ def wait_for_ever() -> None:
 
 @task
 async def await_for_ever() -> None:
+    await asyncio.Event().wait()
+
+
+@task
+def wait_for_an_executor() -> None:
+    atexit.register(print, "the exit handlers have run", file=sys.stderr)
+    has_begun = threading.Event()
+    waiting = ThreadPoolExecutor().submit(lambda: has_begun.set() or threading.Event().wait())
+    has_begun.wait()
+    print("the task waits", file=sys.stderr)
+    waiting.result()
+
+
+@task
+async def await_for_ever_aloud() -> None:
+    atexit.register(print, "the exit handlers have run", file=sys.stderr)
+    print("the task waits", file=sys.stderr)
     await asyncio.Event().wait()
 
 

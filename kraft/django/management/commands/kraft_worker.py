@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import atexit
 import sys
 from argparse import ArgumentParser
 from typing import Any
@@ -19,6 +20,7 @@ from kraft.django.reloading import start_again, watch_code
 from kraft.django.sessions import watch_sessions
 from kraft.django.task_process import serve_if_task_process
 from kraft.django.worker import Worker
+from kraft.sdk.forks import exit_at_once
 from kraft.system import loops
 
 
@@ -28,6 +30,7 @@ class Command(BaseCommand):  # type: ignore[misc]
     help = "Runs tasks until SIGTERM or Ctrl-C. A second signal returns the running tasks to the queue."
 
     _script: str | None = None
+    _worker: Worker | None = None
 
     def run_from_argv(self, argv: list[str]) -> None:
         """Note the script that has started the worker. A task's process runs that script up to here."""
@@ -35,7 +38,22 @@ class Command(BaseCommand):  # type: ignore[misc]
         main = sys.modules["__main__"]
         if argv == sys.argv and main.__spec__ is None:  # otherwise `python -m`
             self._script = getattr(main, "__file__", None)
-        super().run_from_argv(argv)
+        try:
+            super().run_from_argv(argv)
+        except BaseException as error:
+            self._leave_abandoned_tasks(error)
+            raise
+        self._leave_abandoned_tasks(SystemExit())
+
+    def _leave_abandoned_tasks(self, ending: BaseException) -> None:
+        """If a task still runs, exit without waiting for any thread.
+
+        Python's own exit joins the threads of executors, such as the thread on which asgiref runs an async
+        task. The task would keep the process alive, and would go on beside its next attempt.
+        """
+        if self._worker is not None and self._worker.has_abandoned_tasks:
+            atexit._run_exitfuncs()  # flushes logs, error reports and producers
+            exit_at_once(ending)
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         add_flags(parser)
@@ -50,7 +68,7 @@ class Command(BaseCommand):  # type: ignore[misc]
         if not isinstance(backend, KraftBackend):
             raise CommandError(f"TASKS has no KraftBackend with the alias {alias!r}. Pass --backend.")
         options = checked_flags(flags, backend.queues, self._script)
-        worker = Worker(backend.checked_options, options)
+        worker = self._worker = Worker(backend.checked_options, options)
         if flags["load_only"]:
             return
         log_to_console(options.log_level)
