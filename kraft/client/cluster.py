@@ -44,13 +44,13 @@ from kraft.client.connections import (
     open_connection,
     silence,
 )
-from kraft.client.errors import REPLACED
+from kraft.client.errors import REPLACED, LoginRateError
 from kraft.client.events import BROKERS, ClientEvents
 from kraft.client.reachability import Address, Reachability
 from kraft.client.retries import FIRST_BACKOFF as FIRST_BACKOFF  # noqa: PLC0414
 from kraft.client.retries import LAST_BACKOFF as LAST_BACKOFF  # noqa: PLC0414
+from kraft.client.retries import RATE_LIMITED_LOGINS, RetryPolicy, may_read_again
 from kraft.client.retries import Backoff as Backoff  # noqa: PLC0414
-from kraft.client.retries import RetryPolicy, may_read_again
 from kraft.client.security.options import PLAINTEXT, Security
 
 _T = TypeVar("_T")
@@ -362,16 +362,29 @@ class ClusterClient:
         now, options = asyncio.get_running_loop().time, self.options
         if pause := self.reachability.pause_left(address, now()):
             await asyncio.sleep(pause)
-        timeout = options.connect_timeout
-        connect = partial(open_connection, self._dial, *address, options.client_id, timeout, options.security)
         try:
-            connection = await self._pool.open(address, timeout, connect)
+            connection = await self._log_in(address)
             await self._check_cluster(connection, address)
         except (KafkaError, *CONNECTION_FAILURES) as failure:
             self.reachability.failed(address, failure, options.reconnect, now())
             raise
         self.reachability.connected(address, now())
         return connection
+
+    async def _log_in(self, address: Address) -> Connection:
+        """Open a connection. A broker that limits the rate of logins gets `request_timeout` to admit it."""
+        now, options = asyncio.get_running_loop().time, self.options
+        timeout, deadline = options.connect_timeout, now() + options.request_timeout
+        connect = partial(open_connection, self._dial, *address, options.client_id, timeout, options.security)
+        backoff = Backoff(RATE_LIMITED_LOGINS)
+        while True:
+            try:
+                return await self._pool.open(address, timeout, connect)
+            except LoginRateError as refusal:
+                if now() >= deadline:
+                    raise
+                self.events.retry(ApiKey.SASL_AUTHENTICATE, f"{address[0]}:{address[1]}", refusal, backoff)
+            await backoff.pause(options.reconnect.first, until=deadline)
 
     async def _check_cluster(self, connection: Connection, address: Address) -> None:
         """Compare the cluster of a new connection with the known cluster. A failure closes the connection."""

@@ -23,7 +23,7 @@ from kafkawire.frequent.client_messages import decode_client_response, encode_cl
 from kafkawire.frequent.client_versions import ApiVersionsRequest, BrokerVersions
 from kafkawire.frequent.client_versions import ApiVersionsResponse as ApiVersionsResponse  # noqa: PLC0414
 from kraft.client.dialing import connect_to_host
-from kraft.client.security.options import PLAINTEXT, SaslMechanism, Security, StaleCredentialsError
+from kraft.client.security.options import PLAINTEXT, LoginAges, SaslMechanism, Security, StaleCredentialsError
 from kraft.system.sockets import KEEPALIVE_IDLE_OPTION, error_text
 
 if TYPE_CHECKING:
@@ -62,6 +62,7 @@ _NEGOTIATION_VERSION = 4
 """The version of ApiVersions. Version 5 names the expected broker, and needs Kafka 4.4."""
 
 _SOFTWARE = ApiVersionsRequest(OWN_SOFTWARE, "1")
+_AGELESS = LoginAges()
 _OPENING_REQUESTS = frozenset({ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE})
 
 
@@ -201,6 +202,19 @@ class Connection(asyncio.BufferedProtocol):
     def renewal(self) -> asyncio.Task[None] | None:
         """The task of a running re-authentication, which `close` cancels."""
         return None if self._session is None else self._session.renewal
+
+    @property
+    def login_ages(self) -> LoginAges:
+        """The ages of the SASL session. They are infinite if the connection never re-authenticates."""
+        return _AGELESS if self._session is None else self._session.ages
+
+    def judge_login(self, now: float) -> None:
+        """Let requests start a re-authentication only if that is due at `now`, until the next such call.
+
+        An owner that has looked at `login_ages` is then not overtaken by the clock before it sends.
+        """
+        if self._session is not None:
+            self._session.may_renew = now >= self._session.ages.renew_at
 
     @property
     def peer_certificate(self) -> bytes:

@@ -1,4 +1,4 @@
-"""Subclasses of KafkaError that callers must handle differently."""
+"""Errors that callers must handle differently."""
 
 from __future__ import annotations
 
@@ -44,6 +44,10 @@ class SecurityError(KafkaError):
 
     def __str__(self) -> str:
         return self.message
+
+
+class LoginRateError(ConnectionError):
+    """A broker has refused a login without judging it, because too many clients connect at once."""
 
 
 class SettingsError(KafkaError, ValueError):

@@ -20,7 +20,7 @@ from kraft.admin.operations.errors import invalid
 from kraft.client.errors import SecurityError, SettingsError
 from kraft.client.security.options import TokenFunction, TokenResult
 from kraft.client.setting_files import read_setting_file
-from kraft.sdk.settings.dialects import parse_extensions
+from kraft.sdk.settings.dialects import parse_extensions, takes_tokens_from_aws
 from kraft.system.children import split_command
 from kraft.system.files import path_in_url
 from kraft.system.loops import with_subprocesses
@@ -101,7 +101,8 @@ def with_token_function(settings: Mapping[str, object], timeout: float) -> dict[
     own = {key: options[name] for name, key in _JAAS_OPTIONS.items() if name in options} | own
     sources = [key for key in (ENDPOINT, TOKEN_FILE, TOKEN_COMMAND) if own.get(key)]
     mechanism = str(rest.get("sasl.mechanism", rest.get("sasl.mechanisms", ""))).upper()
-    if mechanism not in ("", "OAUTHBEARER") or any(map(callable, rest.values())):
+    has_tokens = any(map(callable, rest.values())) or takes_tokens_from_aws(rest)
+    if mechanism not in ("", "OAUTHBEARER") or has_tokens:
         return rest
     if len(sources) > 1:
         raise invalid(f"{' and '.join(sources)} are set", "Configure only one source of tokens.")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable
 from ssl import SSLContext
 from typing import NamedTuple, Protocol, runtime_checkable
@@ -39,6 +40,15 @@ class HostBoundSasl(Protocol):
 
     def at(self, host: str) -> SaslMechanism:
         """The mechanism for one connection to `host`."""
+
+
+class LoginAges(NamedTuple):
+    """Times of the event loop, for an owner that prefers a new connection to a re-authentication."""
+
+    replace_at: float = math.inf
+    """From here on, a new connection gets new credentials."""
+    renew_at: float = math.inf
+    """From here on, the next request starts the re-authentication."""
 
 
 class Security(NamedTuple):

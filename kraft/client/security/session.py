@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -12,11 +13,18 @@ from kafkawire.codec.declarations import Message
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.security.sasl_authenticate import SaslAuthenticateRequest
 from kafkawire.protocol.security.sasl_handshake import SaslHandshakeRequest
-from kraft.client.errors import SecurityError
-from kraft.client.security.options import SaslMechanism
+from kraft.client.errors import LoginRateError, SecurityError
+from kraft.client.security.options import LoginAges, SaslMechanism
+
+_log = logging.getLogger("kraft.client.brokers")
 
 RENEW_AFTER = 0.85
 """The share of a session's lifetime after which the next request starts a re-authentication."""
+_REPLACE_AFTER = 0.81
+"""The share for `LoginAges.replace_at`. It lies between the refresh of a token and RENEW_AFTER."""
+
+_RATE_LIMIT = "Too many connects"
+"""Amazon MSK's text for its limit of new connections. The error code is that of wrong credentials."""
 
 _OWN_REQUESTS = frozenset({ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE})
 
@@ -37,13 +45,15 @@ class SaslSession:
         self._transport = transport
         self._send = send
         self._loop = asyncio.get_running_loop()
-        self._renew_at = math.inf
         self._held: list[bytes] = []
         self.renewal: asyncio.Task[None] | None = None
+        self.ages = LoginAges()
+        self.may_renew = True
 
     def write(self, key: ApiKey, frame: bytes) -> None:
         """Write a request at once, or in order after the re-authentication that is due."""
-        if key in _OWN_REQUESTS or (self.renewal is None and self._loop.time() < self._renew_at):
+        is_due = self.may_renew and self._loop.time() >= self.ages.renew_at
+        if key in _OWN_REQUESTS or (self.renewal is None and not is_due):
             self._transport.write(frame)
             return
         self._held.append(frame)
@@ -54,7 +64,8 @@ class SaslSession:
         try:
             await self._mechanism.prepare()
             await self.authenticate()
-        except (OSError, KafkaError):
+        except (OSError, KafkaError) as error:
+            _log.info("a re-authentication has failed, so its connection is closed: %s", error)
             self._transport.abort()  # the next connection reports a permanent failure
             return
         held, self._held, self.renewal = self._held, [], None
@@ -81,9 +92,11 @@ class SaslSession:
         if response.error_code:
             code = ErrorCode.of(response.error_code)
             reason = (response.error_message or code.name).rstrip(".")
+            if _RATE_LIMIT in reason:
+                raise LoginRateError(f"the broker limits the rate of new connections ({reason})")
             raise SecurityError(
                 f"The broker refused the {self._mechanism.name} login: {reason}. Check the credentials.", code
             )
-        lifetime = response.session_lifetime_ms / 1000
-        self._renew_at = sent_at + lifetime * RENEW_AFTER if lifetime else math.inf
+        lifetime = response.session_lifetime_ms / 1000 or math.inf
+        self.ages = LoginAges(sent_at + lifetime * _REPLACE_AFTER, sent_at + lifetime * RENEW_AFTER)
         return bytes(response.auth_bytes)

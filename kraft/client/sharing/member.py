@@ -228,12 +228,12 @@ class ShareMember:
             for handle in (self._soon, self._timer):
                 if handle is not None:
                     handle.cancel()
+            connecting = [task for each in self._sessions.values() for task in each.tasks]
             for session in self._sessions.values():
                 session.drop("the member has closed before the broker responded")
                 self.cluster.close_purpose(session.purpose)
             self._stepped.set()
             self._membership.disconnect()
-            connecting = [each.connecting for each in self._sessions.values()]
             await _cancel([self._heartbeats, self._routes.refreshing, *connecting])
 
     # -- SessionOwner -----------------------------------------------------------------------------
@@ -373,6 +373,7 @@ class ShareMember:
                 if session.is_open:
                     session.end(now)
                 else:
+                    session.drop("")
                     self.cluster.close_purpose(self._sessions.pop(lane).purpose)
                     self._retired.remove(lane)
 

@@ -5,7 +5,8 @@ next request arrives, so an acknowledgement is sent right behind such a fetch. A
 acknowledgement wait, so its fetches wait only briefly while the session holds locks.
 
 The broker releases a session's records when the connection closes. Every failure therefore ends the same way:
-the connection is closed, and the locks are in doubt or lost (see `locks`).
+the connection is closed, and the locks are in doubt or lost (see `locks`). A re-authentication could fail,
+so the session moves to a new connection before its login expires (see `handover`).
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from kraft.client.events import GROUPS
 from kraft.client.retries import Backoff, may_read_again
 from kraft.client.sharing.capacity import Ask, Source
 from kraft.client.sharing.deliveries import Acquired, Delivery, PartitionId, is_quickly_read, read_acquired
+from kraft.client.sharing.handover import Handover
 from kraft.client.sharing.locks import Acknowledgements, Locks
 from kraft.client.sharing.membership import OWN_FEATURE
 from kraft.client.sharing.requests import SessionRequests
@@ -37,6 +39,7 @@ from kraft.client.sharing.requests import SessionRequests
 _Fetched = ShareFetchResponse.ShareFetchableTopicResponse.PartitionData
 
 _EXPIRED = "the lock has expired, as it does while the event loop is blocked or the process is paused"
+_DISCONNECTED = "the connection to the broker was lost, which ends its locks"
 _UNCLAIMED = "no leader has confirmed the lock within the lock time"
 _NO_LOCK = frozenset({ErrorCode.INVALID_RECORD_STATE, ErrorCode.INVALID_REQUEST})
 _NO_PARTITION = frozenset(
@@ -117,6 +120,12 @@ class ShareSession:
         self._unreported: dict[PartitionId, None] = {}
         """The wanted partitions whose leader may still await this member's claims."""
         self._connection: Connection | None = None
+        self._handover: Handover | None = None
+        self._former_purpose = ""
+        """The purpose of the connection that the session has left, until the broker knows that."""
+        self._is_paused = False
+        """Whether requests wait for the handover."""
+        self._broken_at = -math.inf
         self._sent: deque[_Sent] = deque()
         self._backoff = Backoff(owner.cluster.options.retry)
         self._may_have_records, self._must_look = True, False
@@ -150,9 +159,16 @@ class ShareSession:
         finishing = (each for each in self.locks.settled if each.outcome and not each.outcome.is_release)
         return self._requests.is_open or bool(self._sent) or any(finishing)
 
+    @property
+    def tasks(self) -> list[asyncio.Task[Connection] | None]:
+        """The attempts to connect, for the owner to await when it closes."""
+        return [self.connecting, None if self._handover is None else self._handover.connecting]
+
     def next_event(self, now: float) -> float:
         """The next time at which the session acts without a response."""
         times = (self._check_at, self._resumes_at, self._waits_from, *self.locks.next_events)
+        if self._handover is not None:
+            times += (self._handover.retry_at, self._handover.awaited_until)
         return min((each for each in times if each > now), default=math.inf)
 
     def source(self, now: float) -> Source | None:
@@ -163,6 +179,7 @@ class ShareSession:
         is_promising = self._may_have_records or self._must_look or bool(unsent)
         is_ready = (
             not self._sent
+            and not self._is_paused
             and now >= (self._resumes_at if is_promising else max(self._resumes_at, self._waits_from))
             and not (unsent and (self.locks.has_renewals or any(each not in self.wanted for each in unsent)))
         )
@@ -198,6 +215,7 @@ class ShareSession:
             while self._sent and self._sent[0].response.done():
                 self._take(self._sent.popleft(), now)
             self._check(now)
+            self._hand_over(now)
         except CONNECTION_FAILURES as failure:
             self._start_over(failure, now)
         except KafkaError as error:
@@ -225,8 +243,42 @@ class ShareSession:
             self._check_at = now + options.stall_check
             self._owner.revalidate_leaders()
 
+    def _hand_over(self, now: float) -> None:
+        """Move to a new connection if the login is about to expire."""
+        if (old := self._connection) is not None:
+            old.judge_login(now)
+        if old is None or now < old.login_ages.replace_at or not (self.wanted or self.locks.partitions):
+            self._cancel_handover()
+            return
+        if self._handover is None:
+            cluster = self._owner.cluster
+            # A lock is renewed after a third of its time. The last third is left for a re-authentication.
+            patience = min(self.locks.duration / 3, cluster.options.request_timeout)
+            self._handover = Handover(cluster, self.broker, self._owner.wake, now + patience)
+        new = self._handover.successor(now)
+        if new is None or self._sent:
+            self._is_paused = old.login_ages.renew_at <= now < self._handover.awaited_until
+            return
+        self._former_purpose, self.purpose = self.purpose, self._handover.purpose
+        self._connection, self._handover, self._is_paused = new, None, False
+        new.on_lost.append(self._owner.wake)
+        new.judge_login(now)
+        self._forget_share_session()
+        self._announce(now)
+
+    def _cancel_handover(self) -> None:
+        if self._handover is not None:
+            self._handover.cancel()
+            self._handover, self._is_paused = None, False
+
+    def _close_former_connection(self) -> None:
+        if self._former_purpose:
+            self._owner.cluster.close_purpose(self._former_purpose)
+            self._former_purpose = ""
+
     def _start_over(self, cause: ErrorCode | OSError, now: float) -> None:
         self._disconnect()
+        self._broken_at = now
         reason = cause.name if isinstance(cause, int) else failure_reason(cause)
         self._owner.lost(self.locks.disconnect(now), f"broker {self.broker}: {reason}")
         self._rest(ApiKey.SHARE_FETCH, cause, now)
@@ -246,17 +298,23 @@ class ShareSession:
     def _disconnect(self) -> None:
         if self._connection is not None:
             self._connection.close()
+        self._cancel_handover()
+        self._close_former_connection()
         for each in self._sent:
             each.response.cancel()
         self._sent.clear()
+        self._forget_share_session()
+        self._connection, self._check_at = None, math.inf
+
+    def _forget_share_session(self) -> None:
         self._requests.reset()
-        self._unreported = dict.fromkeys(self.wanted)
-        self._connection, self._may_have_records, self._check_at = None, True, math.inf
+        self._unreported, self._may_have_records = dict.fromkeys(self.wanted), True
 
     def _take(self, sent: _Sent, now: float) -> None:
         response = sent.response.result()
         if response.error_code:
             raise KafkaError(ErrorCode.of(response.error_code), response.error_message or "")
+        self._close_former_connection()
         if response.acquisition_lock_timeout_ms > 0 and self._owner.options.renews:
             self.locks.set_duration(response.acquisition_lock_timeout_ms / 1000)
         if sent.ask is not None:
@@ -282,7 +340,7 @@ class ShareSession:
                 self._owner.held()
         elif code in _NO_LOCK:
             self.locks.reached(place)
-            self._owner.lost(self.locks.refuse(place, listed), _EXPIRED)
+            self._owner.lost(self.locks.refuse(place, listed), self._why_unlocked(now))
         elif code in _NO_PARTITION or (code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS and self.locks.grace):
             self._doubt(place, code, now)
         elif code is ErrorCode.UNKNOWN_TOPIC_ID or not may_read_again(code):
@@ -291,6 +349,11 @@ class ShareSession:
         else:  # the broker could not store the acknowledgements, and has undone them
             self.locks.repeat(place, listed)
             self._rest(ApiKey.SHARE_ACKNOWLEDGE, code, now)
+
+    def _why_unlocked(self, now: float) -> str:
+        """The reason for a lock that the broker no longer knows."""
+        was_claimed = self.locks.can_claim and now < self._broken_at + self.locks.duration
+        return _DISCONNECTED if was_claimed else _EXPIRED
 
     def _doubt(self, place: PartitionId, code: ErrorCode, now: float) -> None:
         self._owner.lost(self.locks.doubt([place], now), f"broker {self.broker}: {code.name}")
@@ -315,7 +378,8 @@ class ShareSession:
             if result is not None and result.acquired_records:
                 acquired = sent.decoded.get(place) or self._read(result, name, place)
                 epoch = self._epoch_of(place)
-                self._owner.lost(self.locks.acquire(place, acquired, now, now - sent.at, epoch), _EXPIRED)
+                lost = self.locks.acquire(place, acquired, now, now - sent.at, epoch)
+                self._owner.lost(lost, self._why_unlocked(now))
                 if epoch < 0 and self.locks.grace:  # the member may have reported to a successor already
                     self._doubt(place, ErrorCode.NOT_LEADER_OR_FOLLOWER, now)
                 deliveries += acquired.deliveries
@@ -367,7 +431,7 @@ class ShareSession:
     def proceed(self, ask: Ask | None, now: float, *, recall: bool) -> None:
         """Send the next request, if any. With `recall`, the capacity of a waiting fetch is needed back."""
         try:
-            if now < self._resumes_at:
+            if now < self._resumes_at or self._is_paused:
                 return
             if self._connection is None:
                 if (self.wanted or self.locks.partitions) and self.connecting is None:

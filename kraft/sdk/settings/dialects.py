@@ -101,7 +101,8 @@ FIXED: Final = {
     "ssl_enabled_protocols": r"(tlsv1\.3 *, *)?tlsv1\.2( *, *tlsv1\.3)?",
     "partitioner_ignore_keys": r"false",
     "interceptor_classes": r"",
-    "sasl_client_callback_handler_class": r".*\.iamclientcallbackhandler",
+    "sasl_client_callback_handler_class": r".*\.iam(client|oauthbearerlogin)callbackhandler",
+    "sasl_login_callback_handler_class": r".*\.iamoauthbearerlogincallbackhandler",
     "sasl_oauthbearer_method": r"default",
     "enable_auto_offset_store": r"true|1",
     "enable_partition_eof": r"false|0",
@@ -158,6 +159,14 @@ def translated(name: str, value: object, others: Mapping[str, object]) -> Iterat
             value = _VALUE_SYNONYMS[name].get(str(value).lower(), value)
     if value is not None:
         yield SYNONYMS.get(name, name), value
+
+
+def takes_tokens_from_aws(settings: Mapping[str, object]) -> bool:
+    """Whether the settings name the class with which a Java client signs OAUTHBEARER's tokens for MSK."""
+    return any(
+        str(name).endswith("class") and str(value).endswith(".IAMOAuthBearerLoginCallbackHandler")
+        for name, value in settings.items()
+    )
 
 
 def parse_extensions(text: str) -> dict[str, str]:

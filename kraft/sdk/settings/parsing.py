@@ -83,6 +83,9 @@ def _checked(given: Mapping[str, object]) -> dict[str, object]:
                 settings[keyword], spellings[keyword] = value, written
         else:
             _check_foreign(str(written), name, raw)
+    is_bearer = settings.get("sasl_mechanism", "OAUTHBEARER") == "OAUTHBEARER"
+    if is_bearer and dialects.takes_tokens_from_aws(given):
+        settings["sasl_mechanism"] = "AWS_MSK_IAM"
     return settings
 
 

@@ -10,11 +10,12 @@ from ssl import SSLContext
 import msgspec
 
 from kraft.client.errors import SettingsError
-from kraft.client.security.aws_iam import AwsIdentity, default_region, iam_login
+from kraft.client.security.aws_iam import iam_login
 from kraft.client.security.options import HostBoundSasl, SaslMechanism, Security
 from kraft.client.security.passwords import PlainLogin, ScramLogin
 from kraft.client.security.tls import client_context, load_identity, read_store, read_trust_store
 from kraft.client.security.tokens import TokenLogin
+from kraft.sdk.settings.aws import aws_identity_of
 from kraft.sdk.settings.jaas import JaasEntry, parse_jaas
 from kraft.sdk.settings.kerberos import asks_for_kerberos, kerberos_login
 from kraft.sdk.settings.keywords import ClientSettings, SecuritySettings
@@ -112,18 +113,6 @@ def _mechanism(settings: ClientSettings) -> SaslMechanism | HostBoundSasl:
     if sasl.mechanism == "PLAIN":
         return PlainLogin(sasl.username, sasl.password)
     return ScramLogin(sasl.mechanism, sasl.username, sasl.password, sasl.extensions)
-
-
-def aws_identity_of(settings: ClientSettings) -> AwsIdentity:
-    """The identity for AWS_MSK_IAM. Raises SettingsError for JAAS options that the signer cannot obey."""
-    options = parse_jaas(settings["sasl_jaas_config"]).options if "sasl_jaas_config" in settings else {}
-    if len(options) > 1 or options.keys() - {"awsProfileName", "awsRoleArn"}:
-        raise SettingsError(
-            "sasl.jaas.config: IAMLoginModule takes either awsProfileName or awsRoleArn. "
-            "Put other options into an AWS profile."
-        )
-    region = settings.get("sasl_aws_region") or default_region(settings.get("bootstrap_servers", ""))
-    return AwsIdentity(region, options.get("awsProfileName", ""), options.get("awsRoleArn", ""))
 
 
 def sasl_of(settings: SecuritySettings) -> SaslSettings:

@@ -9,6 +9,7 @@ import asyncio
 import base64
 import hashlib
 import hmac
+import time
 from contextlib import ExitStack, asynccontextmanager, closing, suppress
 from urllib.parse import parse_qsl, urlsplit
 
@@ -19,7 +20,19 @@ from kafkawire.messages import decode_request, decode_response, encode_response
 from kafkawire.protocol.security.sasl_authenticate import SaslAuthenticateResponse
 from kafkawire.protocol.security.sasl_handshake import SaslHandshakeResponse
 from kafkawire.protocol.topics.create_topics import CreateTopicsResponse
+from kraft.launch.local_cluster import ClusterPlan
 from kraft.process.aborting import abort
+from tests.forked_nodes import forked_cluster
+from tests.sdk.servers.apache import BROKER_SETTINGS
+from tests.sdk.servers.apache_cluster import STEADY_SETTINGS
+
+
+@asynccontextmanager
+async def running(node, directory, settings):
+    plan = ClusterPlan((node,), directory)
+    async with forked_cluster(plan, BROKER_SETTINGS | STEADY_SETTINGS | settings) as cluster:
+        await cluster.start()
+        yield plan
 
 
 def _versions(text):
@@ -101,18 +114,68 @@ class Service:
     @asynccontextmanager
     async def serving(self, node, tls):
         """Listen on the port that the node advertises."""
-        served = []
+        self._serving = []
 
         def accept(reader, writer):
-            served.append(asyncio.create_task(self._serve(reader, writer, node.kafka_port)))
+            self._serving.append(asyncio.create_task(self._serve(reader, writer, node.kafka_port)))
 
         try:
             with closing(await asyncio.start_server(accept, "127.0.0.1", node.public_kafka_port, ssl=tls)):
                 yield
         finally:
-            for task in served:
-                task.cancel()
-            await asyncio.gather(*served, return_exceptions=True)
+            self.drop_connections()
+            await asyncio.gather(*self._serving, return_exceptions=True)
+
+    def drop_connections(self):
+        for task in self._serving:
+            task.cancel()
+
+
+def _aws_key_in(message):
+    """The id of the access key that has signed a login's token; None if the token is not for this cluster."""
+    token = message.split(b"\1")[1].removeprefix(b"auth=Bearer ")
+    url = urlsplit(base64.urlsafe_b64decode(token + b"==").decode())
+    query = dict(parse_qsl(url.query))
+    if (url.hostname, query["Action"]) != ("kafka.eu-west-1.amazonaws.com", "kafka-cluster:Connect"):
+        return None
+    return query["X-Amz-Credential"].partition("/")[0]
+
+
+class MskProvisioned(Service):
+    """Has all APIs. A key's id is its principal, which a connection must keep.
+
+    `lifetimes_ms` limits the sessions of some principals. The next `too_many` new connections are refused.
+    """
+
+    mechanism = "OAUTHBEARER"
+
+    def __init__(self):
+        self.lifetimes_ms = {}
+        self.too_many = 0
+        self.denied = set()
+        self.logins = []
+        """The principal and the time of each attempt."""
+        self.served = set()
+        """The API, the principal and the number of the connection's logins, for each request."""
+
+    def log_in(self, message, earlier):
+        principal = _aws_key_in(message)
+        self.logins.append((principal, time.monotonic()))
+        if not earlier and self.too_many:
+            self.too_many -= 1
+            return _login_result(False, "[0000]: Too many connects")
+        if earlier and _aws_key_in(earlier[0]) != principal:
+            return _login_result(False, "Cannot change principals during re-authentication")
+        is_allowed = principal is not None and principal not in self.denied
+        return _login_result(is_allowed, session_lifetime_ms=self.lifetimes_ms.get(principal, 0))
+
+    def _own_response(self, key, version, body, sasl_messages):
+        if sasl_messages:
+            self.served.add((key, _aws_key_in(sasl_messages[0]), len(sasl_messages) // 2))
+        return super()._own_response(key, version, body, sasl_messages)
+
+    def edit(self, key, response):
+        pass
 
 
 class MskServerless(Service):
@@ -134,12 +197,9 @@ class MskServerless(Service):
         self.accepted_keys = set()
 
     def log_in(self, message, earlier):
-        token = message.split(b"\1")[1].removeprefix(b"auth=Bearer ")
-        url = urlsplit(base64.urlsafe_b64decode(token + b"==").decode())
-        query = dict(parse_qsl(url.query))
-        if (url.hostname, query["Action"]) != ("kafka.eu-west-1.amazonaws.com", "kafka-cluster:Connect"):
+        if (key := _aws_key_in(message)) is None:
             return _login_result(False)
-        if is_current := query["X-Amz-Credential"].startswith(f"{self.access_key}/"):
+        if is_current := key == self.access_key:
             self.accepted_keys.add(self.access_key)
         return _login_result(is_current, "Session too short", session_lifetime_ms=1000)
 

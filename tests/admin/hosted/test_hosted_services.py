@@ -2,26 +2,21 @@
 
 from __future__ import annotations
 
-import os
 import re
-import ssl
-from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-import trustme
 
 import kraft
 from kafkawire.apis import ApiKey
 from kraft.launch.children import reserve_port
-from kraft.launch.local_cluster import ClusterPlan, NodePlan
+from kraft.launch.local_cluster import NodePlan
 from kraft.sdk.queues.task_topics import create_task_topic
 from kraft.sdk.settings import security
-from tests.admin.hosted.stand_ins import ConfluentCloud, EventHubs, MskServerless, Redpanda
+from kraft.sdk.settings.aws import aws_identity_of
+from tests.admin.hosted.aws import write_key
+from tests.admin.hosted.stand_ins import ConfluentCloud, EventHubs, MskServerless, Redpanda, running
 from tests.admin.mirrors.sites import Site
-from tests.forked_nodes import forked_cluster
-from tests.sdk.servers.apache import BROKER_SETTINGS
-from tests.sdk.servers.apache_cluster import STEADY_SETTINGS
 from tests.sdk.servers.entering import entered
 from tests.waiting import PATIENCE, until
 
@@ -29,42 +24,6 @@ pytestmark = pytest.mark.cluster
 
 PAGE = Path(__file__).parents[3] / "docs/hosted.md"
 ON_MSK = pytest.mark.parametrize("service", [MskServerless], indirect=True)
-
-
-@pytest.fixture(scope="module", autouse=True)
-def aws_credentials(tmp_path_factory):
-    """The only place in which AWS's signer may look for credentials."""
-    path = tmp_path_factory.mktemp("aws") / "credentials"
-    with pytest.MonkeyPatch.context() as patch:
-        for name in [each for each in os.environ if each.startswith("AWS_")]:
-            patch.delenv(name)
-        patch.setenv("AWS_EC2_METADATA_DISABLED", "true")
-        patch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(path))
-        patch.setenv("AWS_CONFIG_FILE", os.devnull)
-        patch.setenv("BOTO_CONFIG", os.devnull)
-        yield path
-
-
-def write_key(path, key, profile="default"):
-    new = path.with_suffix(".new")
-    new.write_text(f"[{profile}]\naws_access_key_id={key}\naws_secret_access_key=dummy\n")
-    new.replace(path)
-
-
-@asynccontextmanager
-async def running(node, directory, settings):
-    plan = ClusterPlan((node,), directory)
-    async with forked_cluster(plan, BROKER_SETTINGS | STEADY_SETTINGS | settings) as cluster:
-        await cluster.start()
-        yield plan
-
-
-@pytest.fixture(scope="module")
-def hosted(tmp_path_factory):
-    port = reserve_port()
-    node = NodePlan(1, "controller,broker", port, reserve_port(), (port, reserve_port()))
-    with entered(running(node, tmp_path_factory.mktemp("hosted"), {})) as plan:
-        yield plan
 
 
 @pytest.fixture(scope="module")
@@ -88,12 +47,9 @@ def service(request):
 
 
 @pytest.fixture
-async def settings(service, hosted, aws_credentials, tmp_path):
+async def settings(service, hosted, aws_credentials, tls, tmp_path):
     """The page's file for a running stand-in."""
     write_key(aws_credentials, MskServerless.access_key)
-    authority, tls = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    authority.issue_cert("127.0.0.1", "localhost").configure_cert(tls)
-    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     shown = re.search(
         rf"## {service.heading}\n.*?bootstrap\.servers=\S+\n(.*?)```", PAGE.read_text(), re.DOTALL
     )[1]
@@ -203,6 +159,6 @@ async def test_jaas_chooses_the_aws_profile(settings, aws_credentials):
 def test_the_region_comes_from_the_address():
     settings = {"sasl_mechanism": "AWS_MSK_IAM"}
     address = "b-1.shop.abc.c2.kafka.us-gov-west-1.amazonaws.com:9098"
-    assert security.aws_identity_of(settings | {"bootstrap_servers": address}).region == "us-gov-west-1"
+    assert aws_identity_of(settings | {"bootstrap_servers": address}).region == "us-gov-west-1"
     with pytest.raises(kraft.SettingsError, match="sasl_aws_region"):
         security.security_of(settings | {"bootstrap_servers": "localhost:9098"})

@@ -198,6 +198,27 @@ async def test_a_stream_of_records_survives_re_authentications(connect, name: st
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
+async def test_a_task_keeps_its_lock_when_its_worker_moves_to_new_connections(connect, name: str) -> None:
+    runs = []
+
+    async def work(task) -> None:
+        runs.append(task)
+        for _ in range(3):
+            await session_ends(connect("EXPIRING", LOGIN), name + ".idle")
+
+    async with connect("EXPIRING", LOGIN) as k:
+        if not (await k.runtime.cluster.connection(1)).features.get("share.version"):
+            pytest.skip("the broker lacks share groups")
+        topic = k.topic(name)
+        await k.topic(name + ".idle").create(partitions=1)
+        await topic.create(partitions=1)
+        await topic.send(b"task")
+        async with topic.queue(name) as queue:
+            await queue.handle(work, concurrency=2, until_end=True)
+    assert [(task.outcome, task.is_lost) for task in runs] == [("accepted", False)]
+    assert asyncio.all_tasks() == {asyncio.current_task()}
+
+
 @pytest.mark.parametrize("group", [False, True])
 async def test_revoked_credentials_reach_sender_and_reader(connect, name: str, group: bool) -> None:
     lifetime = 2 * SESSION_SECONDS

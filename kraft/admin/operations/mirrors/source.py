@@ -14,8 +14,9 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.tokens import ENDPOINT, IssuedTokens
 from kraft.client.security.tls import read_trust_store
 from kraft.sdk.settings import ClientSettings
+from kraft.sdk.settings.aws import aws_identity_of
 from kraft.sdk.settings.kerberos import kerberos_service_of
-from kraft.sdk.settings.security import authorities_of, aws_identity_of, identity_of, protocol_of, sasl_of
+from kraft.sdk.settings.security import authorities_of, identity_of, protocol_of, sasl_of
 
 
 async def mirror_source(cluster: Target) -> MirrorSource:
