@@ -40,9 +40,15 @@ def output_of(*words: str | Path) -> str:
 
 
 @contextlib.contextmanager
-def running(*words: str | Path) -> Iterator[None]:
-    with subprocess.Popen(words) as worker:
+def running(*words: str | Path, ready: str = "") -> Iterator[None]:
+    """Run a program in the background. With `ready`, first wait for that text in its log."""
+    with subprocess.Popen(words, stderr=subprocess.PIPE if ready else None, encoding="utf-8") as worker:
         try:
+            log = ""
+            while ready not in log:
+                if not (line := worker.stderr.readline()):
+                    raise AssertionError(f"{words[0]} has ended: {log}")
+                log += line
             yield
         finally:
             worker.kill()
@@ -160,8 +166,10 @@ def try_kerberos() -> None:
         command = ("kraft-node", "run", "--node-id", "1", "--log-dirs", "realm/data", "--node-listener", node)
         jaas = f"listener.name.sasl_plaintext.gssapi.sasl.jaas.config={realm.jaas('kafka/localhost')}"
         with (
-            running(*command, "--listeners", f"SASL_PLAINTEXT://{address}", "--set", jaas),
-            kraft.sync.connect(address, **realm.login("ann"), default_api_timeout_ms=60_000) as client,
+            running(
+                *command, "--listeners", f"SASL_PLAINTEXT://{address}", "--set", jaas, ready="node.ready"
+            ),
+            kraft.sync.connect(address, **realm.login("ann")) as client,
         ):
             client.topic("kerberos").create(partitions=1)
             expect(client.topic("kerberos").send(b"tea").offset, 0)

@@ -180,9 +180,9 @@ class _ListenerKeys:
         if not keytab or not principal:
             report(
                 self._name(_ENABLED),
-                f"listener {self._listener} has no keytab for Kerberos (GSSAPI). Name "
-                f"{'another mechanism' if is_alone else 'only the other mechanisms'}, or set "
-                f'{self._prefixed(_JAAS, GSSAPI)}={_MODULES[GSSAPI]} required keyTab="…" principal="…";',
+                f"listener {self._listener} has no keytab for Kerberos (GSSAPI). Set "
+                f'{self._prefixed(_JAAS, GSSAPI)}={_MODULES[GSSAPI]} required keyTab="…" principal="…"; or '
+                f"name {'another mechanism, such as SCRAM-SHA-512' if is_alone else 'only the others'}",
             )
             return None
         if not gss.has_library():
