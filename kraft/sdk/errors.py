@@ -9,6 +9,7 @@ from typing import Any, ClassVar
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.connections import CONNECTION_FAILURES, failure_reason
 from kraft.client.errors import OutcomeUnknownError, SecurityError
+from kraft.client.security.options import NoCredentialsError
 
 CLOSED = "The client is closed. Use the client inside its `with` block, or connect again."
 FORKED = (
@@ -172,5 +173,7 @@ def explained() -> Iterator[None]:
             raise
         raise explain(error) from None
     except CONNECTION_FAILURES as error:
+        if isinstance(error.__cause__, NoCredentialsError):
+            raise UnreachableError(str(error.__cause__)) from error
         advice = "Check the address and security_protocol, and that the brokers are running."
         raise UnreachableError(f"{failure_reason(error).rstrip('.')}. {advice}") from error

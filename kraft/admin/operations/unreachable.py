@@ -13,7 +13,7 @@ from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.client.cluster import ClusterOptions, NoMetadataError, parse_bootstrap
 from kraft.client.connections import CONNECTION_FAILURES, ControllerAddressError, failure_reason
 from kraft.client.dialing import connect_to_host
-from kraft.client.security.options import Security
+from kraft.client.security.options import NoCredentialsError, Security
 
 _NO_BROKER: Final = (
     "Check --bootstrap-server. If the broker is running, see its log: "
@@ -41,6 +41,8 @@ async def explain_unreachable(
         advice = "Check the host's name in --bootstrap-server."
     elif isinstance(failure.__cause__, ControllerAddressError):
         advice = _USE_LISTENERS
+    elif isinstance(failure.__cause__, NoCredentialsError):
+        reason, _, advice = str(failure.__cause__).rpartition(". ")
     elif isinstance(failure.__cause__, TimeoutError):
         advice = "Check --bootstrap-server, security.protocol and the firewall, or raise --timeout."
     elif not isinstance(failure.__cause__, NoMetadataError):

@@ -16,10 +16,16 @@ from typing import Any, Final, NamedTuple
 from kraft.client.errors import SecurityError, SettingsError
 from kraft.client.security import gss
 from kraft.client.security.gss import Failure
-from kraft.client.security.options import SaslExchange, SaslMechanism, StaleCredentialsError
+from kraft.client.security.options import (
+    NoCredentialsError,
+    SaslExchange,
+    SaslMechanism,
+    StaleCredentialsError,
+)
 from kraft.client.security.turns import Turns
 from kraft.client.setting_files import read_setting_file
 
+_CHECK_KDC: Final = "Check the KDC, and its address in krb5.conf."
 _PASSING: Final = frozenset(
     {
         Failure.KDC_UNREACHABLE,
@@ -96,12 +102,13 @@ class KerberosLogin:
         self._accepted_as = principal
 
     async def open(self, service: str) -> _Opening:
-        """Get a ticket for `name/host`. Raises SecurityError, or ConnectionError if the failure may pass."""
+        """Get a ticket for `name/host`. Raises SecurityError, or NoCredentialsError if that may pass."""
         try:
             async with asyncio.timeout(self._timeout):
                 return await _TURNS.run(self._identity, partial(self._open_now, service))
         except TimeoutError:
-            raise ConnectionError(f"no Kerberos ticket for {service}: the KDC does not respond") from None
+            message = f"No Kerberos ticket for {service}: the KDC does not respond. {_CHECK_KDC}"
+            raise NoCredentialsError(message) from None
 
     def _open_now(self, service: str) -> _Opening:
         try:
@@ -148,7 +155,7 @@ class KerberosLogin:
     def _failure(self, error: Any, service: str, *, has_credentials: bool) -> Exception:
         failure, what = gss.failure_of(error), f"Kerberos ticket for {service}: {gss.reason_of(error)}"
         if failure in _PASSING:
-            return ConnectionError(f"no {what}")
+            return NoCredentialsError(f"No {what}. {_CHECK_KDC}")
         if failure is Failure.CLOCK_SKEW:
             return SecurityError(f"No {what}. Synchronize the clocks of this machine and the KDC.")
         if has_credentials and failure is not Failure.TICKET_EXPIRED:
@@ -159,7 +166,7 @@ class KerberosLogin:
 
     def _lack(self, message: str) -> Exception:
         """The error for missing credentials. After a login they may be back soon, as in Java's client."""
-        return ConnectionError(message) if self._accepted_as else SecurityError(message)
+        return NoCredentialsError(message) if self._accepted_as else SecurityError(message)
 
 
 class _BrokerLogin:

@@ -28,6 +28,10 @@ class SaslMechanism(Protocol):
         """Prove the client's identity; raises SecurityError."""
 
 
+class NoCredentialsError(ConnectionError):
+    """A broker has responded, but the client cannot get credentials for now. The text ends with advice."""
+
+
 class StaleCredentialsError(ConnectionError):
     """The broker has refused credentials that it accepted before. The next login will have new ones."""
 

@@ -107,7 +107,7 @@ def _mechanism(settings: ClientSettings) -> SaslMechanism | HostBoundSasl:
     if sasl.mechanism == "AWS_MSK_IAM":
         return iam_login(aws_identity_of(settings), timeout)
     if sasl.mechanism == "GSSAPI":
-        return kerberos_login(settings, timeout)
+        return kerberos_login(settings, min(timeout, settings.get("request_timeout_ms", 30_000) / 1000))
     if sasl.mechanism == "OAUTHBEARER":
         return TokenLogin(settings["sasl_oauth_token_provider"], sasl.extensions, timeout)
     if sasl.mechanism == "PLAIN":

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import shutil
+import socket
 import time
 from pathlib import Path
 
@@ -275,6 +276,28 @@ async def test_a_refusal_of_a_new_ticket_is_final(realm, start, logged, tmp_path
     assert len(logged(FAILED)) <= 2
 
 
+def use_kdc(kdc: socket.socket, realm: Realm, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    config = re.sub(r"(?m)^(kdc = 127.0.0.1):\d+", rf"\1:{kdc.getsockname()[1]}", realm.config.read_text())
+    (folder / "other.conf").write_text(config)
+    monkeypatch.setenv("KRB5_CONFIG", str(folder / "other.conf"))
+
+
+async def test_the_sdk_and_the_commands_blame_a_dead_kdc(realm, start, tmp_path, monkeypatch):
+    realm.add("fay")
+    await start(settings := kerberized(realm))
+    isolate(monkeypatch, tmp_path)
+    flags = f"-X security.protocol=SASL_PLAINTEXT -X sasl.kerberos.keytab={realm.keytab('fay')}"
+    error = rf"No Kerberos ticket for {BROKER}: Cannot contact any KDC.* krb5.conf.$"
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        use_kdc(closed, realm, tmp_path, monkeypatch)
+        with pytest.raises(kraft.UnreachableError, match=error):
+            async with kraft.connect(address_of(settings), **realm.login("fay")):
+                pass
+        failed = await CommandRunner().run(f"topics list -b {address_of(settings)} {flags}", status=1)
+    assert re.search(error, failed.stderr)
+
+
 async def test_a_slow_kdc_holds_up_nobody_else_and_a_dead_one_may_return(realm, start, tmp_path, monkeypatch):
     node, known = await start(kerberized(realm)), login_of(realm, "ann")
     await log_in(node, known)
@@ -283,14 +306,13 @@ async def test_a_slow_kdc_holds_up_nobody_else_and_a_dead_one_may_return(realm, 
     async with await asyncio.start_server(
         lambda _, it: asked.put_nowait(it), "127.0.0.1", reserve_port()
     ) as kdc:
-        silent = re.sub(
-            r"(?m)^(kdc = 127.0.0.1):\d+", rf"\1:{kdc.sockets[0].getsockname()[1]}", realm.config.read_text()
-        )
-        (tmp_path / "silent.conf").write_text(silent)
-        monkeypatch.setenv("KRB5_CONFIG", str(tmp_path / "silent.conf"))
+        use_kdc(kdc.sockets[0], realm, tmp_path, monkeypatch)
         waiting = asyncio.create_task(log_in(node, login_of(realm, "dan")))
         request = await asked.get()
         await log_in(node, known)
+        impatient = KerberosLogin(KerberosIdentity(keytab=str(realm.keytab("dan"))), KerberosService(), 0.01)
+        with pytest.raises(ConnectionError, match="the KDC does not respond"):
+            await impatient.open(BROKER)
         kdc.close()
         request.close()
     with pytest.raises(ConnectionError, match=f"ticket for {BROKER}: Cannot contact any KDC"):
