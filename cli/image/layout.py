@@ -7,12 +7,20 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from cli.image.programs import ENTRY_POINT, JAVA_PROGRAMS, OWN_COMMANDS, REPLACED_TOOLS, TOOLS, ZOOKEEPER
+from cli.image.programs import (
+    ENTRY_POINT,
+    JAVA_PROGRAMS,
+    OWN_COMMANDS,
+    PYTHON_OPTION,
+    REPLACED_TOOLS,
+    TOOLS,
+    ZOOKEEPER,
+)
 from cli.image.start_scripts import EMPTY_SCRIPT, SOURCED_SCRIPTS
 from cli.image.stock_files import STOCK_FILES
 
 _LAUNCHER: Final = """\
-#!{python} -P
+#!{python} {option}
 import sys
 
 from kraft.__main__ import find_server
@@ -80,7 +88,7 @@ def install(root: Path = Path("/")) -> None:
     """Write the launcher, its links, the scripts, the stock files and the mount points below `root`."""
     launcher = root / "usr/local/bin" / ENTRY_POINT
     launcher.parent.mkdir(parents=True, exist_ok=True)
-    launcher.write_text(_LAUNCHER.format(python=sys.executable))
+    launcher.write_text(_LAUNCHER.format(python=sys.executable, option=PYTHON_OPTION))
     launcher.chmod(0o755)
     for path, text in _SCRIPTS.items():
         _write_editable(root / path, text, 0o777)

@@ -16,6 +16,8 @@ from kraft.system import posix
 from kraft.system.signals import exit_on_sigterm_as_pid_1, exit_on_stop_signals
 
 ENTRY_POINT: Final = "kraft-entrypoint"
+PYTHON_OPTION: Final = "-PXkafka.Kafka"
+"""`-P`, and a name that Python ignores. Health checks look for Kafka's main class among the processes."""
 TOOLS: Final = {
     "kafka-acls": "acls",
     "kafka-broker-api-versions": "api_versions",
@@ -81,7 +83,7 @@ def main(argv: Sequence[str]) -> int:
     if name not in _WITHOUT_FILES:
         from cli.image.users import become_owner
 
-        become_owner(argv)
+        become_owner([sys.executable, PYTHON_OPTION, *argv])
     if runs_node(name, arguments):
         exit_on_stop_signals()
         fork_below_init()

@@ -8,7 +8,6 @@ images belong to user 1000, and Bitnami's to user 1001. The image never has root
 from __future__ import annotations
 
 import os
-import sys
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -40,8 +39,8 @@ class Claim(IntEnum):
     """A mounted folder to which others may not write. It may be meant for the data."""
 
 
-def become_owner(argv: Sequence[str], root: Path = Path("/")) -> None:
-    """Start the launcher again as the owner of the mounted files. Returns if the user stays."""
+def become_owner(command: Sequence[str], root: Path = Path("/")) -> None:
+    """Run the launcher's command again as the owner of the mounted files. Returns if the user stays."""
     if posix.os.getuid() != DEFAULT_USER or not _may_switch(root / SWITCHES):
         return
     points = [each.point for each in mounts_in(mount_table(), root)]
@@ -49,7 +48,7 @@ def become_owner(argv: Sequence[str], root: Path = Path("/")) -> None:
     if user != DEFAULT_USER:
         switch = str(root / SWITCHES / str(user) / "setpriv")
         ids = [f"--reuid={user}", f"--regid={OTHER_USERS[user]}", "--keep-groups"]
-        os.execv(switch, [switch, *ids, sys.executable, "-P", *argv])
+        os.execv(switch, [switch, *ids, *command])
 
 
 def chosen_user(mount_points: Iterable[Path]) -> int:

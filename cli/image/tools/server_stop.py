@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from cli.image.programs import runs_node
+from cli.image.programs import PYTHON_OPTION, runs_node
 from cli.image.tools.frame import ToolParser
 from kraft.process.complaints import FAILURE
 from kraft.server.config.sources import IMAGE_ROOT
@@ -33,6 +33,6 @@ def _launched_nodes() -> Iterator[tuple[int, int]]:
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # the process has ended, or belongs to another user
             words = os.fsdecode((process / "cmdline").read_bytes()).split("\0")[:-1]
-            is_node = words[1:2] == ["-P"] and len(words) > 2 and runs_node(words[2], words[3:])
+            is_node = words[1:2] == [PYTHON_OPTION] and len(words) > 2 and runs_node(words[2], words[3:])
             if is_node and own_image in (process / "environ").read_bytes().split(b"\0"):
                 yield int(process.name), int((process / "stat").read_text().rpartition(")")[2].split()[1])

@@ -96,6 +96,10 @@ def test_a_script_formats_starts_and_stops_a_node_from_the_stock_file(tmp_path: 
         eventually((tmp_path / "opt/kafka/logs/kafkaServer.out").read_text, lambda log: "] started" in log)
         ask = ("--bootstrap-controller", f"127.0.0.1:{controller}", "describe", "--replication")
         assert "Leader" in image.run("kafka-metadata-quorum", *ask).stdout
+        processes = image.run(
+            "sh", "-c", "LC_ALL=C grep -ahs kafka.Kafka /proc/[0-9]*/cmdline | tr -cd '[:print:]'"
+        ).stdout
+        assert str(file) in processes, "health checks look for Kafka's main class"
     finally:
         assert image.run("kafka-server-stop").returncode == 0
     eventually(lambda: image.run("kafka-server-stop").stdout == "No kafka server to stop\n")
