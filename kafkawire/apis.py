@@ -3,7 +3,7 @@
 Dispatch, the ApiVersions response, the codec and `docs/protocol.md` derive from the table. The minimum
 versions are exactly those of Kafka 4.2, because clients hard-code some of them (kafka-go sends
 FindCoordinator 0, librdkafka OffsetForLeaderEpoch 2). The maximum versions are those of Kafka 4.2 or later.
-The exceptions are versions for use between brokers (AddPartitionsToTxn from 4 on) and unsupported features.
+The exceptions are versions of unsupported features.
 """
 
 from __future__ import annotations
@@ -171,7 +171,7 @@ _TABLE = (
     _api(ApiKey.DELETE_RECORDS, "records", _CHANGES, _versions(0, 2), 2),
     _api(ApiKey.INIT_PRODUCER_ID, "transactions", _CHANGES, _versions(0, 5), 2),
     _api(ApiKey.OFFSET_FOR_LEADER_EPOCH, "records", _READS, _versions(2, 4), 4),
-    _api(ApiKey.ADD_PARTITIONS_TO_TXN, "transactions", _CHANGES, _versions(0, 3), 3),
+    _api(ApiKey.ADD_PARTITIONS_TO_TXN, "transactions", _CHANGES, _versions(0, 5), 3),
     _api(ApiKey.ADD_OFFSETS_TO_TXN, "transactions", _CHANGES, _versions(0, 4), 3),
     _api(ApiKey.END_TXN, "transactions", _CHANGES, _versions(0, 5), 3),
     _api(ApiKey.WRITE_TXN_MARKERS, "transactions", _CHANGES, _versions(1, 2), 1),
@@ -226,6 +226,9 @@ _TABLE = (
 
 APIS: Mapping[int, Api] = MappingProxyType({int(api.key): api for api in _TABLE})
 """Every API that is answered, by its key."""
+
+NEWEST_FOR_CLIENTS: Mapping[int, int] = MappingProxyType({int(ApiKey.ADD_PARTITIONS_TO_TXN): 3})
+"""The last version that a client may choose, where later versions need a broker's permission (KIP-890)."""
 
 CLIENT_APIS: Mapping[int, Api] = MappingProxyType({})
 """The APIs that clients send to Apache Kafka, and that this broker does not answer. There is none."""

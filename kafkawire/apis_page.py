@@ -21,6 +21,9 @@ version with compact lengths and tagged fields (KIP-482). *Forwarded* requests a
 controller; the broker sends them on. Keys 71 and 72 are advertised only while the cluster has a
 [client metrics subscription](admin/monitoring.md#collect-the-metrics-of-clients).
 
+Tools that guess Kafka's release with franz-go, such as kminion, print "at least v3.9". They expect a later
+release to advertise [requests between brokers](#not-served).
+
 | Key | Request | Versions | Flexible from | Forwarded |
 |---:|---|---|---:|---|
 """
@@ -32,7 +35,6 @@ _NOT_SERVED = (
         "ZooKeeper mode, replaced by KRaft (KIP-500)",
     ),
     ("22", "InitProducerId 6", "two-phase commit (KIP-939)"),
-    ("24", "AddPartitionsToTxn 4 and 5", "transaction verification (KIP-890); runs on node links"),
     ("52 to 54", "Vote, BeginQuorumEpoch, EndQuorumEpoch", "metadata quorum (KIP-595); runs on node links"),
     ("56", "AlterPartition", "ISR changes (KIP-497); runs on node links"),
     ("58", "Envelope", "request forwarding (KIP-590); runs on node links"),

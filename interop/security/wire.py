@@ -12,7 +12,7 @@ import msgspec
 
 from interop.security.credentials import HOST, password_of
 from interop.security.servers import Server
-from kafkawire.apis import APIS, ApiKey
+from kafkawire.apis import APIS, NEWEST_FOR_CLIENTS, ApiKey
 from kafkawire.codec.declarations import Message
 from kafkawire.messages import decode_response, encode_request, request_class
 
@@ -49,8 +49,8 @@ class Connection:
         return reader
 
     async def ask(self, key: ApiKey, fields: Fields, version: int | None = None) -> Any:
-        """Return the response, or None if the connection closes. The default version is the newest."""
-        version = APIS[key].max_version if version is None else version
+        """Return the response, or None if the connection closes. By default, use a client's last version."""
+        version = NEWEST_FOR_CLIENTS.get(key, APIS[key].max_version) if version is None else version
         reader = await self.send(key, fields, version)
         try:
             async with asyncio.timeout(PATIENCE):

@@ -54,6 +54,11 @@ def known_offset_commit_code(version: int, code: ErrorCode) -> ErrorCode:
     return code
 
 
+def adds_for_producers(version: int) -> bool:
+    """Whether AddPartitionsToTxn comes from a broker, and lists the transactions of many producers."""
+    return version >= 4
+
+
 def end_bumps_epoch(version: int) -> bool:
     """Whether EndTxn gives the producer its next epoch."""
     return version >= 5

@@ -16,7 +16,7 @@ from functools import lru_cache
 from ssl import SSLContext
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
-from kafkawire.apis import APIS, CLIENT_APIS, OWN_SOFTWARE, PRIVATE_APIS, ApiKey
+from kafkawire.apis import APIS, CLIENT_APIS, NEWEST_FOR_CLIENTS, OWN_SOFTWARE, PRIVATE_APIS, ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frames import FrameError, FrameReader
 from kafkawire.frequent.client_messages import decode_client_response, encode_client_request, throttle_ms_of
@@ -466,7 +466,7 @@ def _newest_versions(theirs: tuple[tuple[int, int, int], ...]) -> Mapping[int, i
     for key, low, high in theirs:
         ours = APIS.get(key) or CLIENT_APIS.get(key) or PRIVATE_APIS.get(key)
         if ours is not None:
-            version = min(ours.max_version, high)
+            version = min(NEWEST_FOR_CLIENTS.get(key, ours.max_version), high)
             if version >= max(ours.min_version, low):
                 versions[key] = version
     return versions

@@ -287,15 +287,21 @@ def _transactions() -> Iterator[Probe]:
     def marker(stage: Stage) -> Fields:
         return {"markers": [{"producer_id": 10**9, "topics": topics(stage, partition_indexes=[0])}]}
 
+    def verify(stage: Stage) -> Fields:
+        asked = {"verify_only": True, "topics": topics(stage, BOTH, partitions=[0])}
+        return {"transactions": [{**stage.producers[side], **asked} for side in BOTH]}
+
     yield Probe(Key.FIND_COORDINATOR, "transactions", partial(find, roles=BOTH), (4, 6))
     yield Probe(Key.DESCRIBE_TRANSACTIONS, "", lambda s: {"transactional_ids": [*map(s.transaction, FOUR)]})
     yield Probe(Key.INIT_PRODUCER_ID, "idempotent", lambda _: {"transactional_id": None})
     for side in BOTH:
         yield Probe(Key.FIND_COORDINATOR, f"{side} transaction", partial(find, roles=[side]), (1,))
         yield Probe(Key.INIT_PRODUCER_ID, f"{side} transaction", partial(begin, side=side))
-    yield Probe(Key.ADD_PARTITIONS_TO_TXN, "own topic", lambda s: adding(s, "own", "own"))
-    yield Probe(Key.ADD_PARTITIONS_TO_TXN, "mixed topics", lambda s: adding(s, "own", *FOUR))
-    yield Probe(Key.ADD_PARTITIONS_TO_TXN, "foreign transaction", lambda s: adding(s, "foreign", *BOTH))
+    add = partial(Probe, Key.ADD_PARTITIONS_TO_TXN)
+    yield add("own topic", lambda s: adding(s, "own", "own"), (0, 3))
+    yield add("mixed topics", lambda s: adding(s, "own", *FOUR), (0, 3))
+    yield add("foreign transaction", lambda s: adding(s, "foreign", *BOTH), (0, 3))
+    yield add("verification", verify, (4, 5))
     for pair in (("own", "own"), ("own", "foreign"), ("foreign", "own")):
         yield from _one_transaction(*pair)
     yield Probe(Key.END_TXN, "own transaction", lambda s: s.producers[f"own-spare{s.turn}"])

@@ -62,10 +62,10 @@ def on_group(operation: AclOperation) -> Need:
     return lambda _call, message: AuditedAction(operation, ResourceType.GROUP, message.group_id)
 
 
-def on_transaction(field: str = "transactional_id") -> Need:
-    """Need WRITE on the transactional id in this field of the request."""
+def on_transaction() -> Need:
+    """Need WRITE on the request's transactional id."""
     return lambda _call, message: AuditedAction(
-        AclOperation.WRITE, ResourceType.TRANSACTIONAL_ID, getattr(message, field)
+        AclOperation.WRITE, ResourceType.TRANSACTIONAL_ID, message.transactional_id
     )
 
 

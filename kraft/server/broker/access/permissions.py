@@ -86,7 +86,7 @@ PERMISSIONS: Final[Mapping[ApiKey, Permission]] = {
     # transactions
     ApiKey.INIT_PRODUCER_ID: WholeRequest((transactions.producer_id,), refusals.init_producer_id),
     ApiKey.ADD_PARTITIONS_TO_TXN: WholeRequest(
-        (on_transaction("v3_and_below_transactional_id"),),
+        (transactions.adding_partitions,),
         transactions.refuse_partitions_to_add,
         then=transactions.add_partitions,
     ),

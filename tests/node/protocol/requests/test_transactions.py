@@ -489,6 +489,29 @@ def test_internal_topics_are_in_no_transaction(client: Client, topic: str, inter
     assert client.state() == "Empty"
 
 
+@pytest.mark.parametrize("version", [4, 5])
+def test_a_broker_adds_and_verifies_for_producers(client: Client, topic: str, version: int) -> None:
+    def asking(*indexes: int, **changes: Any) -> dict[str, Any]:
+        return client.identity(topics=[{"name": topic, "partitions": list(indexes)}], **changes)
+
+    def codes(*transactions: dict[str, Any]) -> list[list[int]]:
+        reply = client.wire.call(ApiKey.ADD_PARTITIONS_TO_TXN, version, transactions=list(transactions))
+        return [
+            [part.partition_error_code for it in each.topic_results for part in it.results_by_partition]
+            for each in reply.results_by_transaction
+        ]
+
+    assert codes(asking(0, verify_only=True), asking(0, 99), asking(0, producer_epoch=7)) == [
+        [ErrorCode.TRANSACTION_ABORTABLE],
+        [ErrorCode.OPERATION_NOT_ATTEMPTED, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION],
+        [ErrorCode.PRODUCER_FENCED],
+    ]
+    assert client.state() == "Empty"
+    assert codes(asking(0)) == codes(asking(0, verify_only=True)) == [[ErrorCode.NONE]]
+    assert client.produce(topic, b"added by another").error_code == ErrorCode.NONE
+    assert client.end(commit=True) == ErrorCode.NONE
+
+
 def test_a_record_for_an_internal_topic_adds_nothing(new_client: NewClient, topic: str) -> None:
     for partition in range(50):
         refused = new_client.produce("__transaction_state", b"x", partition=partition, version=12)

@@ -30,6 +30,7 @@ from kafkawire.protocol.transactions.list_transactions import (
     ListTransactionsResponse,
 )
 from kafkawire.steps import Steps
+from kafkawire.versions.transactions import adds_for_producers
 from kraft.server.broker.access.screening import Denial, Screening, refuse_partitions
 from kraft.server.security.audit import AuditedAction
 from kraft.server.stepping.steps import collect
@@ -50,12 +51,20 @@ def producer_id(call: Screening, message: InitProducerIdRequest) -> AuditedActio
     return AuditedAction(AclOperation.IDEMPOTENT_WRITE, ResourceType.CLUSTER, CLUSTER_NAME)
 
 
+def adding_partitions(call: Screening, message: AddPartitionsToTxnRequest) -> AuditedAction:
+    """A producer needs WRITE on its transactional id. The versions for brokers need CLUSTER_ACTION."""
+    if adds_for_producers(call.request.version):
+        return AuditedAction(AclOperation.CLUSTER_ACTION, ResourceType.CLUSTER, CLUSTER_NAME)
+    name = message.v3_and_below_transactional_id
+    return AuditedAction(AclOperation.WRITE, ResourceType.TRANSACTIONAL_ID, name)
+
+
 def refuse_partitions_to_add(
     _: Screening, message: AddPartitionsToTxnRequest, denial: Denial
 ) -> Steps[Message]:
-    """Refuse each partition of AddPartitionsToTxn."""
+    """Refuse each partition of AddPartitionsToTxn. The versions for brokers have only the top's error."""
     topics = yield from _not_added(zip(message.v3_and_below_topics, repeat(denial)))
-    return AddPartitionsToTxnResponse(results_by_topic_v3_and_below=topics)
+    return AddPartitionsToTxnResponse(error_code=denial.code, results_by_topic_v3_and_below=topics)
 
 
 async def add_partitions(call: Screening, message: AddPartitionsToTxnRequest) -> Message:

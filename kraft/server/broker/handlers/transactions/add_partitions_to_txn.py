@@ -1,14 +1,20 @@
-"""AddPartitionsToTxn (key 24): adds partitions to a transaction before the first write. Versions 0-3.
+"""AddPartitionsToTxn (key 24): adds partitions to a transaction before the first write. Versions 0-5.
 
-Kafka's brokers use later versions among themselves; these brokers use their own links. The request is atomic:
-if one partition is unknown or internal, the others get OPERATION_NOT_ATTEMPTED. The coordinator first waits
-for the metadata of unknown partitions.
+Producers send versions up to 3. Later versions are for a party that writes on behalf of producers, as Kafka's
+brokers do: they list several transactions, and may only verify their partitions (KIP-890).
+
+Each transaction is atomic: if one partition is unknown or internal, the others get OPERATION_NOT_ATTEMPTED.
+The coordinator first waits for the metadata of unknown partitions.
 """
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Iterator, Mapping, Sequence
+
 from coordinator.decision import TransactionOwner
-from coordinator.transaction.commands import AddPartitions
+from coordinator.transaction.commands import AddPartitions, VerifyPartitions
+from coordinator.transaction.states import TRANSACTION_V2
 from kafkawire.aliases import PartitionName
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
@@ -16,11 +22,14 @@ from kafkawire.protocol.transactions.add_partitions_to_txn import (
     AddPartitionsToTxnRequest,
     AddPartitionsToTxnResponse,
 )
-from kafkawire.versions.transactions import known_code
+from kafkawire.versions.transactions import adds_for_producers, known_code
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.network.dispatch import Request
 from kraft.server.broker.transactions.verification import METADATA_TIMEOUT
 from metadata.image import INTERNAL_TOPICS, MetadataImage
+
+_Transaction = AddPartitionsToTxnRequest.AddPartitionsToTxnTransaction
+_Result = AddPartitionsToTxnResponse.AddPartitionsToTxnResult
 
 
 class AddPartitionsToTxnHandler:
@@ -32,14 +41,36 @@ class AddPartitionsToTxnHandler:
     async def __call__(
         self, request: Request, message: AddPartitionsToTxnRequest
     ) -> AddPartitionsToTxnResponse:
-        partitions = [
-            (topic.name, index) for topic in message.v3_and_below_topics for index in topic.partitions
+        if adds_for_producers(request.version):
+            return AddPartitionsToTxnResponse(results_by_transaction=await self._add_each(request, message))
+        asked = message.v3_and_below_topics
+        partitions = [(topic.name, index) for topic in asked for index in topic.partitions]
+        producer = TransactionOwner(message.v3_and_below_producer_id, message.v3_and_below_producer_epoch)
+        command = AddPartitions(message.v3_and_below_transactional_id, producer, frozenset(partitions))
+        await self._await_metadata(partitions)
+        codes = await self._codes(request, command)
+        make = AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult
+        result = make.AddPartitionsToTxnPartitionResult
+        topics = [
+            make(it.name, [result(index, codes[it.name, index]) for index in it.partitions]) for it in asked
         ]
-        return self._response(message, await self._codes(request, message, partitions))
+        return AddPartitionsToTxnResponse(results_by_topic_v3_and_below=topics)
 
-    async def _codes(
-        self, request: Request, message: AddPartitionsToTxnRequest, partitions: list[PartitionName]
-    ) -> dict[PartitionName, ErrorCode]:
+    async def _add_each(self, request: Request, message: AddPartitionsToTxnRequest) -> list[_Result]:
+        """Decide the transactions one after the other. They share one wait for the metadata."""
+        turns, results = self._context.turns, []
+        named = (name for each in message.transactions for name in _partitions(each))
+        await self._await_metadata(await turns.collect(named))
+        for each in message.transactions:
+            producer = TransactionOwner(each.producer_id, each.producer_epoch)
+            partitions = frozenset(await turns.collect(_partitions(each)))
+            command = AddPartitions(each.transactional_id, producer, partitions, TRANSACTION_V2)
+            codes = await self._codes(request, command, verify_only=each.verify_only)
+            results.append(_result(each, codes))
+            await asyncio.sleep(0)
+        return results
+
+    async def _await_metadata(self, partitions: Sequence[PartitionName]) -> None:
         def knows_all(_: MetadataImage) -> bool:
             topics = self._context.replicas.topics
             return all(topics.partition(*each) is not None for each in partitions)
@@ -48,20 +79,23 @@ class AddPartitionsToTxnHandler:
         # the transaction when a partition is reported unknown.
         if not knows_all(self._context.metadata.image):
             await self._context.metadata.wait_until(knows_all, METADATA_TIMEOUT)
-        reasons = {each: self._partition_error(each) for each in partitions}
+
+    async def _codes(
+        self, request: Request, command: AddPartitions, *, verify_only: bool = False
+    ) -> dict[PartitionName, ErrorCode]:
+        reasons = {each: self._partition_error(each) for each in command.partitions}
         if any(reasons.values()):
             return {each: reason or ErrorCode.OPERATION_NOT_ATTEMPTED for each, reason in reasons.items()}
-        command = AddPartitions(
-            message.v3_and_below_transactional_id,
-            TransactionOwner(message.v3_and_below_producer_id, message.v3_and_below_producer_epoch),
-            frozenset(partitions),
-        )
+        coordinator = self._context.transactions.coordinator
         try:
-            await self._context.transactions.coordinator.add_partitions(command)
+            if verify_only:
+                question = VerifyPartitions(command.transactional_id, command.producer, tuple(reasons))
+                return dict(zip(reasons, await coordinator.verify(question), strict=True))
+            await coordinator.add_partitions(command)
         except KafkaError as error:
             code = known_code(ApiKey.ADD_PARTITIONS_TO_TXN, request.version, error.code)
-            return dict.fromkeys(partitions, code)
-        return dict.fromkeys(partitions, ErrorCode.NONE)
+            return dict.fromkeys(reasons, code)
+        return reasons
 
     def _partition_error(self, partition: PartitionName) -> ErrorCode:
         """NONE if a client may write to the partition.
@@ -75,20 +109,16 @@ class AddPartitionsToTxnHandler:
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         return ErrorCode.NONE
 
-    def _response(
-        self, message: AddPartitionsToTxnRequest, codes: dict[PartitionName, ErrorCode]
-    ) -> AddPartitionsToTxnResponse:
-        make = AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult
-        topics = [
-            make(
-                name=topic.name,
-                results_by_partition=[
-                    make.AddPartitionsToTxnPartitionResult(
-                        partition_index=index, partition_error_code=codes[topic.name, index]
-                    )
-                    for index in topic.partitions
-                ],
-            )
-            for topic in message.v3_and_below_topics
-        ]
-        return AddPartitionsToTxnResponse(results_by_topic_v3_and_below=topics)
+
+def _partitions(transaction: _Transaction) -> Iterator[PartitionName]:
+    return ((topic.name, index) for topic in transaction.topics for index in topic.partitions)
+
+
+def _result(transaction: _Transaction, codes: Mapping[PartitionName, ErrorCode]) -> _Result:
+    make = _Result.AddPartitionsToTxnTopicResult
+    partition = make.AddPartitionsToTxnPartitionResult
+    topics = [
+        make(topic.name, [partition(index, codes[topic.name, index]) for index in topic.partitions])
+        for topic in transaction.topics
+    ]
+    return _Result(transaction.transactional_id, topics)
