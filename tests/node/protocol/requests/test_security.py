@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from operator import itemgetter
 from typing import Any
 
 import pytest
@@ -27,7 +28,9 @@ def alter(
     }
     response = wire.call(ApiKey.ALTER_CLIENT_QUOTAS, version, entries=[entry], validate_only=validate_only)
     (result,) = response.entries
-    assert [(each.entity_type, each.entity_name) for each in result.entity] == list(entity)
+    assert [(each.entity_type, each.entity_name) for each in result.entity] == sorted(
+        entity, key=itemgetter(0)
+    )
     code = ErrorCode(result.error_code)
     assert (result.error_message is None) == (code is ErrorCode.NONE)
     return code
@@ -62,6 +65,14 @@ def test_quotas_are_set_and_removed(wire: Any, version: int) -> None:
     assert quotas(wire, filtered) == {tuple(entity): {"producer_byte_rate": 1000.0}}
     assert alter(wire, entity, ("producer_byte_rate", None), ("consumer_byte_rate", None)) is ErrorCode.NONE
     assert quotas(wire, filtered) == {}
+
+
+@pytest.mark.parametrize("kinds", [("user", "client-id"), ("client-id", "user")])
+def test_an_altered_entity_comes_back_in_kafkas_order(wire: Any, kinds: tuple[str, str]) -> None:
+    entity = [{"entity_type": kind, "entity_name": "ordered"} for kind in kinds]
+    entry = {"entity": entity, "ops": [{"key": "producer_byte_rate", "value": 1000.0}]}
+    (altered,) = wire.call(ApiKey.ALTER_CLIENT_QUOTAS, 1, entries=[entry], validate_only=True).entries
+    assert [part.entity_type for part in altered.entity] == ["client-id", "user"]
 
 
 def test_quotas_are_found_by_what_they_belong_to(wire: Any) -> None:

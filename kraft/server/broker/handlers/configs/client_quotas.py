@@ -5,6 +5,8 @@ Quotas are stored in the metadata and enforced by `kraft.server.broker.quotas`.
 
 from __future__ import annotations
 
+from operator import attrgetter
+
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.configs.alter_client_quotas import AlterClientQuotasRequest, AlterClientQuotasResponse
 from kafkawire.protocol.configs.describe_client_quotas import (
@@ -142,8 +144,10 @@ def _alteration(entry: AlterClientQuotasRequest.EntryData) -> Steps[QuotaAlterat
 
 
 def _altered_entry(result: QuotaResult) -> Steps[AlterClientQuotasResponse.EntryData]:
+    """Kafka lists `client-id` before `user`, whatever the request's order. Stored entities do so too."""
     make = AlterClientQuotasResponse.EntryData
     entity = yield from collect(
         make.EntityData(entity_type=part.entity_type, entity_name=part.entity_name) for part in result.entity
     )
+    entity.sort(key=attrgetter("entity_type"))
     return make(error_code=result.error_code, error_message=result.error_message, entity=entity)
