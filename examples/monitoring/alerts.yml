@@ -39,7 +39,7 @@ groups:
           summary: "{{ $labels.instance }} runs, but does not serve. Check its log, and its network to the other nodes."
 
       - alert: KafkaBrokerFenced
-        expr: sum by (job) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
+        expr: max by (job) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -57,7 +57,7 @@ groups:
           summary: "{{ $labels.instance }} leads partitions, but gets few records. Check the producers, and their network to it."
 
       - alert: KafkaOfflinePartitions
-        expr: sum by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
+        expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
         for: 30s
         labels: {severity: critical}
         annotations:

@@ -68,6 +68,8 @@ class _Sample(msgspec.Struct, gc=False):
     began: float
     last: float
     amount: float
+    waits: int = 0
+    waited: float = 0.0
 
 
 class RateBucket:
@@ -132,6 +134,24 @@ class RateBucket:
             return 0.0
         return wait
 
+    def note_wait(self, seconds: float) -> None:
+        """Remember a wait that a client was given, for `usage`."""
+        if self._samples:
+            self._samples[-1].waits += 1
+            self._samples[-1].waited += seconds
+
+    def usage(self, now: float) -> tuple[float, float]:
+        """The amount per second, and the mean seconds of a wait, over the windows. Changes nothing."""
+        number, seconds = self._windows
+        samples = [each for each in self._samples if now - each.last < number * seconds]
+        if not samples:
+            return 0.0, 0.0
+        span = now - samples[0].began
+        span += max(0, number - 1 - span // seconds) * seconds  # as in `wait`
+        waits = sum(each.waits for each in samples)
+        rate = sum(each.amount for each in samples) / max(span, 0.001)
+        return rate, sum(each.waited for each in samples) / max(waits, 1)
+
     def _expire(self, now: float) -> None:
         samples, (number, seconds) = self._samples, self._windows
         while samples and now - samples[0].last >= number * seconds:
@@ -159,6 +179,10 @@ class Buckets(Generic[B]):
             self._buckets.popitem(last=False)
         bucket = self._buckets[key] = self._make(self._windows)
         return bucket
+
+    def items(self) -> list[tuple[Hashable, B]]:
+        """Each key with its bucket. This does not count as a use."""
+        return list(self._buckets.items())
 
     def forget_idle(self, now: float) -> None:
         """Forget the least recently used buckets that have been full for IDLE_EXPIRY."""

@@ -135,6 +135,11 @@ class ReplicaFetcher:
         return bool(self._changed or self._dropped or self._to_compare)
 
     @property
+    def fetches_in_session(self) -> int:
+        """The number of fetches since the last `reset`."""
+        return self._session_epoch
+
+    @property
     def may_fetch(self) -> bool:
         """Whether a stream takes another fetch. The second fetch needs the session id of the first reply."""
         return self._session_id != NEW_SESSION or self._session_epoch == 0

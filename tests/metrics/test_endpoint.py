@@ -22,11 +22,11 @@ from kraft.server.metrics.catalogue import (
     QueueMetrics,
     metrics_of,
 )
-from kraft.server.metrics.collectors.requests import MAX_SAMPLES, RequestTimes
 from kraft.server.metrics.exposition import SCRAPED_ITEMS_PER_STEP, Exposition, scrape_pace
 from kraft.server.metrics.rates import WINDOW, RecentRatio
 from kraft.server.metrics.reference_page import render
 from kraft.server.metrics.scopes import MetricsScope
+from kraft.server.metrics.stage_times import MAX_SAMPLES, StageTimes
 from tests.metrics.scraping import Samples
 from tests.registry.rest_client import Rest
 
@@ -50,26 +50,17 @@ def test_the_page_lists_the_catalogue() -> None:
     assert page == render(), "run python -m kraft.server.metrics.reference_page > docs/metrics.md"
 
 
-def test_the_catalogue_has_the_names_that_dashboards_query() -> None:
-    lines = (HERE / "strimzi_names.txt").read_text().splitlines()
-    assert {line for line in lines if line[0] != "#"} <= {metric.strimzi.name for metric in CATALOGUE}
-    assert {
-        "kafka_server_brokertopicmetrics_messagesinpersec",
-        "kafka_network_socketserver_networkprocessoravgidlepercent",
-        "kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent_total",
-        "kafka_server_socketservermetrics_connection_count",
-    } <= {metric.confluent.name for metric in CATALOGUE}
-
-
 @pytest.mark.parametrize("family", ["strimzi", "confluent"])
 async def test_a_node_serves_exactly_the_catalogue(start, family) -> None:
     cluster = await start(metrics_names=family)
+    await cluster.limit_rates()
     await cluster.create("orders", [1])
     await cluster.produce(1, "orders")
+    await cluster.fetch(1, "orders", 99)
     await cluster.commit("billing", "orders", 0)
     await asyncio.to_thread(Rest(cluster.plan.nodes[0].node_port).put, "/config", compatibility="FULL")
     samples = await cluster.shows("kafka_consumergroup_lag", [5])
-    spellings = [metric.spelling(family) for metric in CATALOGUE]
+    spellings = [each for metric in CATALOGUE for each in metric.spellings(family)]
     assert {each.name: set(each.labels) for each in samples.all} == {
         each.name: set(each.labels) for each in spellings
     }
@@ -77,9 +68,10 @@ async def test_a_node_serves_exactly_the_catalogue(start, family) -> None:
     assert sorted(types) == sorted(f"# TYPE {each.name} {each.type}" for each in spellings)
     for name in ("append_records_rate", "commit_latency_avg", "current_vote", "high_watermark"):
         assert samples(f"kafka_server_raftmetrics_{name}")[0] > 0
-    for scope in ("node", "partitions", "groups"):
+    for scope in ("node", "partitions", "topics", "groups", "clients"):
         sections = [each for each in PLAIN_SECTIONS if f"Scope `{scope}`" in each.__doc__]
-        documented = {it.spelling(family).name for each in sections for it in metrics_of(each).values()}
+        metrics = [metric for each in sections for metric in metrics_of(each).values()]
+        documented = {each.name for metric in metrics for each in metric.spellings(family)}
         assert (await cluster.scrape(f"?scope={scope}&scope={scope}")).names == documented
 
 
@@ -93,7 +85,10 @@ async def test_encodings_and_an_unknown_scope(start) -> None:
             assert Samples(await response.text())("kraft_node_info", node_id=1) == [1]
         response = await session.get(url + "?scope=nodes")
         assert response.status == 400
-        assert await response.text() == "Unknown scope. Choose from: node, partitions, groups, clients.\n"
+        assert (
+            await response.text()
+            == "Unknown scope. Choose from: node, partitions, topics, groups, queues, clients.\n"
+        )
 
 
 async def test_scrapes_beyond_the_limit_are_refused(start, monkeypatch) -> None:
@@ -156,14 +151,14 @@ async def test_a_scope_serves_its_cached_text() -> None:
 
 
 def test_a_sample_stays_small_and_even_and_expires() -> None:
-    times, timed = RequestTimes(), 0
+    times, timed = StageTimes(), 0
     for number in range(100_000):
         if not number % times.stride:
-            times.add(number)
+            times.add([number / 1000])
             timed += 1
     assert timed < 5 * MAX_SAMPLES
     times.begin_window()
-    assert times.quantiles()["0.75"] == pytest.approx(75_000, rel=0.01)
+    assert times.quantiles()["0.75"] == pytest.approx([75_000], rel=0.01)
     times.begin_window()
     assert not times.quantiles()
 

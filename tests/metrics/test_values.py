@@ -71,6 +71,12 @@ async def test_the_time_of_a_request_includes_its_wait(start) -> None:
     await waiting
     samples = await cluster.scrape()
     assert samples(REQUESTS + "totaltimems", request="Fetch", quantile="0.50")[0] >= 1000
+    total, queued, local, remote, *sending = (
+        samples(f"{REQUESTS}{stage}timems", request="Fetch", quantile="0.50")[0]
+        for stage in ("total", "requestqueue", "local", "remote", "responsequeue", "responsesend")
+    )
+    assert min(remote - 1000, local, *sending) > 0
+    assert total == pytest.approx(queued + local + remote + sum(sending), abs=0.01)
     assert samples(TOPICS + "bytesout_total") == samples(TOPICS + "bytesin_total")
 
 
@@ -120,7 +126,7 @@ async def test_lag_appears_once_and_a_lost_broker_shows_everywhere(start) -> Non
     await cluster.shows("kafka_consumergroup_lag", [4, 7])
 
 
-async def test_lag_leaves_out_deleted_records(start) -> None:
+async def test_lag_stays_when_unread_records_are_deleted(start) -> None:
     cluster = await start(1, 2)
     await cluster.create("orders", [1])
     await cluster.produce(1, "orders")
@@ -130,8 +136,8 @@ async def test_lag_leaves_out_deleted_records(start) -> None:
     make = DeleteRecordsRequest.DeleteRecordsTopic
     request = DeleteRecordsRequest([make("orders", [make.DeleteRecordsPartition(0, 3)])])
     await cluster.client.call(1, ApiKey.DELETE_RECORDS, request)
-    samples = await cluster.shows("kafka_consumergroup_lag", [2, 2])
-    assert samples("kraft_consumergroup_deleted_unread") == [3, 3]
+    samples = await cluster.shows("kraft_consumergroup_deleted_unread", [3, 3])
+    assert samples("kafka_consumergroup_lag") == samples("kafka_consumergroup_lag_sum") == [5, 5]
     assert samples("kraft_consumergroup_beyond_end") == [0, 0]
 
 
@@ -142,7 +148,8 @@ async def test_members_count_and_odd_commits_do_no_harm(start) -> None:
     await cluster.commit("ahead", "orders", 99, -1)
     await cluster.commit("g" * (LONGEST_GROUP_ID + 1), "orders", 0)
     samples = await cluster.shows("kraft_metrics_dropped_samples", [7], scope="groups")
-    assert samples("kafka_consumergroup_lag") == samples("kafka_consumergroup_members") == [0]
+    assert samples("kafka_consumergroup_lag") == [-94]
+    assert samples("kafka_consumergroup_members") == [0]
     assert samples("kraft_consumergroup_beyond_end") == [94]
     async with (
         kraft.connect(cluster.plan.bootstrap) as client,
@@ -197,6 +204,7 @@ async def test_the_quorum_shows_its_new_leader(start) -> None:
     after = await cluster.until(agree)
     assert min(after(RAFT + "current_epoch")) > min(before(RAFT + "current_epoch"))
     assert min(after("kraft_quorum_elections_total")) >= 1
+    assert any(each > 0 for each in after(RAFT + "election_latency_max_total"))
     for messages, size in (("request", "outgoing_byte"), ("response", "incoming_byte")):
         channel = "kafka_server_raftchannelmetrics_{}_total".format
         assert 0 < after(channel(messages))[0] < after(channel(size))[0]

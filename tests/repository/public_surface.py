@@ -80,8 +80,8 @@ def _metrics() -> Iterator[tuple[str, list[str]]]:
     for section in SECTIONS:
         for metric in metrics_of(section).values():
             for family in ("strimzi", "confluent"):
-                spelling = metric.spelling(family)
-                yield f"{spelling.name} ({family})", [f"is {spelling.type}", *spelling.labels]
+                for spelling in metric.spellings(family):
+                    yield f"{spelling.name} ({family})", [f"is {spelling.type}", *spelling.labels]
 
 
 def _stored(declared: Any, path: str = "") -> Iterator[str]:

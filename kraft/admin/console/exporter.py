@@ -12,6 +12,7 @@ from prometheus_client import Metric, generate_latest
 from prometheus_client.registry import Collector
 
 from kraft.admin.operations.groups.listing import GroupDetails, GroupList, PartitionLag
+from kraft.admin.operations.groups.members import SHARE
 from kraft.admin.operations.queues.depths import DepthList
 from kraft.admin.operations.queues.figures import QueueDetails, QueueList
 from kraft.admin.operations.topics.listing import TopicList, TopicMeasures
@@ -32,7 +33,7 @@ GAUGES: Final = {
     "kafka_consumergroup_members": "Members of a group.",
     "kafka_consumergroup_current_offset": "Committed offset.",
     "kafka_consumergroup_current_offset_sum": "Sum of the committed offsets.",
-    "kafka_consumergroup_lag": "Unread offsets that the log still has.",
+    "kafka_consumergroup_lag": "High watermark minus committed offset.",
     "kafka_consumergroup_lag_sum": "Sum of the lags.",
     "kraft_consumergroup_lag_seconds": "Age of the oldest unread record.",
     "kraft_consumergroup_stuck": "1 if records wait, and the partition's owner commits nothing.",
@@ -162,7 +163,7 @@ def _of_group(group: GroupDetails) -> Iterator[_Series]:
         labels = {**named, "topic": each.topic, "partition": str(each.partition)}
         yield "kafka_consumergroup_current_offset", labels, each.committed
         if each.lag is not None:
-            yield "kafka_consumergroup_lag", labels, each.lag
+            yield "kafka_consumergroup_lag", labels, _offset_lag(group, each)
             yield "kraft_consumergroup_lag_seconds", labels, each.lag_ms and each.lag_ms / 1000
             yield "kraft_consumergroup_stuck", labels, each.stuck
             yield "kraft_consumergroup_deleted_unread", labels, None if each.start is None else each.deleted
@@ -171,4 +172,11 @@ def _of_group(group: GroupDetails) -> Iterator[_Series]:
         labels = {**named, "topic": topic}
         yield "kafka_consumergroup_current_offset_sum", labels, sum(each.committed or 0 for each in offsets)
         if all(each.lag is not None for each in offsets):
-            yield "kafka_consumergroup_lag_sum", labels, sum(each.lag or 0 for each in offsets)
+            yield "kafka_consumergroup_lag_sum", labels, sum(_offset_lag(group, each) for each in offsets)
+
+
+def _offset_lag(group: GroupDetails, partition: PartitionLag) -> int:
+    """The lag as kafka_exporter counts it: with deleted records, and negative beyond the log's end."""
+    if group.type == SHARE:  # it acknowledges single records, so no one offset tells its progress
+        return partition.lag or 0
+    return (partition.end or 0) - (partition.committed or 0)

@@ -531,6 +531,7 @@ class BrokerServer:
         self.context = _context(base, self._coordination, self._maintenance, bucket, iceberg, network)
         self._clients = ClientService(self.context, self._coordination.producer_ids, network.clients)
         self.dispatcher, self.listeners = self._clients.dispatcher, self._clients.listeners
+        self.fetch_sessions = self._clients.fetch_sessions
         self.metadata = base.metadata
         self.controller, self.controller_links = base.controller, links
         self.replicas = base.replicas

@@ -55,10 +55,10 @@ class ClientService(Part):
     def __init__(self, context: BrokerContext, producer_ids: ProducerIds, security: ClientSecurity) -> None:
         self._context = context
         configuration, clock, audit = context.configuration, context.clock, context.rights.audit
-        sessions = FetchSessionCache(
+        self.fetch_sessions = FetchSessionCache(
             configuration.number("max.incremental.fetch.session.cache.slots"), clock.wall_ms()
         )
-        fetch = FetchHandler(context, sessions, configuration.number("fetch.max.bytes"))
+        fetch = FetchHandler(context, self.fetch_sessions, configuration.number("fetch.max.bytes"))
         self.dispatcher = Dispatcher(
             frame_handlers(context, fetch),
             withhold_when_disconnected(context, message_handlers(context, producer_ids)),

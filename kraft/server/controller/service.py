@@ -123,6 +123,10 @@ class ControllerService:
         self._events = Events("controller")
         self._bug_log = BugLog(self._events)
         self.elections = PartitionElections(self._events)
+        self.faults = 0
+        """Decisions that a bug has failed."""
+        self.timed: Callable[[Callable[[], None]], Callable[[], None]] = lambda step: step
+        """Wraps each step of a decision when the step becomes due. The metrics replace this function."""
 
     @property
     def image(self) -> MetadataImage:
@@ -292,7 +296,7 @@ class ControllerService:
             future.set_exception(self.not_active())
             return future
         if isinstance(command, _LIVENESS_COMMANDS):
-            self._begin(state, command, future)
+            self.timed(partial(self._begin, state, command, future))()
         elif (
             state.pipeline.count + len(state.steps.waiting) >= MAX_IN_FLIGHT
             or state.pipeline.size >= MAX_BYTES_IN_FLIGHT
@@ -301,7 +305,7 @@ class ControllerService:
                 KafkaError(ErrorCode.THROTTLING_QUOTA_EXCEEDED, "too many commands in flight")
             )
         else:
-            state.steps.call(partial(self._begin, state, command, future, attempt))
+            state.steps.call(self.timed(partial(self._begin, state, command, future, attempt)))
         return future
 
     def submit(self, command: Command) -> None:
@@ -326,7 +330,7 @@ class ControllerService:
 
     def _schedule_step(self, state: _Active, command: DecidedCommand) -> None:
         """Schedule the command's next step for a later pass of the event loop."""
-        step = partial(self._decide_step, state, command)
+        step = self.timed(partial(self._decide_step, state, command))
         asyncio.get_running_loop().call_soon(step if command.urgent else partial(state.steps.call, step))
 
     def _decide_step(self, state: _Active, command: DecidedCommand) -> None:
@@ -346,6 +350,7 @@ class ControllerService:
                     violated(invariant, command=command.name, **values)
                 state.speculative = image
         except Exception as error:  # noqa: BLE001 - the root of every decision: a bug fails only its command
+            self.faults += not isinstance(error, KafkaError)
             self._abort(command, error)
             return
         if records or decided.reply is not None:

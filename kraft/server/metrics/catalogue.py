@@ -4,14 +4,26 @@ from __future__ import annotations
 
 from typing import Final
 
-from kraft.server.metrics.naming import MetricSpec, mbean, plain, socket_server
+from kraft.server.metrics.naming import (
+    MetricSpec,
+    mbean,
+    plain,
+    raft,
+    replica_fetchers,
+    respelled,
+    socket_server,
+)
 
 _TOPICS: Final = "server.BrokerTopicMetrics"
 _REPLICAS: Final = "server.ReplicaManager"
 _CONTROLLER: Final = "controller.KafkaController"
-_RAFT: Final = "kafka_server_raftmetrics"
+_REQUESTS: Final = "network.RequestMetrics"
+_GROUPS: Final = "coordinator.group.GroupMetadataManager"
+_HANDLERS_IDLE: Final = "kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent"
 _CHANNEL: Final = "kafka_server_raftchannelmetrics"
 _PARTITION: Final = ("topic", "partition")
+_STAGE: Final = ("request", "quantile")
+_CLIENT: Final = ("user", "client_id")
 _SHARE_PARTITION: Final = ("queue", *_PARTITION)
 
 
@@ -36,20 +48,23 @@ class NodeMetrics:
         "network.SocketServer.NetworkProcessorAvgIdlePercent",
         "Recent share of time, from 0 to 1, in which the event loop used no CPU.",
     )
-    HANDLER_IDLE = mbean(
-        "server.KafkaRequestHandlerPool.RequestHandlerAvgIdlePercent",
-        "The same share: one event loop reads and handles requests.",
-        confluent_suffix="_total",
+    HANDLER_IDLE = respelled(
+        mbean(
+            "server.KafkaRequestHandlerPool.RequestHandlerAvgIdlePercent",
+            "The same share: one event loop reads and handles requests.",
+        ),
+        f"{_HANDLERS_IDLE}_oneminuterate",
+        f"{_HANDLERS_IDLE}_total",
     )
     DISK_READ = mbean("server.KafkaServer.linux-disk-read-bytes", "Bytes read from disks.")
     DISK_WRITTEN = mbean("server.KafkaServer.linux-disk-write-bytes", "Bytes written to disks.")
     RAFT_STATE = plain(
-        f"{_RAFT}_current_state",
+        "kafka_server_raftmetrics_current_state",
         "Always 1. The state is leader, follower, unattached or observer.",
         "current_state",
     )
-    RAFT_LEADER = plain(f"{_RAFT}_current_leader", "Id of the active controller, or -1.")
-    RAFT_FETCH_RATE = plain(f"{_RAFT}_fetch_records_rate", "Metadata records received per second.")
+    RAFT_LEADER = raft("current_leader", "Id of the active controller, or -1.")
+    RAFT_FETCH_RATE = raft("fetch_records_rate", "Metadata records received per second.")
     AUDIT_EVENTS = plain(
         "kraft_audit_events_total",
         "Logins and decisions, logged or not. Reads and writes count once for each connection and resource.",
@@ -103,6 +118,10 @@ class TrafficMetrics:
     FAILED_FETCHES = mbean(
         f"{_TOPICS}.FailedFetchRequestsPerSec", "Failed reads, without routine errors.", "topic"
     )
+    PRODUCE_CONVERSIONS = mbean(
+        f"{_TOPICS}.ProduceMessageConversionsPerSec", "Records that the leader gave another codec.", "topic"
+    )
+    FETCH_CONVERSIONS = mbean(f"{_TOPICS}.FetchMessageConversionsPerSec", "Always 0, as since Kafka 4.0.")
 
 
 class BrokerMetrics:
@@ -112,6 +131,9 @@ class BrokerMetrics:
     """
 
     SERVING = plain("kraft_broker_serving", "1 if `/health` reports that the broker serves.")
+    STATE = mbean(
+        "server.KafkaServer.BrokerState", "1 while starting, 2 while recovering, 3 running, 6 shutting down."
+    )
     APPLIED_OFFSET = plain(
         "kafka_server_brokermetadatametrics_last_applied_record_offset", "Last applied metadata record."
     )
@@ -130,6 +152,12 @@ class BrokerMetrics:
     )
     ISR_SHRINKS = mbean(f"{_REPLICAS}.IsrShrinksPerSec", "Times that the ISR of a led partition shrank.")
     ISR_EXPANDS = mbean(f"{_REPLICAS}.IsrExpandsPerSec", "Times that the ISR of a led partition grew.")
+    FOLLOWER_LAG = replica_fetchers(
+        "MaxLag", "The most committed offsets that a replica lacks. Absent if its leader does not answer."
+    )
+    FOLLOWER_FETCH_RATE = replica_fetchers(
+        "MinFetchRate", "Fetches per second from the leader that this broker asks least often."
+    )
     OFFLINE_REPLICAS = mbean(f"{_REPLICAS}.OfflineReplicaCount", "Replicas in failed log directories.")
     OFFLINE_LOG_DIRS = mbean("log.LogManager.OfflineLogDirectoryCount", "Log directories that have failed.")
     LOG_DIR_OFFLINE = mbean("log.LogManager.LogDirectoryOffline", "1 if it has failed.", "logDirectory")
@@ -145,23 +173,71 @@ class BrokerMetrics:
     LOG_DIR_BALLAST = plain("kraft_log_dir_ballast_bytes", "Space held in case the volume fills up.", "path")
     STRAY_LOGS = plain("kraft_log_dir_stray_logs", "Logs that belong to no replica of the broker.", "path")
     STRAY_BYTES = plain("kraft_log_dir_stray_bytes", "Size of those logs.", "path")
-    REQUESTS = mbean("network.RequestMetrics.RequestsPerSec", "Requests of clients.", "request", "version")
-    REQUEST_TIME = mbean(
-        "network.RequestMetrics.TotalTimeMs",
-        "Milliseconds from the dispatch of a request to its response, in a sample of recent requests.",
-        "request",
-        "quantile",
+    CUT_PUSHES = plain(
+        "kraft_client_metrics_cut_pushes_total", "Pushes of client metrics that exceeded a limit."
     )
-    CONNECTIONS = socket_server("connection_count", "connection_count", "Open connections of clients.")
+
+
+class RequestMetrics:
+    """Requests.
+
+    Scope `node`, on brokers. Times are milliseconds, in a sample of recent requests. Replicas copy over the
+    links between nodes, so `Fetch` has only consumers, and there is no `FetchFollower`.
+    """
+
+    COUNT = mbean(f"{_REQUESTS}.RequestsPerSec", "Requests of clients.", "request", "version")
+    ERRORS = mbean(
+        f"{_REQUESTS}.ErrorsPerSec",
+        "Error codes in responses, without NONE and without those of the partitions in Metadata.",
+        "request",
+        "error",
+    )
+    TOTAL_TIME = mbean(f"{_REQUESTS}.TotalTimeMs", "The sum of the next five times.", *_STAGE)
+    QUEUE_TIME = mbean(f"{_REQUESTS}.RequestQueueTimeMs", "Wait for a turn on the event loop.", *_STAGE)
+    LOCAL_TIME = mbean(f"{_REQUESTS}.LocalTimeMs", "Work in that turn.", *_STAGE)
+    REMOTE_TIME = mbean(
+        f"{_REQUESTS}.RemoteTimeMs", "Wait for replicas, records, the controller or further turns.", *_STAGE
+    )
+    RESPONSE_QUEUE_TIME = mbean(
+        f"{_REQUESTS}.ResponseQueueTimeMs", "Wait of the finished response for its write.", *_STAGE
+    )
+    SEND_TIME = mbean(f"{_REQUESTS}.ResponseSendTimeMs", "Time until the socket has all of it.", *_STAGE)
+    QUEUED = mbean("network.RequestChannel.RequestQueueSize", "Connections whose request waits for a turn.")
+    QUEUED_RESPONSES = mbean("network.RequestChannel.ResponseQueueSize", "Queues of responses that wait.")
+    SESSIONS = mbean("server.FetchSessionCache.NumIncrementalFetchSessions", "Consumers' fetch sessions.")
+    SESSION_PARTITIONS = mbean(
+        "server.FetchSessionCache.NumIncrementalFetchPartitionsCached", "Partitions of those sessions."
+    )
+    EVICTIONS = mbean(
+        "server.FetchSessionCache.IncrementalFetchSessionEvictionsPerSec", "Sessions that made room."
+    )
+
+
+class ConnectionMetrics:
+    """Connections.
+
+    Scope `node`, on brokers.
+    """
+
+    OPEN = socket_server("connection_count", "Open connections of clients.")
     SOFTWARE = socket_server(
-        "connections_software",
         "connections",
         "Open connections by client library, for the 100 most frequent.",
         "clientSoftwareName",
         "clientSoftwareVersion",
+        strimzi="connections_software",
     )
-    CUT_PUSHES = plain(
-        "kraft_client_metrics_cut_pushes_total", "Pushes of client metrics that exceeded a limit."
+    CREATED = socket_server("connection_creation_total", "New connections.")
+    CREATION_RATE = socket_server("connection_creation_rate", "New connections per second.")
+    CLOSED = socket_server("connection_close_total", "Ended connections.")
+    CLOSE_RATE = socket_server("connection_close_rate", "Ended connections per second.")
+    BLOCKED = respelled(
+        plain(
+            "kafka_network_acceptor_acceptorblockedpercent_count_total",
+            "Nanoseconds for which the connection limits let the listener accept nobody.",
+            "listener",
+        ),
+        "kafka_network_acceptor_acceptorblockedpercent",
     )
 
 
@@ -171,30 +247,22 @@ class LoginMetrics:
     Scope `node`. Only a broker with a SASL listener has these series.
     """
 
-    SUCCESSFUL = socket_server(
-        "successful_authentication_total", "successful_authentication_total", "Logins."
-    )
+    SUCCESSFUL = socket_server("successful_authentication_total", "Logins.")
     WITHOUT_REAUTHENTICATION = socket_server(
-        "successful_authentication_no_reauth_total",
         "successful_authentication_no_reauth_total",
         "Logins of clients that are too old to log in again.",
     )
-    FAILED = socket_server("failed_authentication_total", "failed_authentication_total", "Failed logins.")
+    FAILED = socket_server("failed_authentication_total", "Failed logins.")
     REPEATED = socket_server(
-        "successful_reauthentication_total",
         "successful_reauthentication_total",
         "Repeated logins of open connections.",
     )
-    FAILED_REPEATS = socket_server(
-        "failed_reauthentication_total", "failed_reauthentication_total", "Failed repeated logins."
-    )
+    FAILED_REPEATS = socket_server("failed_reauthentication_total", "Failed repeated logins.")
     REPEAT_TIME = socket_server(
-        "reauthentication_latency_avg",
         "reauthentication_latency_avg",
         "Mean milliseconds of a repeated login, since the start.",
     )
     EXPIRED = socket_server(
-        "expired_connections_killed_count",
         "expired_connections_killed_count",
         "Connections closed for a request in an expired session.",
     )
@@ -223,10 +291,25 @@ class QuotaMetrics:
     BUCKETS = plain("kraft_quota_buckets", "Users, client ids or addresses whose rate is tracked.", "quota")
 
 
+class ClientRateMetrics:
+    """Rates of clients with a quota.
+
+    Scope `clients`. The series have the labels of those who share the quota, and cover the quota's windows.
+    """
+
+    PRODUCED = plain("kafka_server_produce_byte_rate", "Bytes of Produce requests per second.", *_CLIENT)
+    PRODUCE_WAIT = plain("kafka_server_produce_throttle_time", "Mean milliseconds of its waits.", *_CLIENT)
+    FETCHED = plain("kafka_server_fetch_byte_rate", "Bytes of Fetch responses per second.", *_CLIENT)
+    FETCH_WAIT = plain("kafka_server_fetch_throttle_time", "Mean milliseconds of its waits.", *_CLIENT)
+    WORKED = plain("kafka_server_request_request_time", "Percent of the event loop's time.", *_CLIENT)
+    WORK_WAIT = plain("kafka_server_request_throttle_time", "Mean milliseconds of its waits.", *_CLIENT)
+
+
 class ControllerMetrics:
     """Controllers.
 
-    Scope `node`. Standby controllers report 0 brokers, topics and partitions, so sums over nodes are right.
+    Scope `node`. As in Kafka, every controller counts the brokers, topics and partitions, so take the maximum
+    over the nodes.
     """
 
     ACTIVE = mbean(f"{_CONTROLLER}.ActiveControllerCount", "1 on the active controller.")
@@ -239,6 +322,17 @@ class ControllerMetrics:
         f"{_CONTROLLER}.PreferredReplicaImbalanceCount", "Partitions that their first replica does not lead."
     )
     APPLIED_OFFSET = mbean(f"{_CONTROLLER}.LastAppliedRecordOffset", "Last applied metadata record.")
+    FAULTS = mbean(f"{_CONTROLLER}.MetadataErrorCount", "Decisions that have failed because of a bug.")
+    QUEUE_TIME = mbean(
+        "controller.ControllerEventManager.EventQueueTimeMs",
+        "Milliseconds that recent steps of decisions have waited for a turn.",
+        "quantile",
+    )
+    WORK_TIME = mbean(
+        "controller.ControllerEventManager.EventQueueProcessingTimeMs",
+        "Milliseconds that those steps took, without their commit.",
+        "quantile",
+    )
     ELECTIONS = plain("kraft_partition_elections_total", "Partition leaders that this controller elected.")
     UNCLEAN_ELECTIONS = mbean(
         "controller.ControllerStats.UncleanLeaderElectionsPerSec",
@@ -278,13 +372,19 @@ class QuorumMetrics:
     Scope `node`, on controllers. Offsets count Raft entries, and an entry holds many metadata records.
     """
 
-    EPOCH = plain(f"{_RAFT}_current_epoch", "Raft's term.")
-    VOTE = plain(f"{_RAFT}_current_vote", "Id of the node that got this node's vote, or -1.")
-    HIGH_WATERMARK = plain(f"{_RAFT}_high_watermark", "End of the committed entries.")
-    LOG_END = plain(f"{_RAFT}_log_end_offset", "End of this node's entries.")
-    APPEND_RATE = plain(f"{_RAFT}_append_records_rate", "Metadata records written per second.")
-    COMMIT_LATENCY = plain(
-        f"{_RAFT}_commit_latency_avg", "Mean milliseconds of recent commits; 0 without any."
+    EPOCH = raft("current_epoch", "Raft's term.")
+    VOTE = raft("current_vote", "Id of the node that got this node's vote, or -1.")
+    HIGH_WATERMARK = raft("high_watermark", "End of the committed entries.")
+    LOG_END = raft("log_end_offset", "End of this node's entries.")
+    APPEND_RATE = raft("append_records_rate", "Metadata records written per second.")
+    COMMIT_LATENCY = raft("commit_latency_avg", "Mean milliseconds of recent commits; 0 without any.")
+    ELECTION_TIME = respelled(
+        plain(
+            "kafka_server_raftmetrics_election_latency_max_total",
+            "Longest recent time without a known leader, in milliseconds; NaN without an election. "
+            "It is no counter, although Strimzi's rules say so.",
+        ),
+        "kafka_server_raft_metrics_election_latency_max",
     )
     SENT = plain(f"{_CHANNEL}_request_total", "Messages sent to other voters.")
     SENT_BYTES = plain(f"{_CHANNEL}_outgoing_byte_total", "Bytes of sent messages, without framing.")
@@ -325,14 +425,13 @@ class LeaderMetrics:
     UNSTABLE = mbean(
         "cluster.Partition.LastStableOffsetLag", "Offsets that open transactions hold back.", *_PARTITION
     )
-    HIGH_WATERMARK = plain("kafka_topic_partition_current_offset", "High watermark.", *_PARTITION)
-    OLDEST = plain("kafka_topic_partition_oldest_offset", "Log start offset.", *_PARTITION)
 
 
 class ClusterMetrics:
     """Topics and brokers.
 
-    Scope `partitions`, on the active controller. The names are kafka_exporter's.
+    Scope `topics`. The names are kafka_exporter's. A partition's leader has its two offsets, and the active
+    controller has the other series.
     """
 
     BROKERS = plain("kafka_brokers", "Active brokers.")
@@ -347,6 +446,8 @@ class ClusterMetrics:
     UNDER_REPLICATED = plain(
         "kafka_topic_partition_under_replicated_partition", "1 if a replica is out of sync.", *_PARTITION
     )
+    HIGH_WATERMARK = plain("kafka_topic_partition_current_offset", "High watermark.", *_PARTITION)
+    OLDEST = plain("kafka_topic_partition_oldest_offset", "Log start offset.", *_PARTITION)
 
 
 class GroupMetrics:
@@ -363,7 +464,7 @@ class GroupMetrics:
     )
     LAG = plain(
         "kafka_consumergroup_lag",
-        "High watermark minus committed offset, without deleted records; at least 0.",
+        "High watermark minus committed offset. It includes deleted records, and may be negative.",
         "consumergroup",
         *_PARTITION,
     )
@@ -385,7 +486,7 @@ class GroupMetrics:
 class QueueMetrics:
     """Queues.
 
-    Scope `groups`, on the coordinator of a share group. An unknown number has no series. The counters begin
+    Scope `queues`, on the coordinator of a share group. An unknown number has no series. The counters begin
     when workers fetch from a partition's leader, and are absent without workers.
     """
 
@@ -604,6 +705,14 @@ class CoordinatorMetrics:
     SHARE_LOAD_AVG = mbean(
         "server.share-coordinator-metrics.partition-load-time-avg", "Average load of `__share_group_state`."
     )
+    GROUPS = mbean(f"{_GROUPS}.NumGroups", "Groups of the classic protocol.")
+    EMPTY_GROUPS = mbean(f"{_GROUPS}.NumGroupsEmpty", "Such groups without members.")
+    PREPARING_GROUPS = mbean(f"{_GROUPS}.NumGroupsPreparingRebalance", "Such groups whose members join.")
+    COMPLETING_GROUPS = mbean(
+        f"{_GROUPS}.NumGroupsCompletingRebalance", "Such groups that wait for their assignment."
+    )
+    STABLE_GROUPS = mbean(f"{_GROUPS}.NumGroupsStable", "Such groups with an assignment.")
+    DEAD_GROUPS = mbean(f"{_GROUPS}.NumGroupsDead", "Such groups that are being removed.")
     REGISTRY_LOAD = plain(
         "kraft_registry_partition_load_time_max", "Latest load of `__kraft_schemas`, on its leader."
     )
@@ -632,9 +741,12 @@ SECTIONS: Final = (
     CertificateMetrics,
     TrafficMetrics,
     BrokerMetrics,
+    RequestMetrics,
+    ConnectionMetrics,
     LoadMetrics,
     LoginMetrics,
     QuotaMetrics,
+    ClientRateMetrics,
     ControllerMetrics,
     AutopilotMetrics,
     QuorumMetrics,

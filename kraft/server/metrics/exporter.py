@@ -21,18 +21,24 @@ from kraft.server.metrics.collectors.broker import BrokerCollector
 from kraft.server.metrics.collectors.bucket import collect_bucket, collect_remote_logs
 from kraft.server.metrics.collectors.certificates import collect_certificates
 from kraft.server.metrics.collectors.clients import collect_clients
-from kraft.server.metrics.collectors.controller import ControllerCollector, collect_cluster
-from kraft.server.metrics.collectors.coordinators import collect_coordinators
-from kraft.server.metrics.collectors.groups import collect_groups
+from kraft.server.metrics.collectors.connections import ConnectionCollector
+from kraft.server.metrics.collectors.controller import ControllerCollector, DecisionCollector, collect_cluster
+from kraft.server.metrics.collectors.coordinators import collect_coordinators, collect_group_counts
+from kraft.server.metrics.collectors.followers import FollowerCollector
+from kraft.server.metrics.collectors.groups import collect_groups, collect_share_groups
 from kraft.server.metrics.collectors.iceberg import collect_iceberg
 from kraft.server.metrics.collectors.load import SchedulerCollector, collect_broker_load
 from kraft.server.metrics.collectors.logins import collect_logins
 from kraft.server.metrics.collectors.mirrors import collect_mirrors
 from kraft.server.metrics.collectors.process import LoopCollector, collect_process
 from kraft.server.metrics.collectors.quorum import ObserverCollector, VoterCollector
-from kraft.server.metrics.collectors.quotas import collect_quotas
+from kraft.server.metrics.collectors.quotas import collect_client_rates, collect_quotas
 from kraft.server.metrics.collectors.registry import collect_registry
-from kraft.server.metrics.collectors.replicas import collect_partitions, collect_replica_totals
+from kraft.server.metrics.collectors.replicas import (
+    collect_offsets,
+    collect_partitions,
+    collect_replica_totals,
+)
 from kraft.server.metrics.collectors.requests import RequestCollector
 from kraft.server.metrics.exposition import Exposition, scrape_pace
 from kraft.server.metrics.naming import NameFamily
@@ -46,6 +52,8 @@ MAX_SCRAPES: Final = 8
 """Scrapes in progress. Each may hold its own text in memory."""
 SEND_TIMEOUT: Final = 30.0
 """Seconds for a scraper to read its response."""
+_CACHED_SCOPES: Final = ("partitions", "topics", "groups", "queues", "clients")
+"""Only `topics` and `groups` have kafka_exporter's names, so a job beside that exporter can omit them."""
 _CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 
@@ -65,16 +73,18 @@ class Exporter:
         names = cast("NameFamily", config.settings["metrics.names"])
         self._identity = (config.node_id, cluster_id, ",".join(sorted(role.value for role in config.roles)))
         self._slots = asyncio.Semaphore(MAX_SCRAPES)
-        partitions, groups, clients = MetricsScope(names), MetricsScope(names), MetricsScope(names)
         node = MetricsScope(names, longest_cache=0)
-        self._scopes = {"node": node, "partitions": partitions, "groups": groups, "clients": clients}
+        cached = {name: MetricsScope(names) for name in _CACHED_SCOPES}
+        partitions, topics, groups, queues, clients = cached.values()
+        self._scopes = {"node": node, **cached}
         node.collectors += [self._collect_own, collect_process, LoopCollector(watch), SchedulerCollector()]
         node.collectors.append(partial(collect_certificates, tls))
         node.collectors.append(partial(collect_audit, audit))
         if member is not None:
             node.collectors += [ControllerCollector(member.service), VoterCollector(member)]
             node.collectors.append(partial(collect_autopilot, member))
-            partitions.collectors.append(partial(collect_cluster, member.service))
+            node.collectors.append(DecisionCollector(member.service))
+            topics.collectors.append(partial(collect_cluster, member.service))
         elif broker is not None:
             node.collectors.append(ObserverCollector(broker))
         if broker is not None:
@@ -85,7 +95,10 @@ class Exporter:
                 partial(collect_coordinators, broker),
                 partial(collect_quotas, broker),
                 partial(collect_replica_totals, broker.replicas),
-                RequestCollector(broker.dispatcher, broker.context.clock.monotonic),
+                partial(collect_group_counts, broker),
+                ConnectionCollector(broker),
+                FollowerCollector(broker),
+                RequestCollector(broker),
             ]
             if broker.listeners.logins is not None:
                 node.collectors.append(partial(collect_logins, broker.listeners.logins.report))
@@ -94,7 +107,10 @@ class Exporter:
             partitions.collectors.append(partial(collect_mirrors, broker))
             partitions.collectors.append(partial(collect_remote_logs, broker))
             partitions.collectors.append(partial(collect_iceberg, broker))
+            topics.collectors.append(partial(collect_offsets, broker.replicas))
             groups.collectors.append(partial(collect_groups, broker))
+            queues.collectors.append(partial(collect_share_groups, broker))
+            clients.collectors.append(partial(collect_client_rates, broker))
             clients.collectors.append(partial(collect_clients, broker.context))
 
     async def _collect_own(self, out: Exposition) -> None:
@@ -106,6 +122,8 @@ class Exporter:
     async def __call__(self, request: web.Request) -> web.StreamResponse:
         """Respond with the scopes that the query names, by default with all scopes."""
         wanted = dict.fromkeys(request.query.getall("scope", list(self._scopes)))
+        if "groups" in wanted:
+            wanted["queues"] = None  # share groups are groups too
         if not wanted.keys() <= self._scopes.keys():
             return web.Response(status=400, text=f"Unknown scope. Choose from: {', '.join(self._scopes)}.\n")
         if self._slots.locked():

@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 from prometheus_client import Metric, generate_latest
 from prometheus_client.registry import Collector
 
-from kraft.server.metrics.naming import MetricSpec, NameFamily
+from kraft.server.metrics.naming import MetricNames, MetricSpec, NameFamily
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import Pace
 
@@ -73,13 +73,15 @@ class Exposition:
 
     def add(self, metric: MetricSpec, value: float | None, *labels: object) -> None:
         """Add a sample, unless its value is unknown. Trailing labels may be omitted."""
-        if value is not None:
-            family, names = self._family(metric), metric.spelling(self._names).labels
-            family.metric.add_sample(family.name, dict(zip(names, map(str, labels), strict=False)), value)
+        if value is None:
+            return
+        for spelling in metric.spellings(self._names):
+            named = dict(zip(spelling.labels, map(str, labels), strict=False))
+            self._family(spelling, metric.doc).metric.add_sample(spelling.name, named, value)
 
     async def add_rows(self, metrics: Sequence[MetricSpec], rows: Iterable[SeriesRow]) -> None:
         """Add the samples of metrics that share their labels."""
-        families = [self._family(metric) for metric in metrics]
+        families = [self._family(metric.spelling(self._names), metric.doc) for metric in metrics]
         async for chunk in self.chunks(rows):
             if self._room <= 0:
                 self.dropped += len(chunk) * len(families)
@@ -105,8 +107,7 @@ class Exposition:
             await self.pause()
         return [*pieces, bytes(piece)]
 
-    def _family(self, metric: MetricSpec) -> _Family:
-        spelling = metric.spelling(self._names)
+    def _family(self, spelling: MetricNames, doc: str) -> _Family:
         if spelling.name not in self._families:
-            self._families[spelling.name] = _Family(spelling.name, spelling.type, metric.doc)
+            self._families[spelling.name] = _Family(spelling.name, spelling.type, doc)
         return self._families[spelling.name]

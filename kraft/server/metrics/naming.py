@@ -1,7 +1,7 @@
 """Derives the Prometheus names of Kafka's metrics, as two common sets of jmx_exporter rules do.
 
 `strimzi` follows `kafka-metrics.yaml` of strimzi-kafka-operator. `confluent` follows `kafka_broker.yml` of
-Confluent's jmx-monitoring-stacks.
+Confluent's jmx-monitoring-stacks. A metric for which only one set has a rule has that name in both families.
 """
 
 from __future__ import annotations
@@ -29,10 +29,16 @@ class MetricSpec(msgspec.Struct, frozen=True):
     strimzi: MetricNames
     confluent: MetricNames
     doc: str
+    earlier_confluent: tuple[MetricNames, ...] = ()
+    """Further names in the family `confluent`, which earlier rules or earlier releases gave the metric."""
 
     def spelling(self, family: NameFamily) -> MetricNames:
         """The metric's names in a family."""
         return self.strimzi if family == "strimzi" else self.confluent
+
+    def spellings(self, family: NameFamily) -> tuple[MetricNames, ...]:
+        """All names under which a family serves the metric."""
+        return (self.strimzi,) if family == "strimzi" else (self.confluent, *self.earlier_confluent)
 
 
 def plain(name: str, doc: str, *labels: str) -> MetricSpec:
@@ -41,27 +47,41 @@ def plain(name: str, doc: str, *labels: str) -> MetricSpec:
     return MetricSpec(spelling, spelling, doc)
 
 
-def mbean(path: str, doc: str, *labels: str, confluent_suffix: str = "") -> MetricSpec:
+def mbean(path: str, doc: str, *labels: str) -> MetricSpec:
     """The MBean `kafka.DOMAIN:type=TYPE,name=NAME`, given as `DOMAIN.TYPE.NAME`."""
     name = "kafka_" + re.sub("[.-]", "_", path).lower()
     metric = plain(re.sub("percent$", "_percent", re.sub("persec$", "_total", name)), doc, *labels)
     is_meter = metric.strimzi.type == "counter"
-    return replace(
-        metric, confluent=MetricNames(name + confluent_suffix, "untyped" if is_meter else "gauge", labels)
-    )
+    return replace(metric, confluent=MetricNames(name, "untyped" if is_meter else "gauge", labels))
 
 
-def socket_server(strimzi: str, confluent: str, doc: str, *labels: str) -> MetricSpec:
-    """An attribute of `kafka.server:type=socket-server-metrics`, whose labels differ between the families."""
+def respelled(metric: MetricSpec, confluent: str, *earlier: str) -> MetricSpec:
+    """A metric for which Confluent's rules have a name of their own."""
+    kind = "untyped" if metric.confluent.type == "counter" else metric.confluent.type
+    first, *others = (replace(metric.confluent, name=name, type=kind) for name in (confluent, *earlier))
+    return replace(metric, confluent=first, earlier_confluent=tuple(others))
+
+
+def raft(attribute: str, doc: str) -> MetricSpec:
+    """An attribute of `kafka.server:type=raft-metrics`. Up to 0.19, both families had Strimzi's name."""
+    name = f"kafka_server_raftmetrics_{attribute}"
+    return respelled(plain(name, doc), f"kafka_server_raft_metrics_{attribute}", name)
+
+
+def replica_fetchers(name: str, doc: str) -> MetricSpec:
+    """An MBean of `ReplicaFetcherManager`. Confluent's rules write its label in lower case."""
+    metric = mbean(f"server.ReplicaFetcherManager.{name}", doc, "clientId")
+    return replace(metric, confluent=replace(metric.confluent, labels=("clientid",)))
+
+
+def socket_server(attribute: str, doc: str, *labels: str, strimzi: str = "") -> MetricSpec:
+    """An attribute of `kafka.server:type=socket-server-metrics`, whose labels differ between the families.
+
+    Under Confluent's rules, jmx_exporter drops the suffix `_total` since its version 1.0.
+    """
     labels = (*labels, "listener", "networkProcessor")
-    is_total = strimzi.endswith("_total")
+    metric = plain(f"kafka_server_socket_server_metrics_{strimzi or attribute}", doc, *labels)
     snake_case = tuple(re.sub("(?=[A-Z])", "_", label).lower() for label in labels)
-    return MetricSpec(
-        MetricNames(
-            f"kafka_server_socket_server_metrics_{strimzi}", "counter" if is_total else "gauge", labels
-        ),
-        MetricNames(
-            f"kafka_server_socketservermetrics_{confluent}", "untyped" if is_total else "gauge", snake_case
-        ),
-        doc,
-    )
+    metric = replace(metric, confluent=replace(metric.confluent, labels=snake_case))
+    name = f"kafka_server_socketservermetrics_{attribute}"
+    return respelled(metric, *dict.fromkeys([name.removesuffix("_total"), name]))

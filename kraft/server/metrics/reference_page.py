@@ -30,7 +30,8 @@ def render() -> str:
 
 
 def _row(metric: MetricSpec) -> str:
-    other = "" if metric.confluent == metric.strimzi else _series(metric.confluent)
+    others = metric.spellings("confluent")
+    other = "" if others == (metric.strimzi,) else " and ".join(map(_series, others))
     return f"| {_series(metric.strimzi)} | {metric.strimzi.type} | {metric.doc} | {other} |\n"
 
 

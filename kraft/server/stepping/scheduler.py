@@ -144,6 +144,10 @@ class Lane(Account):
         """The scheduler of the event loop in which the lane is first used."""
         return Scheduler.current()
 
+    def waited(self, now: float) -> float:
+        """The seconds since the running turn was asked for; 0 in a turn that had no wait."""
+        return now - self.enqueued_at if self._is_in_turn else 0.0
+
     def has_time(self) -> bool:
         """Whether new work of this lane may run at once."""
         scheduler = self.scheduler

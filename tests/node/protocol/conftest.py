@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, get_args, get_type_hints
 
+import aiohttp
 import pytest
 
 from kafkawire.apis import ApiKey
@@ -27,7 +28,7 @@ from kafkawire.frequent.produce_client import decode_produce_response, encode_pr
 from kafkawire.messages import decode_response, encode_request, request_class
 from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult
 from kafkawire.records import DecodedRecord, build_batch, headers, records
-from kraft.launch.local_cluster import LocalCluster, plan_cluster
+from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
 
 TIMEOUT = 15.0
 """Seconds that anything may take before a test gives up on it."""
@@ -55,18 +56,25 @@ class RunningBroker:
 
 @pytest.fixture(scope="session")
 def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningBroker]:
-    """One node with both roles."""
+    """One node with both roles. It has been scraped, so each request also passes the metrics' code."""
     with asyncio.Runner() as runner:
-        cluster = LocalCluster(plan_cluster(1, 1, tmp_path_factory.mktemp("broker")), SETTINGS)
+        plan = plan_cluster(1, 1, tmp_path_factory.mktemp("broker"))
+        cluster = LocalCluster(plan, SETTINGS)
         (process,) = cluster.processes.values()
         try:
             addresses = runner.run(cluster.start())[1]
             assert addresses.kafka is not None
+            runner.run(_scrape(plan.nodes[0].node_port))
             yield RunningBroker(addresses.kafka, addresses.node, process.log_path, process.pid)
             assert runner.run(process.terminate()) == 0
             assert "Traceback" not in process.log_path.read_text()
         finally:
             process.kill_now()
+
+
+async def _scrape(port: int) -> None:
+    async with aiohttp.request("GET", f"http://{HOST}:{port}/metrics", raise_for_status=True) as response:
+        await response.read()
 
 
 def _message(make: Any, values: Mapping[str, Any]) -> Any:

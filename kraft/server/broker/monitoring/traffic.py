@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable
 from operator import add
 from typing import Final
@@ -9,6 +10,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import astuple
 
+from kafkawire.apis import ApiKey
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode
 from kafkawire.fetch import FetchResult
@@ -44,6 +46,7 @@ class TopicTraffic(msgspec.Struct, gc=False):
     failed_produces: int = 0
     fetches: int = 0
     failed_fetches: int = 0
+    produce_conversions: int = 0
 
     def refused(self, code: ErrorCode, size: int) -> None:
         """Count a refused batch of `size` bytes."""
@@ -62,6 +65,12 @@ class BrokerTraffic(dict[TopicRef, TopicTraffic]):
         self.by_name: dict[str, TopicTraffic] = {}
         self.others = TopicTraffic()
         """The counts of unknown and deleted topics. Clients therefore cannot add series."""
+        self.errors: Counter[tuple[int, int]] = Counter()
+        """The error codes in responses, other than NONE, by API key and code.
+
+        A handler that writes its response as bytes counts an error where it makes that error, so that a
+        success costs nothing. For all other handlers, see `Dispatcher.inspect_response`.
+        """
 
     def __missing__(self, ref: TopicRef) -> TopicTraffic:
         topic = self._topics().find(ref)
@@ -76,8 +85,9 @@ class BrokerTraffic(dict[TopicRef, TopicTraffic]):
             counts = self[result.topic]
             counts.fetches += 1
             counts.bytes_out += result.records.size
-            if result.error_code and result.error_code not in _ROUTINE:
-                counts.failed_fetches += 1
+            if result.error_code:
+                self.errors[ApiKey.FETCH, result.error_code] += 1
+                counts.failed_fetches += result.error_code not in _ROUTINE
 
     def forget_deleted(self, delta: MetadataDelta) -> None:
         """Move the counts of deleted topics to `others`, so that the broker's totals never fall."""

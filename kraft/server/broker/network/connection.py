@@ -29,6 +29,7 @@ from kraft.server.broker.network.request_memory import RebalanceMemory, RequestM
 from kraft.server.broker.network.request_queues import queue_of
 from kraft.server.broker.network.response_slot import Amend, ResponseSlot
 from kraft.server.broker.network.session import ClientSession
+from kraft.server.broker.network.timed_writes import OnSent, TimedWrites
 from kraft.server.broker.network.unread_responses import LARGE_BACKLOG, UnreadResponses
 from kraft.server.broker.network.working_memory import WorkingMemory
 from kraft.server.stepping.fair_shares import RequestQueue, WorkClass
@@ -186,6 +187,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._transport = cast("asyncio.Transport", transport)
         self._loop = asyncio.get_running_loop()
         self._outgoing = Outgoing(self._transport, self._drained)
+        self._writer: Outgoing | TimedWrites = self._outgoing
         sock = transport.get_extra_info("socket")
         if sock is not None:
             self._descriptor = sock.fileno()
@@ -209,6 +211,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         waiting = tuple(self._waiting)
         self._waiting.clear()
         self._outgoing.close()
+        self._end_timing()
         self._transport = self._outgoing.transport = LOST_TRANSPORT
         for slot in waiting:
             slot.lose()
@@ -295,6 +298,18 @@ class ClientConnection(asyncio.BufferedProtocol):
     def last_deferred(self) -> ResponseSlot | None:
         """The slot of the newest response that is not written yet."""
         return self._waiting[-1] if self._waiting else None
+
+    def time_response(self, on_sent: OnSent) -> None:
+        """Time the write of the response to the request that is being dispatched, after its handler."""
+        if self.closed:
+            return
+        writer = self._writer
+        if isinstance(writer, Outgoing):
+            writer = self._writer = TimedWrites(writer, self._waiting, self._shared.now, self._end_timing)
+        writer.observe_newest(on_sent)
+
+    def _end_timing(self) -> None:
+        self._writer = self._outgoing
 
     def keep_frame(self) -> None:
         """Keep the request's bytes valid after the handler has returned."""
@@ -614,7 +629,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     def _flush(self) -> None:
         if self._ready and self._flow.life not in WITHOUT_SOCKET:
             ready, self._ready, self._ready_size = self._ready, [], 0
-            self._outgoing.write(ready)
+            self._writer.write(ready)
             if self._has_unread or self._outgoing.busy:
                 self._count_unread()
 
@@ -622,6 +637,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._has_unread = self._shared.unread.count(self)
 
     def _drained(self) -> None:
+        if isinstance(writer := self._writer, TimedWrites):
+            writer.drained()
         if self._has_unread:
             self._count_unread()
         self._idle_since = None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Final, NamedTuple
@@ -65,6 +65,14 @@ class ConnectionCounts:
         self._by_listener: Counter[str] = Counter()
         self._created: Counter[str] = Counter()
         self._second_ends = -math.inf
+        self.opened: Counter[str] = Counter()
+        """All connections of each listener since the start."""
+        self.blocked: defaultdict[str, float] = defaultdict(float)
+        """The seconds for which each listener has had no room."""
+
+    def closed(self, listener: str) -> int:
+        """The connections that have ended since the start."""
+        return self.opened[listener] - self._by_listener[listener]
 
     def room(self, listener: str, quota: ConnectionQuota, now: float) -> int:
         """The number of connections that the listener may accept now; negative after a limit was lowered."""
@@ -85,6 +93,7 @@ class ConnectionCounts:
         self._by_address[address] += 1
         self._by_listener[listener] += 1
         self._created[listener] += 1
+        self.opened[listener] += 1
         return True
 
     def remove(self, listener: str, address: str) -> None:

@@ -123,6 +123,8 @@ class Dispatcher:
         self._unsupported_clients = unsupported_clients
         self._on_storage_failure = on_storage_failure
         self._tasks = OwnedTasks()
+        self.inspect_response: Callable[[Api, Message], Steps[None]] | None = None
+        """Gets each response of a message handler. The metrics set it at the first scrape."""
 
     def dispatch(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None:
         """Handle one frame (see `Dispatch`). A malformed frame closes its connection, as in Kafka.
@@ -189,6 +191,9 @@ class Dispatcher:
             reservation = None if kind is None else memory.reserve_started(kind)
             self._tasks.start(self._respond(api, request, result, connection.defer(hold=True), reservation))
             return None
+        if self.inspect_response is not None:
+            for _ in self.inspect_response(api, result):
+                pass
         response = encode_response(api.key, request.version, request.header.correlation_id, result)
         if kind is not None:
             kind.note_response(len(response))
@@ -245,6 +250,8 @@ class Dispatcher:
             steps = encode_response_in_pieces(
                 api.key, header.api_version, header.correlation_id, messages[-1]
             )
+            if self.inspect_response is not None:
+                steps = _one_after_another(self.inspect_response(api, messages[-1]), steps)
             pieces = await self._turns.finish(steps, request.connection)
             response_size = sum(map(len, pieces))
             if size + response_size >= FREED_IN_STEPS_FROM:
@@ -316,6 +323,11 @@ def close_after(connection: ClientConnection, error: BaseException) -> None:
     else:
         _EVENTS.error("request.failed", failure=error)
         connection.close()
+
+
+def _one_after_another(first: Steps[None], second: Steps[T]) -> Steps[T]:
+    yield from first
+    return (yield from second)
 
 
 def _free_in_steps(structs: list[Message]) -> Steps[None]:

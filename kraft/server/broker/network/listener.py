@@ -93,7 +93,7 @@ class Listeners:
         self._shared = SharedByConnections(now, RequestMemory(limits.max_request_memory))
         self.budget = self._shared.memory.budget
         self._bound: list[_Bound] = []
-        self._counts = ConnectionCounts()
+        self.counts = ConnectionCounts()
         self._disconnected = asyncio.Event()
         self._is_short_of_files = self._is_listening = False
         self.protocols = dict(security.protocols)
@@ -192,11 +192,13 @@ class Listeners:
                 accepted[other] = address[0]
 
     def _room(self, listener: str) -> int:
-        return self._counts.room(listener, self._quota(listener), asyncio.get_running_loop().time())
+        return self.counts.room(listener, self._quota(listener), asyncio.get_running_loop().time())
 
     async def _until_room(self, listener: str) -> None:
         while self._room(listener) <= 0:
+            began = self._shared.now()
             await self._until_disconnect(_QUOTA_CHECK_INTERVAL)
+            self.counts.blocked[listener] += self._shared.now() - began
 
     async def _until_disconnect(self, seconds: float) -> None:
         self._disconnected.clear()
@@ -221,7 +223,7 @@ class Listeners:
         address = pending.pop(accepted)
         if not self._within_rate(accepted, address):
             return
-        if not self._counts.add(listener, address, self._quota(listener)):
+        if not self.counts.add(listener, address, self._quota(listener)):
             reason = "too many connections from this address"
             self._shared.refusals.refused(self._shared.now(), address, address, reason)
             accepted.close()
@@ -268,7 +270,7 @@ class Listeners:
         name = RELAY_LISTENER
         if not self._is_listening:
             raise ConnectionRefusedError("the broker is not serving clients now")
-        if self._room(name) <= 0 or not self._counts.add(name, host, self._quota(name)):
+        if self._room(name) <= 0 or not self.counts.add(name, host, self._quota(name)):
             raise ConnectionRefusedError("the broker is at max.connections or max.connections.per.ip")
         connection = self.connection(name)
         connection.session.principal = principal
@@ -276,7 +278,7 @@ class Listeners:
         return connection
 
     def _on_disconnect(self, listener: str, address: str) -> None:
-        self._counts.remove(listener, address)
+        self.counts.remove(listener, address)
         self._disconnected.set()
 
     async def close_idle(self) -> None:

@@ -284,3 +284,5 @@ class ClientQuotas:
             account.muted_until = now + wait
             connection.mute(wait)
             self.report.note(kind, limit, added, connection.session.peer, now)
+            if kind in self.buckets:
+                self.buckets[kind][limit.bucket].note_wait(wait)

@@ -1,9 +1,9 @@
-"""Collects a broker's traffic, connections and disks."""
+"""Collects a broker's state, traffic and disks."""
 
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
+from enum import IntEnum
 from operator import attrgetter
 from typing import Final
 
@@ -15,16 +15,22 @@ from kraft.server.broker.monitoring.traffic import TopicTraffic
 from kraft.server.metrics.catalogue import BrokerMetrics, TrafficMetrics, metrics_of
 from kraft.server.metrics.exposition import Exposition
 from metadata.delta import MetadataDelta
+from metadata.image import BrokerState
 
-MOST_LIBRARIES: Final = 100
-LONGEST_LIBRARY: Final = 100
-"""Limits on client software names: the number of series, and the characters of a label."""
 DISK_TIMEOUT: Final = 1.0
 """Seconds to wait for the free space. A hanging disk must not hide the other metrics."""
-_PROCESSOR: Final = 0
 _TRAFFIC: Final = {
     field: metrics_of(TrafficMetrics)[field.upper()] for field in TopicTraffic.__struct_fields__
 }
+
+
+class _State(IntEnum):
+    """Kafka's `BrokerState`."""
+
+    STARTING = 1
+    RECOVERY = 2
+    RUNNING = 3
+    PENDING_CONTROLLED_SHUTDOWN = 6
 
 
 class BrokerCollector:
@@ -46,39 +52,32 @@ class BrokerCollector:
 
     async def __call__(self, out: Exposition) -> None:
         out.add(BrokerMetrics.SERVING, self._broker.serving)
+        out.add(BrokerMetrics.STATE, self._state())
         out.add(BrokerMetrics.APPLIED_OFFSET, self._context.metadata.image.offset)
         out.add(BrokerMetrics.ISR_SHRINKS, self._shrinks)
         out.add(BrokerMetrics.ISR_EXPANDS, self._expands)
         out.add(BrokerMetrics.CUT_PUSHES, self._context.telemetry.cut_pushes)
         await self._traffic(out)
-        await self._connections(out)
         await self._directory_states(out)
         await self._disks(out)
         await self._reserves(out)
 
+    def _state(self) -> _State:
+        own = self._context.metadata.image.brokers.get(self._context.node_id)
+        if own is None or own.epoch != self._context.controller.broker_epoch:
+            return _State.RUNNING if self._broker.has_started else _State.STARTING
+        if own.state is BrokerState.SHUTTING_DOWN:
+            return _State.PENDING_CONTROLLED_SHUTDOWN
+        return _State.RUNNING if self._broker.has_started else _State.RECOVERY
+
     async def _traffic(self, out: Exposition) -> None:
         traffic = self._context.traffic
+        out.add(TrafficMetrics.FETCH_CONVERSIONS, 0)
         for field, metric in _TRAFFIC.items():
             out.add(metric, sum(map(attrgetter(field), (traffic.others, *traffic.by_name.values()))))
             await out.pause()
         rows = ((f'topic="{name}"', astuple(counts)) for name, counts in traffic.by_name.copy().items())
         await out.add_rows(tuple(_TRAFFIC.values()), rows)
-
-    async def _connections(self, out: Exposition) -> None:
-        own = self._context.metadata.image.brokers.get(self._context.node_id)
-        by_listener = Counter({each.listener: 0 for each in (own.endpoints if own else ())})
-        by_library: Counter[tuple[str, str, str]] = Counter()
-        async for chunk in out.chunks(tuple(self._broker.listeners.connections)):
-            for connection in chunk:
-                name, version = connection.session.software
-                by_listener[connection.session.listener] += 1
-                by_library[
-                    name[:LONGEST_LIBRARY], version[:LONGEST_LIBRARY], connection.session.listener
-                ] += 1
-        for listener, count in by_listener.items():
-            out.add(BrokerMetrics.CONNECTIONS, count, listener, _PROCESSOR)
-        for labels, count in by_library.most_common(MOST_LIBRARIES):
-            out.add(BrokerMetrics.SOFTWARE, count, *labels, _PROCESSOR)
 
     async def _reserves(self, out: Exposition) -> None:
         directories = self._context.log_directories

@@ -1,13 +1,18 @@
-"""Collects the cluster's state and elections. Only the active controller reports the state."""
+"""Collects the cluster's state, its elections, and the times of a controller's decisions."""
 
 from __future__ import annotations
 
+import time
+from collections.abc import Callable
+from functools import partial
 from itertools import chain
 
 from kraft.server.controller.service import ControllerService
 from kraft.server.metrics.catalogue import ClusterMetrics, ControllerMetrics
 from kraft.server.metrics.exposition import Exposition, SeriesRow
-from metadata.image import EMPTY_IMAGE, PartitionEntry
+from kraft.server.metrics.rates import WINDOW
+from kraft.server.metrics.stage_times import StageTimes
+from metadata.image import PartitionEntry
 from metadata.records import NO_LEADER
 
 
@@ -18,10 +23,11 @@ class ControllerCollector:
         self._service = service
 
     async def __call__(self, out: Exposition) -> None:
-        image = self._service.image if self._service.active else EMPTY_IMAGE
+        image = self._service.image
         fenced = sum(broker.fenced for broker in image.brokers.values())
         out.add(ControllerMetrics.ACTIVE, self._service.active)
         out.add(ControllerMetrics.APPLIED_OFFSET, self._service.image.offset)
+        out.add(ControllerMetrics.FAULTS, self._service.faults)
         elections = self._service.elections
         out.add(ControllerMetrics.ELECTIONS, elections.count)
         out.add(ControllerMetrics.UNCLEAN_ELECTIONS, sum(elections.unclean.values()))
@@ -41,8 +47,35 @@ class ControllerCollector:
         out.add(ControllerMetrics.IMBALANCE, imbalance)
 
 
+class DecisionCollector:
+    """Times a sample of the steps of a controller's decisions, from the collector's creation on."""
+
+    def __init__(self, service: ControllerService) -> None:
+        self._times = StageTimes()
+        self._count = 0
+        self._window_began = time.monotonic()
+        service.timed = self._timed
+
+    def _timed(self, step: Callable[[], None]) -> Callable[[], None]:
+        self._count += 1
+        return step if self._count % self._times.stride else partial(self._run, step, time.monotonic())
+
+    def _run(self, step: Callable[[], None], due: float) -> None:
+        began = time.monotonic()
+        step()
+        self._times.add((began - due, time.monotonic() - began))
+
+    async def __call__(self, out: Exposition) -> None:
+        if time.monotonic() - self._window_began >= WINDOW:
+            self._window_began = time.monotonic()
+            self._times.begin_window()
+        for quantile, (waited, worked) in self._times.quantiles().items():
+            out.add(ControllerMetrics.QUEUE_TIME, waited, quantile)
+            out.add(ControllerMetrics.WORK_TIME, worked, quantile)
+
+
 async def collect_cluster(service: ControllerService, out: Exposition) -> None:
-    """Add the series of each broker, topic and partition, including partitions without a leader."""
+    """On the active controller, add the series of each broker, topic and partition, led or not."""
     if not service.active:
         return
     image = service.image

@@ -2,14 +2,24 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from statistics import fmean
-from typing import Any
+from typing import Any, Final
 
+from coordinator.group.classic import group
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime
 from kraft.server.metrics.catalogue import CoordinatorMetrics as Metrics
 from kraft.server.metrics.exposition import Exposition
 from kraft.server.metrics.naming import MetricSpec
+
+_OF_STATES: Final = {
+    group.Empty: Metrics.EMPTY_GROUPS,
+    group.PreparingRebalance: Metrics.PREPARING_GROUPS,
+    group.CompletingRebalance: Metrics.COMPLETING_GROUPS,
+    group.Stable: Metrics.STABLE_GROUPS,
+    group.Removed: Metrics.DEAD_GROUPS,
+}
 
 
 async def collect_coordinators(broker: BrokerServer, out: Exposition) -> None:
@@ -28,3 +38,15 @@ async def collect_coordinators(broker: BrokerServer, out: Exposition) -> None:
     add(broker.context.shares.runtime, Metrics.SHARE_LOAD_MAX, Metrics.SHARE_LOAD_AVG)
     if (registry := broker.context.registry.runtime).indices():
         add(registry, Metrics.REGISTRY_LOAD)
+
+
+async def collect_group_counts(broker: BrokerServer, out: Exposition) -> None:
+    """Count the groups of the classic protocol, by their states."""
+    runtime, states = broker.groups.runtime, Counter[type]()
+    for index in runtime.indices():
+        if (shard := runtime.shard(index)) is not None:
+            async for chunk in out.chunks(tuple(shard.classic.groups.values())):
+                states.update(type(each.state) for each in chunk)
+    out.add(Metrics.GROUPS, states.total())
+    for state, metric in _OF_STATES.items():
+        out.add(metric, states[state])

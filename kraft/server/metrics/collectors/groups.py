@@ -7,7 +7,7 @@ watermarks, so a consumer never seems to be ahead of its partition.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 import msgspec
@@ -41,28 +41,38 @@ class _TopicOffsets(msgspec.Struct, frozen=True, gc=False):
 
 
 async def collect_groups(broker: BrokerServer, out: Exposition) -> None:
-    """Add the series of each group."""
-    runtime = broker.groups.runtime
+    """Add the series of each consumer group."""
     committed: list[_TopicOffsets] = []
-    workers: dict[str, int] = {}
-    for index in runtime.indices():
-        try:
-            runtime.check_contact(index)
-        except KafkaError:
-            continue  # another broker may have taken over
-        if (shard := runtime.shard(index)) is not None:
-            for group_id in shard.classic.groups.keys() | shard.consumer.groups.keys():
-                committed += await _read_group(shard, group_id, broker.metadata.image.topics, out)
-            workers |= shard.share_members()
+    for shard in _current_shards(broker):
+        for group_id in shard.classic.groups.keys() | shard.consumer.groups.keys():
+            committed += await _read_group(shard, group_id, broker.metadata.image.topics, out)
     ends = await _high_watermarks(broker, committed, out)
     while committed:
         await _add_lag(committed.pop(), ends, out)
+
+
+async def collect_share_groups(broker: BrokerServer, out: Exposition) -> None:
+    """Add the series of each queue."""
+    workers: dict[str, int] = {}
+    for shard in _current_shards(broker):
+        workers |= shard.share_members()
     if workers:
         from kraft.server.metrics.collectors.queues import collect_queues
 
         named = {name: count for name, count in workers.items() if len(name) <= LONGEST_GROUP_ID}
         out.dropped += len(workers) - len(named)
         await collect_queues(broker, named, out)
+
+
+def _current_shards(broker: BrokerServer) -> Iterator[GroupShard]:
+    runtime = broker.groups.runtime
+    for index in runtime.indices():
+        try:
+            runtime.check_contact(index)
+        except KafkaError:
+            continue  # another broker may have taken over
+        if (shard := runtime.shard(index)) is not None:
+            yield shard
 
 
 async def _read_group(
@@ -116,7 +126,7 @@ async def _add_lag(
                 await out.add_rows([GroupMetrics.OFFSET], [(labels, [offset])])
             else:
                 start, end = log_range
-                lags.append(max(0, end - max(start, offset)))
+                lags.append(end - offset)
                 rows.append((labels, (offset, lags[-1], max(0, start - offset), max(0, offset - end))))
         await out.add_rows(_OF_PARTITION, rows)
     await out.add_rows([GroupMetrics.OFFSET_SUM], [(committed.labels, [sum(committed.offsets.values())])])

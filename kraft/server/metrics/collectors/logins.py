@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from kraft.server.broker.network.login_report import LoginReport
 from kraft.server.metrics.catalogue import LoginMetrics
+from kraft.server.metrics.collectors.connections import PROCESSOR
 from kraft.server.metrics.exposition import Exposition
-
-_PROCESSOR: Final = 0
 
 
 async def collect_logins(report: LoginReport, out: Exposition) -> None:
@@ -24,5 +21,5 @@ async def collect_logins(report: LoginReport, out: Exposition) -> None:
             (LoginMetrics.REPEAT_TIME, 1000 * counts.reauthentication_seconds / max(1, repeats)),
             (LoginMetrics.EXPIRED, counts.expired),
         ):
-            out.add(metric, value, listener, _PROCESSOR)
+            out.add(metric, value, listener, PROCESSOR)
         out.add(LoginMetrics.REVOKED, counts.revoked, listener)

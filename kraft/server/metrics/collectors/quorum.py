@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import time
-from collections import Counter
+from collections import Counter, deque
 
 import cbor2
 
@@ -12,7 +13,7 @@ from kraft.server.controller.quorum_links import SentOrReceived
 from kraft.server.controller.quorum_member import QuorumMember
 from kraft.server.metrics.catalogue import NodeMetrics, QuorumMetrics
 from kraft.server.metrics.exposition import Exposition
-from kraft.server.metrics.rates import RecentRatio
+from kraft.server.metrics.rates import WINDOW, RecentRatio
 from kraft.server.quorum.links import RaftMessage
 
 
@@ -27,6 +28,10 @@ class VoterCollector:
         self._leadership = member.service.leadership
         self._appended = self._fetched = self._elections = 0
         self._append_rate, self._fetch_rate, self._latency = RecentRatio(), RecentRatio(), RecentRatio()
+        self._leaderless_since: float | None = None
+        self._election_times: deque[tuple[float, float]] = deque(maxlen=100)
+        """The end and the seconds of the latest times without a known leader."""
+        self._scraped_at = time.monotonic()
         member.links.observers.append(self._count_message)
         member.service.observe(self._count_changes)
 
@@ -44,6 +49,17 @@ class VoterCollector:
         if service.leadership.leader_id is not None and service.leadership != self._leadership:
             self._leadership = service.leadership
             self._elections += 1
+        if service.leadership.leader_id is None:
+            self._leaderless_since = self._leaderless_since or time.monotonic()
+        elif self._leaderless_since is not None:
+            now = time.monotonic()
+            self._election_times.append((now, now - self._leaderless_since))
+            self._leaderless_since = None
+
+    def _longest_election(self, now: float) -> float:
+        """Milliseconds, over two windows or since the previous scrape."""
+        since, self._scraped_at = min(now - 2 * WINDOW, self._scraped_at), now
+        return max((took * 1000 for ended, took in self._election_times if ended >= since), default=math.nan)
 
     async def __call__(self, out: Exposition) -> None:
         driver, links = self._member.driver, self._member.links
@@ -69,6 +85,7 @@ class VoterCollector:
         out.add(QuorumMetrics.RECEIVED, self._messages["received"])
         out.add(QuorumMetrics.RECEIVED_BYTES, self._bytes["received"])
         now, commits = time.monotonic(), self._member.service.commit_times
+        out.add(QuorumMetrics.ELECTION_TIME, self._longest_election(now))
         out.add(QuorumMetrics.APPEND_RATE, self._append_rate.per_second(self._appended, now))
         out.add(NodeMetrics.RAFT_FETCH_RATE, self._fetch_rate.per_second(self._fetched, now))
         out.add(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kraft.server.metrics.catalogue import BrokerMetrics, LeaderMetrics, ReplicaMetrics
+from kraft.server.metrics.catalogue import BrokerMetrics, ClusterMetrics, LeaderMetrics, ReplicaMetrics
 from kraft.server.metrics.exposition import Exposition, SeriesRow
 from metadata.image import TopicsImage
 from replication.leader import LeaderRole
@@ -43,8 +43,6 @@ async def collect_partitions(replicas: Replicas, out: Exposition) -> None:
         LeaderMetrics.UNDER_MIN_ISR,
         LeaderMetrics.AT_MIN_ISR,
         LeaderMetrics.UNSTABLE,
-        LeaderMetrics.HIGH_WATERMARK,
-        LeaderMetrics.OLDEST,
     )
     async for chunk in out.chunks(replicas):
         logs: list[SeriesRow] = []
@@ -60,6 +58,17 @@ async def collect_partitions(replicas: Replicas, out: Exposition) -> None:
         await out.add_rows(of_leaders, leaders)
 
 
+async def collect_offsets(replicas: Replicas, out: Exposition) -> None:
+    """Add kafka_exporter's offsets of each led partition."""
+    async for chunk in out.chunks(replicas):
+        rows = [
+            (f'topic="{each.topic}",partition="{each.index}"', (each.high_watermark, each.log.start_offset))
+            for each in chunk
+            if isinstance(each.role, LeaderRole) and replicas.by_key(each.key) is each
+        ]
+        await out.add_rows((ClusterMetrics.HIGH_WATERMARK, ClusterMetrics.OLDEST), rows)
+
+
 def _leader_values(replica: LocalReplica, role: LeaderRole, topics: TopicsImage) -> tuple[int, ...]:
     missing, spare, _ = _health(replica, role, topics)
     end = replica.high_watermark
@@ -70,8 +79,6 @@ def _leader_values(replica: LocalReplica, role: LeaderRole, topics: TopicsImage)
         int(spare < 0),
         int(spare == 0),
         end - replica.log.last_stable_offset(end),
-        end,
-        replica.log.start_offset,
     )
 
 

@@ -1,4 +1,4 @@
-"""Counts a broker's requests, and times a sample of them.
+"""Counts a broker's requests, and times the stages of a sample of them.
 
 The meters wrap the handlers at the first scrape. A broker that nobody scrapes pays nothing.
 """
@@ -7,109 +7,133 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import Final
 
-from kafkawire.apis import Api, ApiKey
-from kraft.server.broker.network.dispatch import Dispatcher, FrameHandler, Request
+import msgspec
+
+from kafkawire.apis import SERVED_APIS, Api, ApiKey
+from kafkawire.errors import ErrorCode
+from kraft.server.broker.broker import BrokerServer
+from kraft.server.broker.network.dispatch import FrameHandler, Request
 from kraft.server.broker.network.outgoing import ResponsePart
-from kraft.server.metrics.catalogue import BrokerMetrics
+from kraft.server.metrics.catalogue import RequestMetrics
 from kraft.server.metrics.exposition import Exposition
 from kraft.server.metrics.rates import WINDOW
+from kraft.server.metrics.response_errors import ResponseErrors
+from kraft.server.metrics.stage_times import StageTimes
+from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.scheduler import Scheduler
 
-MAX_SAMPLES: Final = 1000
-QUANTILES: Final = ("0.50", "0.75", "0.95", "0.98", "0.99", "0.999")
-"""Kafka's percentiles, as jmx_exporter's rules write them."""
+_STAGES: Final = (
+    RequestMetrics.TOTAL_TIME,
+    RequestMetrics.QUEUE_TIME,
+    RequestMetrics.LOCAL_TIME,
+    RequestMetrics.REMOTE_TIME,
+    RequestMetrics.RESPONSE_QUEUE_TIME,
+    RequestMetrics.SEND_TIME,
+)
+_ERROR_NAMES: Final = {int(code): code.name for code in ErrorCode}
 
 
-class RequestTimes:
-    """The milliseconds of every `stride`-th request of one API. A full sample is thinned out evenly."""
+class _TimedRequest(msgspec.Struct):
+    """A request of the sample, until its response is sent. `queued` is a duration, the rest are moments."""
 
-    def __init__(self) -> None:
-        self.stride = 1
-        self._current: list[float] = []
-        self._previous: list[float] = []
+    times: StageTimes
+    stride: int
+    now: Callable[[], float]
+    queued: float
+    began: float
+    handled: float
+    finished: float
 
-    def add(self, milliseconds: float) -> None:
-        """Add the time of a request."""
-        self._current.append(milliseconds)
-        if len(self._current) == MAX_SAMPLES:
-            self._current = self._current[::3]
-            self.stride *= 3
+    def note_finished(self, parts: Sequence[ResponsePart]) -> Sequence[ResponsePart]:
+        """An `Amend` that changes nothing."""
+        self.finished = self.now()
+        return parts
 
-    def begin_window(self) -> None:
-        """Forget the previous window, and begin a new sample."""
-        self._previous, self._current, self.stride = self._current, [], 1
+    def note_sent(self, written: float, sent: float) -> None:
+        """Add the request to the sample, unless the sample was thinned out meanwhile.
 
-    def quantiles(self) -> dict[str, float]:
-        """The quantiles of the current and the previous window; empty without requests."""
-        times = sorted(self._previous + self._current)
-        return {each: times[int(float(each) * len(times))] for each in QUANTILES if times}
+        A full sample is thinned out, and its stride grows. Requests that were picked at the smaller stride
+        are then too many: thousands of waiting fetches would fill the sample again and again.
+        """
+        if self.stride >= self.times.stride:
+            began, handled, finished = self.began, self.handled, self.finished
+            total = self.queued + sent - began
+            self.times.add(
+                (total, self.queued, handled - began, finished - handled, written - finished, sent - written)
+            )
 
 
 class _Meter:
     """Wraps the handler of one API and version."""
 
-    def __init__(self, handler: FrameHandler, times: RequestTimes, now: Callable[[], float]) -> None:
+    def __init__(self, handler: FrameHandler, times: StageTimes, now: Callable[[], float]) -> None:
         self.count = 0
         self._handler = handler
         self._times = times
         self._now = now
 
     def handle(self, request: Request) -> Sequence[ResponsePart] | None:
-        """Count each request, and time every `stride`-th request until its response is ready."""
+        """Count each request, and time every `stride`-th request."""
         self.count = count = self.count + 1
         if count % self._times.stride:
             return self._handler(request)
-        earlier, began = request.connection.last_deferred(), self._now()
+        connection, times = request.connection, self._times
+        earlier, began = connection.last_deferred(), self._now()
         response = self._handler(request)
-        slot = request.connection.last_deferred()
-        if slot is None or slot is earlier or slot.parts is not None:  # no response is still to come
-            self._record_time(began, self._times.stride)
-        else:
-            slot.before_sending += (partial(self._record_time, began, self._times.stride),)
+        slot, handled = connection.last_deferred(), self._now()
+        queued = connection.lane.waited(began)
+        timed = _TimedRequest(times, times.stride, self._now, queued, began, handled, handled)
+        if response is None and slot is earlier and request.header.api_key == ApiKey.PRODUCE:  # acks=0
+            timed.note_sent(handled, handled)
+            return None
+        if slot is not None and slot is not earlier:
+            slot.before_sending += (timed.note_finished,)
+        connection.time_response(timed.note_sent)
         return response
-
-    def _record_time(
-        self, began: float, stride_at_start: int, parts: Sequence[ResponsePart] = ()
-    ) -> Sequence[ResponsePart]:
-        """Add a request's time to the sample, unless the sample was thinned out meanwhile. Returns `parts`.
-
-        A full sample is thinned out, and its stride grows. Requests that were picked at the smaller stride
-        are then too many: thousands of waiting fetches would fill the sample again and again.
-        """
-        if stride_at_start >= self._times.stride:
-            self._times.add((self._now() - began) * 1000)
-        return parts
 
 
 class RequestCollector:
-    """Collects request counts and times. `now` returns monotonic seconds."""
+    """Collects the counts, errors, times and queues of requests."""
 
-    def __init__(self, dispatcher: Dispatcher, now: Callable[[], float]) -> None:
-        self._now = now
-        self._window_began = now()
+    def __init__(self, broker: BrokerServer) -> None:
+        self._now = broker.context.clock.monotonic
+        self._errors = broker.context.traffic.errors
+        self._sessions = broker.fetch_sessions
+        self._window_began = self._now()
         self._meters: dict[tuple[Api, int], _Meter] = {}
-        self._times: dict[Api, RequestTimes] = defaultdict(RequestTimes)
-        dispatcher.wrap_handlers(self._wrap)
+        self._times: dict[Api, StageTimes] = defaultdict(StageTimes)
+        broker.dispatcher.wrap_handlers(self._wrap)
+        broker.dispatcher.inspect_response = ResponseErrors(self._errors).count
 
     def _wrap(self, api: Api, version: int, handler: FrameHandler) -> FrameHandler:
         meter = self._meters[api, version] = _Meter(handler, self._times[api], self._now)
         return meter.handle
 
     async def __call__(self, out: Exposition) -> None:
+        usage = Scheduler.current().usage()
+        out.add(RequestMetrics.QUEUED, usage[WorkClass.REQUESTS].waiting_lanes)
+        out.add(RequestMetrics.QUEUED_RESPONSES, usage[WorkClass.RESPONSES].waiting_lanes)
+        out.add(RequestMetrics.SESSIONS, len(self._sessions))
+        out.add(RequestMetrics.SESSION_PARTITIONS, self._sessions.partitions)
+        out.add(RequestMetrics.EVICTIONS, self._sessions.evictions)
         for (api, version), meter in self._meters.items():
             for name in _names(api) if meter.count else ():
-                out.add(BrokerMetrics.REQUESTS, meter.count, name, version)
+                out.add(RequestMetrics.COUNT, meter.count, name, version)
+        for (key, code), count in self._errors.items():
+            out.add(RequestMetrics.ERRORS, count, SERVED_APIS[key].name, _ERROR_NAMES.get(code, code))
+        await self._add_times(out)
+
+    async def _add_times(self, out: Exposition) -> None:
         if self._now() - self._window_began >= WINDOW:
             self._window_began = self._now()
             for times in self._times.values():
                 times.begin_window()
         for api, times in self._times.items():
-            for quantile, milliseconds in times.quantiles().items():
-                for name in _names(api):
-                    out.add(BrokerMetrics.REQUEST_TIME, round(milliseconds, 3), name, quantile)
-            await out.pause()
+            for name in _names(api) if (quantiles := times.quantiles()) else ():
+                rows = [(f'request="{name}",quantile="{each}"', it) for each, it in quantiles.items()]
+                await out.add_rows(_STAGES, rows)
 
 
 def _names(api: Api) -> tuple[str, ...]:

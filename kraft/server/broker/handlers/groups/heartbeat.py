@@ -12,6 +12,7 @@ from typing import Final
 
 from coordinator.group.commands import Heartbeat
 from kafkawire.access.acls import AclOperation, ResourceType
+from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.group_traffic import decode_heartbeat_request, encode_heartbeat_response
 from kafkawire.headers import RequestHeader
@@ -30,6 +31,7 @@ class HeartbeatHandler:
 
     def __init__(self, context: BrokerContext) -> None:
         self._groups = context.groups
+        self._errors = context.traffic.errors
         self._rights = context.rights if context.rights.enabled else None
 
     def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
@@ -38,17 +40,32 @@ class HeartbeatHandler:
         command = read(header.api_version, bytes(body))
         rights = self._rights
         if rights and not rights.allows(request, AclOperation.READ, ResourceType.GROUP, command.group_id):
-            return [_encode(header, ErrorCode.GROUP_AUTHORIZATION_FAILED)]
+            return [self._encode(header, ErrorCode.GROUP_AUTHORIZATION_FAILED)]
         # Heartbeats are frequent and cheap, so a task or a future would be most of their cost.
         try:
             beat = self._groups.heartbeat(command)
         except KafkaError as error:
-            return [_encode(header, error.code)]
+            return [self._encode(header, error.code)]
         if not isinstance(beat, asyncio.Future):
-            return [_encode(header, beat)]
+            return [self._encode(header, beat)]
         slot = request.connection.defer(hold=False)
-        beat.add_done_callback(partial(_send, header, slot))
+        beat.add_done_callback(partial(self._send, header, slot))
         return None
+
+    def _send(self, header: RequestHeader, slot: ResponseSlot, beat: asyncio.Future[ErrorCode]) -> None:
+        try:
+            code = beat.result()
+        except KafkaError as error:
+            code = error.code
+        slot.send([self._encode(header, code)])
+
+    def _encode(self, header: RequestHeader, code: ErrorCode) -> bytes:
+        if code:
+            if code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS:
+                code = ErrorCode.NONE
+            else:
+                self._errors[ApiKey.HEARTBEAT, code] += 1
+        return encode_heartbeat_response(header.api_version, header.correlation_id, code)
 
 
 def _read(version: int, body: bytes) -> Heartbeat:
@@ -57,17 +74,3 @@ def _read(version: int, body: bytes) -> Heartbeat:
 
 _read_cached = lru_cache(_CACHE_SIZE)(_read)
 """Caches decoded heartbeats: a member sends the same bytes throughout a generation."""
-
-
-def _send(header: RequestHeader, slot: ResponseSlot, beat: asyncio.Future[ErrorCode]) -> None:
-    try:
-        code = beat.result()
-    except KafkaError as error:
-        code = error.code
-    slot.send([_encode(header, code)])
-
-
-def _encode(header: RequestHeader, code: ErrorCode) -> bytes:
-    if code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS:
-        code = ErrorCode.NONE
-    return encode_heartbeat_response(header.api_version, header.correlation_id, code)

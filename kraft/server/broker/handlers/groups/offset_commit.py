@@ -7,9 +7,8 @@ and partitions are rejected individually.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
-from itertools import repeat
 from typing import Final
 from uuid import UUID
 
@@ -38,6 +37,7 @@ from kraft.server.broker.network.dispatch import Request, admit_long, close_afte
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.stepping.coroutines import run_in_lane
 from kraft.server.stepping.owned_tasks import OwnedTasks
+from kraft.server.stepping.steps import in_chunks
 from metadata.image import MetadataImage
 
 METADATA_TIMEOUT: Final = 0.5
@@ -96,8 +96,31 @@ class OffsetCommitHandler:
         # The commit is decided at once, so later requests need not wait for its replication.
         done = self._submit(command)
         slot = request.connection.defer(hold=False)
-        done.add_done_callback(partial(_send, request.header, asked.topics, slot))
+        done.add_done_callback(partial(self._send, request.header, asked.topics, slot))
         return True
+
+    def _send(
+        self,
+        header: RequestHeader,
+        topics: Sequence[CommittedTopic],
+        slot: ResponseSlot,
+        done: asyncio.Future[tuple[ErrorCode, ...]],
+    ) -> None:
+        try:
+            outcome = done.result()
+        except KafkaError as error:
+            outcome = (error.code,) * sum(len(each.partitions) for each in topics)
+        if any(outcome):
+            self._count_errors(outcome)
+        codes = iter(outcome)
+        results = [
+            (name, topic_id, [(each.partition, next(codes)) for each in partitions])
+            for name, topic_id, partitions in topics
+        ]
+        slot.send([encode_offset_commit_response(header.api_version, header.correlation_id, results)])
+
+    def _count_errors(self, codes: Iterable[int]) -> None:
+        self._context.traffic.errors.update((ApiKey.OFFSET_COMMIT, code) for code in codes if code)
 
     def _was_allowed(self, request: Request, kind: ResourceType, name: str) -> bool:
         return self._context.rights.was_allowed(request, AclOperation.READ, kind, name)
@@ -126,10 +149,13 @@ class OffsetCommitHandler:
             response = await Screening(context, request, guarded).handle(message)
         else:
             response = await commit(request, message)
-        steps = encode_response_in_steps(
-            ApiKey.OFFSET_COMMIT, version, request.header.correlation_id, response
-        )
-        slot.send([await context.turns.finish(steps)])
+        slot.send([await context.turns.finish(self._encode(request.header, response))])
+
+    def _encode(self, header: RequestHeader, response: OffsetCommitResponse) -> Steps[bytes]:
+        codes = (each.error_code for topic in response.topics for each in topic.partitions)
+        yield from in_chunks(self._count_errors, codes)
+        version, correlation_id = header.api_version, header.correlation_id
+        return (yield from encode_response_in_steps(ApiKey.OFFSET_COMMIT, version, correlation_id, response))
 
     async def _commit_in_parts(
         self, slot: ResponseSlot, request: Request, message: OffsetCommitRequest
@@ -174,23 +200,6 @@ class OffsetCommitHandler:
         # partition as fatal.
         if not knows_all(metadata.image):
             await metadata.wait_until(knows_all, METADATA_TIMEOUT)
-
-
-def _send(
-    header: RequestHeader,
-    topics: Sequence[CommittedTopic],
-    slot: ResponseSlot,
-    done: asyncio.Future[tuple[ErrorCode, ...]],
-) -> None:
-    try:
-        codes = iter(done.result())
-    except KafkaError as error:
-        codes = repeat(error.code)
-    results = [
-        (name, topic_id, [(each.partition, next(codes)) for each in partitions])
-        for name, topic_id, partitions in topics
-    ]
-    slot.send([encode_offset_commit_response(header.api_version, header.correlation_id, results)])
 
 
 def _highest_partitions(message: OffsetCommitRequest) -> Steps[dict[tuple[str, UUID | None], int]]:

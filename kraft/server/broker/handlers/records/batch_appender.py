@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from kafkawire.aliases import Buffer
+from kafkawire.apis import ApiKey
 from kafkawire.batches.header import COMPRESSION_MASK, FLAGS_AT, TRANSACTIONAL
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.compression import Compression
@@ -24,7 +25,7 @@ from kraft.server.broker.network.dispatch import Request
 from kraft.server.broker.network.flow_control import Pause
 from kraft.server.broker.record_work import RecordWork
 from kraft.server.stepping.log_waits import until_ready
-from logstore.config import LogConfig
+from logstore.config import CODECS, LogConfig
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import Busy, LogAppendInfo, Origin, QueuedAppend
 from logstore.preparation import LongPreparation
@@ -125,12 +126,14 @@ class BatchAppender:
         uncommitted: Uncommitted,
         origin: Origin = Origin.CLIENT,
         validated: tuple[SchemaRule, ...] = (),
+        received: Buffer | None = None,
     ) -> ProduceResult | Unfinished:
         """Admit a batch, append it, and return the partition's result.
 
         With acks=all, a batch that other replicas still lack is added to `uncommitted`: the caller holds the
         response back until all of these are committed. Pass any answer but a result on to `finish`.
-        `now` is monotonic seconds. The batch is known to keep the rules `validated`.
+        `now` is monotonic seconds. The batch is known to keep the rules `validated`. For a prepared batch,
+        `received` has the client's bytes, which the metrics count.
         """
         records, session = part.records or b"", request.connection.session
         flags = records[FLAGS_AT] if len(records) >= BATCH_OVERHEAD else 0
@@ -155,7 +158,7 @@ class BatchAppender:
         except StorageError as error:
             return self._unwritten(request, produce, part, error)
         if isinstance(appended, LogAppendInfo):
-            return self._accept(request, produce, part, codec, replica, appended, uncommitted)
+            return self._accept(request, produce, part, codec, replica, appended, uncommitted, received)
         return BatchInWriting(replica, appended, codec) if isinstance(appended, QueuedAppend) else appended
 
     def _wait_for_disk(self, request: Request, replica: LocalReplica, size: int) -> None:
@@ -209,6 +212,7 @@ class BatchAppender:
         replica: LocalReplica,
         appended: LogAppendInfo,
         uncommitted: Uncommitted,
+        received: Buffer | None,
     ) -> ProduceResult:
         """Note an appended batch for the response, the metrics and sampling, and build its result."""
         topic, index, records = part
@@ -223,7 +227,11 @@ class BatchAppender:
         if not appended.duplicate:
             added = appended.last_offset - appended.first_offset + 1
             traffic.records_in += added
-            traffic.bytes_in += len(records or b"")
+            received = received or records or b""
+            traffic.bytes_in += len(received)
+            if (stored := replica.log.config.compression_type) in CODECS:
+                is_recompressed = CODECS[stored] != received[FLAGS_AT] & COMPRESSION_MASK
+                traffic.produce_conversions += added if is_recompressed else 0
             sampling.note_accepted(request.connection.session, codec, added)
         append_time_ms, log_start = appended.log_append_time_ms, appended.log_start_offset
         result = (topic, index, _NO_ERROR, appended.first_offset, append_time_ms, log_start, None, None, ())
@@ -241,7 +249,7 @@ class BatchAppender:
 
         A new configuration starts the preparation again.
         """
-        clock = self._context.clock
+        clock, received = self._context.clock, part.records
         validated: tuple[SchemaRule, ...] = ()
         prepared: Buffer | None = None
         prepared_for: LogConfig | None = None
@@ -267,18 +275,18 @@ class BatchAppender:
             now = clock.monotonic()
             if prepared is not None and partition is not None and partition.log.config == prepared_for:
                 ready = part._replace(records=memoryview(prepared))
-                answer = self.append(request, produce, ready, now, uncommitted, Origin.PREPARED, validated)
+                origin = Origin.PREPARED
             else:
-                ready = part
-                answer = self.append(request, produce, part, now, uncommitted, Origin.CLIENT, validated)
+                ready, origin = part, Origin.CLIENT
+            answer = self.append(request, produce, ready, now, uncommitted, origin, validated, received)
             if isinstance(answer, ProduceResult):
                 self._context.stalls.measured(now, clock.monotonic())
                 return answer
             if isinstance(answer, BatchInWriting):
-                part = ready  # the metrics count the stored bytes
+                part = ready  # a slow disk is charged the stored bytes
             unfinished = answer
         await unfinished.until_ended()
-        result = self.written(request, produce, part, unfinished, uncommitted)
+        result = self.written(request, produce, part, unfinished, uncommitted, received)
         if result.error_code:
             # Only a success proves that the thread has ended. A write may still hang in a log that has
             # failed, and would then store whatever the connection has received into the buffer since.
@@ -292,6 +300,7 @@ class BatchAppender:
         part: ProducePartition,
         batch: BatchInWriting,
         uncommitted: Uncommitted,
+        received: Buffer | None = None,
     ) -> ProduceResult:
         """The result of a queued batch, after the end of its write or of the leadership."""
         try:
@@ -302,7 +311,9 @@ class BatchAppender:
             return self._unwritten(request, produce, part, error)
         except StorageError:  # the log's runner reports the failed disk
             return self.failed(part.topic, part.partition, ErrorCode.KAFKA_STORAGE_ERROR, None)
-        return self._accept(request, produce, part, batch.codec, batch.replica, appended, uncommitted)
+        return self._accept(
+            request, produce, part, batch.codec, batch.replica, appended, uncommitted, received
+        )
 
     def unverified(self, request: Request, part: ProducePartition, code: ErrorCode) -> ProduceResult:
         """Refuse a batch whose transaction the coordinator did not confirm."""
@@ -337,6 +348,7 @@ class BatchAppender:
 
     def failed(self, topic: TopicRef, partition: int, code: ErrorCode, message: str | None) -> ProduceResult:
         """The result of a refused batch. Names the current leader if the client asked the wrong broker."""
+        self._traffic.errors[ApiKey.PRODUCE, code] += 1
         hint = leader_hint(self._context, topic, partition, code)
         return ProduceResult(
             topic, partition, code, _NO_OFFSET, _NO_OFFSET, _NO_OFFSET, message or None, hint

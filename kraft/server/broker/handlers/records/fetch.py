@@ -14,6 +14,7 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from functools import partial
 from typing import cast
 
+from kafkawire.apis import ApiKey
 from kafkawire.errors import KafkaError
 from kafkawire.fetch import (
     FetchPartition,
@@ -114,7 +115,7 @@ class FetchHandler:
         try:
             session = self._open(request, fetch)
         except KafkaError as error:
-            return self.encode(request.connection, _correlation(request), [], error.code, 0)
+            return self._refuse(request, error)
         if fetch.topic_ids and fetch.partitions:
             session.note_names(fetch.partitions, self._context.metadata.image.topics)
         if not request.connection.session.fetch_limit:
@@ -127,6 +128,10 @@ class FetchHandler:
             )
             return None
         return self._handle_few(request, fetch, session, wanted)
+
+    def _refuse(self, request: Request, error: KafkaError) -> list[ResponsePart]:
+        self._context.traffic.errors[ApiKey.FETCH, error.code] += 1
+        return self.encode(request.connection, _correlation(request), [], error.code, 0)
 
     def _wanted(self, request: Request, fetch: FetchRequest, session: FetchSession) -> list[FetchPartition]:
         """The partitions that this fetch must read."""
@@ -198,9 +203,7 @@ class FetchHandler:
         try:
             session = self._open(request, fetch, wanted)
         except KafkaError as error:
-            return partial(
-                slot.send, self.encode(request.connection, _correlation(request), [], error.code, 0)
-            )
+            return partial(slot.send, self._refuse(request, error))
         yield
         if fetch.topic_ids:
             topics = self._context.metadata.image.topics

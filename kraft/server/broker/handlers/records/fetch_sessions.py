@@ -159,15 +159,21 @@ class FetchSessionCache:
 
     def __init__(self, max_sessions: int, first_id: int, max_partitions: int = MAX_CACHED_PARTITIONS) -> None:
         self._max = max_sessions
-        self._room = max_partitions
+        self._max_partitions = self._room = max_partitions
         """Partitions that may still be cached."""
         self._next_id = max(1, first_id % (2**31 - 1))
         self._sessions: dict[int, FetchSession] = {}
         self._by_size: list[tuple[int, int]] = []
         """(partitions, id) of the sessions that are old enough to be evicted by larger sessions."""
+        self.evictions = 0
 
     def __len__(self) -> int:
         return len(self._sessions)
+
+    @property
+    def partitions(self) -> int:
+        """The partitions of all sessions."""
+        return self._max_partitions - self._room
 
     def open(
         self, fetch: FetchRequest, now: float, wanted: WantedPartitions | None = None, owner: str = ""
@@ -225,6 +231,7 @@ class FetchSessionCache:
         while len(self._sessions) >= self._max or size > self._room:
             if not self._evict_for(size, now):
                 return False
+            self.evictions += 1
         return True
 
     def _evict_for(self, size: int, now: float) -> bool:

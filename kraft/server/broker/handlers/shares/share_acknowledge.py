@@ -110,6 +110,10 @@ class DelayedAcknowledge:
         result.acknowledge_error_code, result.acknowledge_error_message = code, message or None
         result.leader = leader_hint(self._context, *key, code)
         self._has_failed_acknowledgement = True
+        self._count_error(code)
+
+    def _count_error(self, code: ErrorCode) -> None:
+        self._context.traffic.errors[self._request.header.api_key, code] += 1
 
     def _respond(self) -> None:
         hints = [result.leader for result in self._results.values() if result.leader is not None]

@@ -182,6 +182,7 @@ class DelayedShareFetch(DelayedAcknowledge):
         for key, code in errors.items():
             result = self._results.setdefault(key, ShareResult())
             result.error_code = code
+            self._count_error(code)
             result.leader = result.leader or leader_hint(self._context, *key, code)
         self._stop()
         self._respond()

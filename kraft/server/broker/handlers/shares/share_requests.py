@@ -186,6 +186,7 @@ class ShareRequestHandler:
         self, request: Request, slot: ResponseSlot, message: _ShareRequest, error: KafkaError
     ) -> None:
         """Refuse a whole request. A full broker lets the fetch wait, so that the client does not spin."""
+        self._context.traffic.errors[request.header.api_key, error.code] += 1
         response = encode_share_response(request.header[:3], 0, {}, error=error)
         is_full = error.code is ErrorCode.SHARE_SESSION_LIMIT_REACHED
         if is_full and isinstance(message, ShareFetchRequest) and (wait := longest_wait(message)):
