@@ -122,6 +122,8 @@ class LogLoader:
         self._recovered: Recovered | None = None
         self._end: RecoveredEnd | None = None
         self._verified_last: BatchHeader | None = None
+        self._follows_damage = False
+        """Whether corrupt bytes were skipped after the last valid batch."""
         self._unsynced: list[str] = []
         self._recovery_point = 0
         self._known_epochs = EpochCache()
@@ -324,6 +326,7 @@ class LogLoader:
             return epochs, self._recover(first, epochs, recovery_point)
         except _EpochsContradictedError:
             self._corrupt.clear()
+            self._follows_damage = False
             for segment in self._segments[first:]:
                 segment.size = segment.file.size()
             self._settle_epochs(recovery_point)
@@ -430,7 +433,7 @@ class LogLoader:
         while segment.size < file_size and segment.next_offset < min(self._recovery_point, limit):
             if segment not in self._corrupt:
                 self._corrupt.append(segment)
-            after = segment.next_offset
+            after, self._follows_damage = segment.next_offset, True
             found = find_successor(segment.file, segment.size, file_size, after=after, limit=limit)
             segment.size = file_size if found is None else found
             gap_end = self._recovery_point if is_last else limit
@@ -478,7 +481,10 @@ class LogLoader:
             has_old_epoch = epoch < epochs.latest
             if goes_back or leaves_segment or has_old_epoch or self._is_misplaced(segment, position, header):
                 break
-            if epoch > epochs.latest and self._is_new_epoch_refuted(segment, position, header, epochs.latest):
+            if epoch > epochs.latest and (
+                self._hides_epoch_start(header)
+                or self._is_new_epoch_refuted(segment, position, header, epochs.latest)
+            ):
                 break
             try:
                 aborted = note_stored_batch(producers, segment, position, header, self._expiry)
@@ -488,6 +494,7 @@ class LogLoader:
                 self._begin_epoch(epochs, header, segment.next_offset)
             self._may_have_gaps = self._may_have_gaps or header.base_offset > segment.next_offset
             self._end, self._verified_last = RecoveredEnd(header, segment.next_offset), header
+            self._follows_damage = False
             segment.note(header.size, header.next_offset, header.largest_timestamp)
             if aborted is not None:
                 segment.aborted.append(aborted)
@@ -496,6 +503,16 @@ class LogLoader:
                 self._batches_since_snapshot = 0
                 with contextlib.suppress(StorageError):  # then a truncation takes longer
                     self._snapshots.save(header.next_offset, producers)
+
+    def _hides_epoch_start(self, header: BatchHeader) -> bool:
+        """Whether the new epoch of an unsynced batch may have begun in the corrupt bytes before that batch.
+
+        Suppose that offsets 1 to 4 are corrupt, and offsets from 2 on were not synced. If offset 5 has an
+        epoch that the checkpoint lacks, that epoch began at any offset from 2 to 5. A guess would outlast the
+        repair, so the log drops the batch, and a follower fetches it again.
+        """
+        is_known = self._known_epochs.epoch_at(header.base_offset) == header.partition_leader_epoch
+        return self._follows_damage and header.base_offset > self._recovery_point and not is_known
 
     def _is_new_epoch_refuted(
         self, segment: Segment, position: int, header: BatchHeader, epoch_before: int

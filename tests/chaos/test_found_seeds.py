@@ -16,6 +16,7 @@ FOUND = [
     ("cluster", 136),  # the check demanded erased records, in a batch that the log start offset divides
     ("mirrors", 44),  # the same, in a copy of such a batch
     ("damage", 613198196),  # a voter was removed, although another had come back without its log
+    ("damage", 731074382),  # recovery guessed the start of an unsynced epoch within corrupt bytes
     ("operations", 3074669547),  # slow brokers were fenced while they opened a large topic's logs
     ("soak", 61203213),  # the share coordinator remembered the keys of deleted queues
     ("soak", 1427047301),  # both ends of a stream kept an old fetch, with all its partitions
