@@ -68,8 +68,10 @@ async def test_a_node_serves_exactly_the_catalogue(start, family) -> None:
     assert sorted(types) == sorted(f"# TYPE {each.name} {each.type}" for each in spellings)
     for name in ("append_records_rate", "commit_latency_avg", "current_vote", "high_watermark"):
         assert samples(f"kafka_server_raftmetrics_{name}")[0] > 0
-    for scope in ("node", "partitions", "topics", "groups", "clients"):
-        sections = [each for each in PLAIN_SECTIONS if f"Scope `{scope}`" in each.__doc__]
+    parts = {"partitions": ["partitions", "topics"], "replicas": ["partitions"]}
+    for scope in ("node", "partitions", "replicas", "topics", "groups", "clients"):
+        headings = [f"Scope `{part}`" for part in parts.get(scope, [scope])]
+        sections = [each for each in PLAIN_SECTIONS if any(heading in each.__doc__ for heading in headings)]
         metrics = [metric for each in sections for metric in metrics_of(each).values()]
         documented = {each.name for metric in metrics for each in metric.spellings(family)}
         assert (await cluster.scrape(f"?scope={scope}&scope={scope}")).names == documented
@@ -87,7 +89,7 @@ async def test_encodings_and_an_unknown_scope(start) -> None:
         assert response.status == 400
         assert (
             await response.text()
-            == "Unknown scope. Choose from: node, partitions, topics, groups, queues, clients.\n"
+            == "Unknown scope. Choose from: node, partitions, replicas, topics, groups, queues, clients.\n"
         )
 
 

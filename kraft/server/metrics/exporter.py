@@ -53,7 +53,17 @@ MAX_SCRAPES: Final = 8
 SEND_TIMEOUT: Final = 30.0
 """Seconds for a scraper to read its response."""
 _CACHED_SCOPES: Final = ("partitions", "topics", "groups", "queues", "clients")
-"""Only `topics` and `groups` have kafka_exporter's names, so a job beside that exporter can omit them."""
+"""Only `topics` and `groups` have kafka_exporter's names."""
+_SELECTIONS: Final = {
+    "node": ("node",),
+    "partitions": ("partitions", "topics"),
+    "replicas": ("partitions",),
+    "topics": ("topics",),
+    "groups": ("groups", "queues"),
+    "queues": ("queues",),
+    "clients": ("clients",),
+}
+"""The scopes for each name in a query. A job beside kafka_exporter takes `replicas` and `queues`."""
 _CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 
@@ -121,11 +131,10 @@ class Exporter:
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:
         """Respond with the scopes that the query names, by default with all scopes."""
-        wanted = dict.fromkeys(request.query.getall("scope", list(self._scopes)))
-        if "groups" in wanted:
-            wanted["queues"] = None  # share groups are groups too
-        if not wanted.keys() <= self._scopes.keys():
-            return web.Response(status=400, text=f"Unknown scope. Choose from: {', '.join(self._scopes)}.\n")
+        asked = request.query.getall("scope", list(_SELECTIONS))
+        if not set(asked) <= _SELECTIONS.keys():
+            return web.Response(status=400, text=f"Unknown scope. Choose from: {', '.join(_SELECTIONS)}.\n")
+        wanted = dict.fromkeys(scope for name in asked for scope in _SELECTIONS[name])
         if self._slots.locked():
             return web.Response(status=503, text=f"{MAX_SCRAPES} scrapes are in progress. Try again later.\n")
         async with self._slots:

@@ -76,7 +76,7 @@ async def test_nodes_serve_the_series_of_kafka_exporter_once_and_in_two_scopes(s
     async with under_load(bootstrap):
         await until(lambda: read_series(urls), lambda it: of_exporter(it) == EXPORTER_SERIES)
         others = await read_series(
-            f"{it}?scope=node&scope=partitions&scope=queues&scope=clients" for it in urls
+            f"{it}?scope=node&scope=replicas&scope=queues&scope=clients" for it in urls
         )
     assert "kafka_log_log_size" in others
     assert others.keys().isdisjoint(EXPORTER_SERIES)
