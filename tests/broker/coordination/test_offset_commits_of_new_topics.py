@@ -6,6 +6,7 @@ import asyncio
 import itertools
 import struct
 import tracemalloc
+from collections import Counter
 from collections.abc import Callable, Sequence
 from types import SimpleNamespace
 from typing import Any, cast
@@ -95,9 +96,9 @@ def begin(metadata: MetadataCache, every_topic: TopicsImage | None = None, body:
     connection = Connection()
     replicas = Replicas(metadata) if every_topic is None else SimpleNamespace(topics=every_topic)
     turns = Turns(itertools.count(step=0.0001).__next__)
-    rights = SimpleNamespace(enabled=False)
+    rights, traffic = SimpleNamespace(enabled=False), SimpleNamespace(errors=Counter())
     context = SimpleNamespace(
-        metadata=metadata, replicas=replicas, groups=Groups(), turns=turns, rights=rights
+        metadata=metadata, replicas=replicas, groups=Groups(), turns=turns, rights=rights, traffic=traffic
     )
     header = RequestHeader(ApiKey.OFFSET_COMMIT, 2, 1, "test", 0)
     handler = OffsetCommitHandler(cast("BrokerContext", context))
