@@ -8,7 +8,7 @@ import os
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 from obstore.exceptions import BaseError
 from obstore.store import AzureStore, GCSStore, S3Store
@@ -16,14 +16,17 @@ from obstore.store import AzureStore, GCSStore, S3Store
 from kafkawire.aliases import Buffer
 from kraft.server.object_store.cloud_credentials import without_other_logins
 from kraft.server.object_store.cloud_errors import CloudFailure
-from kraft.server.object_store.cloud_options import cloud_options
+from kraft.server.object_store.cloud_options import CloudOptions, cloud_options
 from kraft.server.object_store.cloud_threads import start_threads
-from kraft.server.object_store.confirming import Receipt, WrongDigestError, put_confirmed
+from kraft.server.object_store.confirming import RefusedError, WrongDigestError, put_confirmed
+from kraft.server.object_store.digest_trials import Digest, DigestChoice
+from kraft.server.object_store.s3_digests import S3Digest
 from kraft.server.object_store.store import StoredObject, check_name
 from logstore.remote.extents import BucketError, MissingObjectError, StoreFullError, UnreadableObjectError
 from metadata.configs.store_urls import StoreUrl
 
 T = TypeVar("T")
+_Client: TypeAlias = S3Store | GCSStore | AzureStore
 
 TIMEOUT = 180.0
 """Seconds for a call with all its attempts, whatever the options say."""
@@ -42,6 +45,17 @@ class _PastEndError(BucketError):
     """A range begins at or after the object's end."""
 
 
+def _new_client(url: StoreUrl, options: CloudOptions, digest: Mapping[str, str], **http: object) -> _Client:
+    client: _Client = _STORES[url.scheme](
+        url.bucket,
+        prefix=url.prefix or None,
+        config={**options.store, **digest},
+        client_options={**options.client, **http},
+        retry_config=_RETRIES,
+    )
+    return client
+
+
 class CloudStore:
     """See `ObjectStore`. Create the store in a thread: the library's threads inherit that thread's policy."""
 
@@ -56,31 +70,35 @@ class CloudStore:
         except ValueError as error:
             raise BucketError(f"cannot open {url}: {error}") from None
         self._endpoint = options.endpoint
-        self._sends_digest = options.sends_digest
         try:
             with without_other_logins(url.scheme, options.store):
-                self._store: S3Store | GCSStore | AzureStore = _STORES[url.scheme](
-                    url.bucket,
-                    prefix=url.prefix or None,
-                    config=options.store,
-                    client_options=options.client,
-                    retry_config=_RETRIES,
-                )
+                clients = {each: _new_client(url, options, each.options) for each in options.digests}
+                self._store = clients[options.digests[-1]] if clients else _new_client(url, options, {})
+                digests = [self._puts_with(each, client, url, options) for each, client in clients.items()]
         except (BaseError, OSError, ValueError) as error:
             reason = str(error)
             for value in (*options.store.values(), *options.client.values()):
                 reason = reason.replace(value.strip('"'), "***") if len(value) > 5 else reason
             raise BucketError(f"cannot open {url}: {reason.splitlines()[0][:200]}") from None
+        self._choice = DigestChoice(digests or [Digest(partial(self._send, self._store), None)])
+
+    def _puts_with(self, digest: S3Digest, client: _Client, url: StoreUrl, options: CloudOptions) -> Digest:
+        """obstore computes each checksum itself, so a wrong checksum needs a client with a fixed header."""
+        if not digest.wrong_header:
+            return Digest(partial(self._send, client), None)
+        without_checksum = digest._replace(algorithm="").options
+        wrong = _new_client(url, options, without_checksum, default_headers=digest.wrong_header)
+        return Digest(partial(self._send, client), partial(self._send, wrong))
 
     async def put(self, name: str, data: Buffer) -> None:
         """See `ObjectStore`."""
         check_name(name)
-        await put_confirmed(self, name, data, partial(self._send, name, data))
+        await put_confirmed(self, name, data, partial(self._choice.send, name, data))
 
-    async def _send(self, name: str, data: Buffer) -> Receipt:
+    async def _send(self, client: _Client, name: str, data: Buffer) -> str:
         """One request, since the parts of an abandoned multipart upload would be billed for ever."""
-        stored = await self._call("write to", self._store.put_async(name, data, use_multipart=False))
-        return Receipt(self._sends_digest, stored["e_tag"] or "")
+        stored = await self._call("write to", client.put_async(name, data, use_multipart=False))
+        return stored["e_tag"] or ""
 
     async def get(self, name: str, position: int = 0, size: int | None = None) -> Buffer:
         """See `ObjectStore`."""
@@ -132,5 +150,6 @@ class CloudStore:
             raise StoreFullError(f"cannot {verb} {self.url}: {failure.cause(self._endpoint)}")
         if verb == "read" and failure.is_lasting_refusal:
             raise UnreadableObjectError(f"cannot read {name} in {self.url}: {failure.cause(self._endpoint)}")
-        kind = _PastEndError if failure.is_past_end else BucketError
+        is_refused = failure.is_lasting_refusal or failure.is_unsupported
+        kind = _PastEndError if failure.is_past_end else RefusedError if is_refused else BucketError
         raise kind(f"cannot {verb} {self.url}: {failure.cause(self._endpoint)}")

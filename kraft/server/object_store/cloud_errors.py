@@ -73,6 +73,10 @@ class CloudFailure(NamedTuple):
         return not any(re.search(pattern, f"{self.status} {self.code}") for pattern, _ in _STORE_FAILURES)
 
     @property
+    def is_unsupported(self) -> bool:
+        return self.status == 501
+
+    @property
     def is_full(self) -> bool:
         return bool(re.search(_FULL, f"{self.status} {self.code}"))
 

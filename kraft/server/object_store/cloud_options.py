@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from kraft.server.object_store.cloud_credentials import check_complete
+from kraft.server.object_store.s3_digests import S3Digest, is_path_protected, take_digests
 from metadata.configs.bucket_keys import (
     ACCESS_KEY,
     ACCESS_SECRET,
@@ -44,8 +45,8 @@ class CloudOptions(NamedTuple):
     store: dict[str, str]
     client: dict[str, str]
     endpoint: str
-    sends_digest: bool = False
-    """Whether each put carries a digest, so that the store refuses bytes that have changed on their way."""
+    digests: tuple[S3Digest, ...] = ()
+    """The digests that a put may carry, the cheapest first. obstore can send none to Google or Azure."""
 
 
 def cloud_options(scheme: str, settings: Mapping[str, str], environment: Mapping[str, str]) -> CloudOptions:
@@ -68,18 +69,5 @@ def cloud_options(scheme: str, settings: Mapping[str, str], environment: Mapping
         return CloudOptions(store, client, endpoint)
     if endpoint:
         store["aws_endpoint_url_s3"] = endpoint  # or the variable of this name would override the key
-    return CloudOptions(store, client, endpoint, _choose_s3_digests(store))
-
-
-def _choose_s3_digests(store: dict[str, str]) -> bool:
-    """Let each put carry its SHA-256, unless the options say otherwise. Returns whether a digest is sent.
-
-    The digest travels twice. A bucket with Object Lock demands the checksum header, and a server that ignores
-    this header still checks the signed payload. An empty `checksum_algorithm` leaves the header out.
-    """
-    algorithm = store.pop("aws_checksum_algorithm", store.pop("checksum_algorithm", "sha256"))
-    if algorithm:
-        store["checksum_algorithm"] = algorithm
-    unsigned = store.pop("aws_unsigned_payload", store.get("unsigned_payload", "false"))
-    store["unsigned_payload"] = unsigned
-    return bool(algorithm) or unsigned == "false"
+    digests = take_digests(store, is_protected=is_path_protected(endpoint, store, client, environment))
+    return CloudOptions(store, client, endpoint, digests)

@@ -1,8 +1,8 @@
 """Makes a put count only after the store has confirmed its bytes.
 
-S3 checks the digest that a put carries. obstore can send no digest to Google or Azure. Google responds with
-the object's MD5 as its ETag, unless the bucket has its own encryption key. In all other cases, the object is
-read back and compared.
+A put's digest confirms the bytes if the store is known to verify that digest (`digest_trials`). obstore can
+send no digest to Google or Azure. Google and most S3 servers respond with the object's MD5 as its ETag,
+unless the bucket has its own encryption key. In all other cases, the object is read back and compared.
 """
 
 from __future__ import annotations
@@ -20,7 +20,11 @@ from logstore.remote.extents import BucketError
 PUT_ATTEMPTS: Final = 3
 
 
-class WrongDigestError(BucketError):
+class RefusedError(BucketError):
+    """The store works, and refuses this request."""
+
+
+class WrongDigestError(RefusedError):
     """The store has refused a request, because the bytes do not match their digest."""
 
 

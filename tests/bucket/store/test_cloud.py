@@ -122,14 +122,16 @@ async def test_a_silent_server_meets_both_timeouts(proxy, monkeypatch):
     assert "does not respond in time" in await failure_of((await store_at(proxy.endpoint)).get("data/a"))
 
 
-async def test_a_private_authority_must_be_named_and_the_payload_is_signed(tmp_path, monkeypatch):
+async def test_a_private_authority_must_be_named(tmp_path, monkeypatch):
     authority, context, seen = trustme.CA(), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), []
     authority.issue_cert("127.0.0.1").configure_cert(context)
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
 
     async def respond(request):
-        seen.append((request.path, request.headers["x-amz-content-sha256"], await request.read()))
-        return web.Response(headers={"ETag": "1", "Connection": "close"})
+        seen.append((request.path, await request.read()))
+        return web.Response(
+            headers={"ETag": hashlib.md5(b"x", usedforsecurity=False).hexdigest(), "Connection": "close"}
+        )
 
     await (server := RawTestServer(respond)).start_server(ssl=context)
     async with server:
@@ -137,7 +139,7 @@ async def test_a_private_authority_must_be_named_and_the_payload_is_signed(tmp_p
         assert "is not trusted" in await failure_of((await store_at(endpoint)).put("data/a", b"x"))
         monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
         await (await store_at(endpoint)).put("data/a", b"x")
-    assert seen == [("/logs/certificate-redirect/data/a", hashlib.sha256(b"x").hexdigest(), b"x")]
+    assert set(seen) == {("/logs/certificate-redirect/data/a", b"x")}
 
 
 @pytest.mark.parametrize(

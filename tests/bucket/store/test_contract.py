@@ -24,6 +24,7 @@ from metadata.configs.bucket_keys import (
     ACCESS_SECRET,
     LAST_ROUND_TIMEOUT,
     STORE_ENDPOINT,
+    STORE_OPTIONS,
     STORE_URL,
 )
 from metadata.configs.restore_keys import RESTORE_URL
@@ -180,6 +181,35 @@ async def test_a_reader_sees_a_put_whose_response_was_lost_and_changes_nothing(s
     with pytest.raises(BucketError, match=r"cannot delete in .* no permission"):
         await reader.delete(["data/a"])
     assert await listed(reader) == {"data/a": 1}
+
+
+class FlippingProxy(StoreProxy):
+    """Changes one bit in each of the next `flips` puts."""
+
+    flips = 0
+
+    async def _respond(self, head, body):
+        if self.flips and head.startswith(b"PUT "):
+            self.flips, body = self.flips - 1, bytes([body[0] ^ 1]) + body[1:]
+        return await super()._respond(head, body)
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize("options", ["", "checksum_algorithm=sha256", "checksum_algorithm="])
+async def test_a_put_that_changes_on_its_way_to_a_real_server_is_sent_again(seaweed, options):
+    """SeaweedFS 4.18 verifies neither a checksum nor a signed payload."""
+    proxy, data = FlippingProxy(seaweed.port), os.urandom(1 << 20)
+    async with proxy.listening() as endpoint:
+        settings = seaweed.settings() | {STORE_ENDPOINT: endpoint, STORE_OPTIONS: options}
+        store = await open_store(seaweed.url(uuid4().hex), settings)
+        await store.put("data/first", data)
+        proxy.requests = 0
+        await store.put("data/first", data)
+        assert proxy.requests == 1
+        proxy.flips = 1
+        await store.put("data/a", data)
+        assert bytes(await store.get("data/a")) == data
+        assert await listed(store) == {"data/first": len(data), "data/a": len(data)}
 
 
 @pytest.mark.tools
