@@ -122,7 +122,10 @@ async def test_a_user_of_a_trusted_realm_needs_a_rule(realm, start, logged, tmp_
 @pytest.mark.parametrize("version", [0, 1])
 @pytest.mark.parametrize(("choice", "users"), [(b"\1\0\0\0root", ["User:ann"]), (b"\4\0\0\0", []), (b"", [])])
 async def test_the_last_message_chooses_no_user_and_no_layer(realm, start, logged, version, choice, users):
-    """This client asks for no proof from the broker, as Java's does."""
+    """This client asks for no proof from the broker, as Java's does.
+
+    After a handshake of version 0, as from kafka-python 2.0, Kafka does not answer the last message.
+    """
     import gssapi
 
     store = {"client_keytab": str(realm.keytab("ann")), "ccache": f"MEMORY:{realm.folder}"}
@@ -134,8 +137,11 @@ async def test_the_last_message_chooses_no_user_and_no_layer(realm, start, logge
     client = await greeted(await start(kerberized(realm)), version)
     offer = await (client.exchange if version else client.exchange_bare)(context.step())
     assert context.unwrap(offer).message == b"\1\0\0\0"
-    answer = (client.exchange if version else client.exchange_bare)(context.wrap(choice, False).message)
-    await asyncio.gather(answer, return_exceptions=True)
+    last = context.wrap(choice, False).message
+    if version:
+        await asyncio.gather(client.exchange(last), return_exceptions=True)
+    else:
+        client.writer.write(len(last).to_bytes(4) + last)
     assert await client.is_served() == bool(users)
     assert [each["principal"] for each in logged(SUCCEEDED)] == users
 

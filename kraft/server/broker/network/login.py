@@ -274,7 +274,7 @@ class Login:
     # -- verdicts ---------------------------------------------------------------------------------
 
     def _admit(
-        self, exchange: _Exchange, header: RequestHeader | None, identity: LoginIdentity, reply: bytes
+        self, exchange: _Exchange, header: RequestHeader | None, identity: LoginIdentity, reply: bytes | None
     ) -> None:
         shared, session = self._shared, self._connection.session
         earlier = shared.admitted.get(self)
@@ -305,7 +305,8 @@ class Login:
             shared.report.succeeded(session, exchange.name, can_repeat=can_repeat)
         else:
             shared.report.repeated(session, exchange.name, shared.clock.monotonic() - exchange.began)
-        self._send([_reply(header, reply, lifetime_ms)])
+        has_response = header is not None or reply is not None
+        self._send([_reply(header, reply or b"", lifetime_ms)] if has_response else ())
 
     def _refuse(self, exchange: _Exchange, header: RequestHeader | None, refusal: LoginRefused) -> None:
         during = "re-authentication" if self in self._shared.admitted else "authentication"

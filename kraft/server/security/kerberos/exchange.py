@@ -61,7 +61,7 @@ class Kerberos:
             return _refusal(ticket, gss.reason_of(error))
         if not gss.allows_no_layer(choice):
             return _refusal(ticket, "the client demands a SASL security layer. Use SASL_SSL for encryption")
-        return Accepted(ticket.identity)
+        return Accepted(ticket.identity, reply=None)
 
 
 def _refusal(ticket: Ticket, reason: str) -> LoginRefused:

@@ -40,7 +40,8 @@ class Accepted(msgspec.Struct, frozen=True):
     """The login has succeeded."""
 
     identity: LoginIdentity
-    reply: bytes = b""
+    reply: bytes | None = b""
+    """None if the mechanism ends with the client's message. A client of bare frames then expects no frame."""
 
 
 class LoginRefused(msgspec.Struct, frozen=True):
