@@ -13,6 +13,7 @@ from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.client.cluster import ClusterOptions, NoMetadataError, parse_bootstrap
 from kraft.client.connections import CONNECTION_FAILURES, ControllerAddressError, failure_reason
 from kraft.client.dialing import connect_to_host
+from kraft.client.security.kerberos import KerberosLogin
 from kraft.client.security.options import NoCredentialsError, Security
 
 _NO_BROKER: Final = (
@@ -36,16 +37,18 @@ async def explain_unreachable(
 
     A listener that has closed the connection is probed for its protocol.
     """
-    reason, advice = failure_reason(failure), _NO_BROKER
-    if isinstance(failure.__cause__, socket.gaierror):
+    reason, advice, cause = failure_reason(failure), _NO_BROKER, failure.__cause__
+    if isinstance(cause, TimeoutError) and isinstance(login := options.security.sasl, KerberosLogin):
+        cause = login.unanswered or cause
+    if isinstance(cause, socket.gaierror):
         advice = "Check the host's name in --bootstrap-server."
-    elif isinstance(failure.__cause__, ControllerAddressError):
+    elif isinstance(cause, ControllerAddressError):
         advice = _USE_LISTENERS
-    elif isinstance(failure.__cause__, NoCredentialsError):
-        reason, _, advice = str(failure.__cause__).rpartition(". ")
-    elif isinstance(failure.__cause__, TimeoutError):
+    elif isinstance(cause, NoCredentialsError):
+        reason, _, advice = str(cause).rpartition(". ")
+    elif isinstance(cause, TimeoutError):
         advice = "Check --bootstrap-server, security.protocol and the firewall, or raise --timeout."
-    elif not isinstance(failure.__cause__, NoMetadataError):
+    elif not isinstance(cause, NoMetadataError):
         for host, port in parse_bootstrap(bootstrap):
             response = await _probe_listener(host, port, options.connect_timeout)
             if response is not None:

@@ -26,6 +26,10 @@ from kraft.client.security.turns import Turns
 from kraft.client.setting_files import read_setting_file
 
 _CHECK_KDC: Final = "Check the KDC, and its address in krb5.conf."
+_CHECK_SERVICE: Final = (
+    "Check sasl_kerberos_service_name. If the broker's principal has another host, "
+    "connect by that name, or set sasl_kerberos_domain_name."
+)
 _PASSING: Final = frozenset(
     {
         Failure.KDC_UNREACHABLE,
@@ -92,6 +96,8 @@ class KerberosLogin:
         self._timeout = timeout
         self._accepted_as = ""
         """The principal of the first login. The client stays that user, whoever runs `kinit` later."""
+        self.unanswered: NoCredentialsError | None = None
+        """Set if a caller has given up on the KDC since the latest login. It explains that timeout."""
 
     def at(self, host: str) -> SaslMechanism:
         """See `HostBoundSasl`."""
@@ -99,7 +105,7 @@ class KerberosLogin:
 
     def note_accepted(self, principal: str) -> None:
         """Record a login that has succeeded."""
-        self._accepted_as = principal
+        self._accepted_as, self.unanswered = principal, None
 
     async def open(self, service: str) -> _Opening:
         """Get a ticket for `name/host`. Raises SecurityError, or NoCredentialsError if that may pass."""
@@ -107,8 +113,10 @@ class KerberosLogin:
             async with asyncio.timeout(self._timeout):
                 return await _TURNS.run(self._identity, partial(self._open_now, service))
         except TimeoutError:
-            message = f"No Kerberos ticket for {service}: the KDC does not respond. {_CHECK_KDC}"
-            raise NoCredentialsError(message) from None
+            raise _silent_kdc(service) from None
+        except asyncio.CancelledError:
+            self.unanswered = _silent_kdc(service)
+            raise
 
     def _open_now(self, service: str) -> _Opening:
         try:
@@ -159,7 +167,7 @@ class KerberosLogin:
         if failure is Failure.CLOCK_SKEW:
             return SecurityError(f"No {what}. Synchronize the clocks of this machine and the KDC.")
         if has_credentials and failure is not Failure.TICKET_EXPIRED:
-            return SecurityError(f"No {what}. Check sasl_kerberos_service_name, and the broker's host name.")
+            return SecurityError(f"No {what}. {_CHECK_SERVICE}")
         if keytab := self._identity.keytab:
             return self._lack(f"No {what}. Check the principal, and its keys in {keytab}.")
         return self._lack(f"No {what}. Run kinit, or set sasl_kerberos_keytab.")
@@ -192,6 +200,8 @@ class _BrokerLogin:
             proof = await exchange(opening.token)
         except SecurityError as refusal:
             message = f"{refusal.message} The ticket was for {self._service}."
+            if opening.cache is None and "invalid credentials" in refusal.message:
+                message += " If the broker has a new key, run kinit to drop the old ticket."
             if opening.cache is None or self._service not in opening.cache.accepted_by:
                 raise SecurityError(message) from refusal
             opening.cache.is_stale = True  # the broker may have a new key, which only a new ticket fits
@@ -212,6 +222,10 @@ class _BrokerLogin:
         self._login.note_accepted(principal.decode(errors="replace"))
         if opening.cache is not None:
             opening.cache.accepted_by.add(self._service)
+
+
+def _silent_kdc(service: str) -> NoCredentialsError:
+    return NoCredentialsError(f"No Kerberos ticket for {service}: the KDC does not respond. {_CHECK_KDC}")
 
 
 def _step(raw: Any, target: Any, credentials: Any, context: Any = None, token: bytes | None = None) -> Any:

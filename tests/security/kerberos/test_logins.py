@@ -206,7 +206,7 @@ async def test_the_kdc_and_the_broker_both_name_a_wrong_clock(realm, start, tmp_
     ("given", "error"),
     [
         ({"sasl_kerberos_service_name": "kafak"}, f"kafak/localhost@{REALM} not found"),
-        ({"sasl_kerberos_domain_name": "elsewhere"}, "ticket for kafka/elsewhere"),
+        ({"sasl_kerberos_domain_name": "elsewhere"}, "kafka/elsewhere.*set sasl_kerberos_domain_name"),
         ({"sasl_kerberos_principal": "bob"}, "Check the principal, and its keys in"),
         ({"sasl_kerberos_keytab": "missing.keytab"}, "No keytab: cannot read"),
         ({"sasl_kerberos_keytab": ""}, f"ticket for {BROKER}.*Run kinit"),
@@ -272,6 +272,22 @@ async def test_a_client_outlasts_a_new_key_of_the_broker(realm, start, logged):
     assert "kvno 2" in logged(FAILED)[0]["reason"]
 
 
+async def test_a_cached_ticket_for_a_replaced_key_needs_kinit(realm, start, tmp_path):
+    realm.add(service := "replaced/localhost")
+    node, login = await start(kerberized(realm, service)), login_by(cache := tmp_path / "tickets", "replaced")
+    realm.kinit("ann", cache)
+    await log_in(node, login)
+    realm.keytab(service).unlink()
+    realm.administer(f"ktadd -k {realm.keytab(service)} {service}")
+    settings = {"security_protocol": "SASL_PLAINTEXT", "sasl_kerberos_service_name": "replaced"}
+    jaas = f'com.sun.security.auth.module.Krb5LoginModule required ticketCache="{cache}";'
+    with pytest.raises(kraft.SecurityError, match="run kinit to drop the old ticket"):
+        async with kraft.connect(f"localhost:{node.port('LOGIN')}", **settings, sasl_jaas_config=jaas):
+            pass
+    realm.kinit("ann", cache)
+    await log_in(node, login)
+
+
 async def test_a_refusal_of_a_new_ticket_is_final(realm, start, logged, tmp_path):
     await log_in(await start(kerberized(realm)), login_of(realm, "ann"))
     settings = kerberized(realm) | {RULES: "RULE:[2:$1]"}
@@ -304,6 +320,21 @@ async def test_the_sdk_and_the_commands_blame_a_dead_kdc(realm, start, tmp_path,
     assert re.search(error, failed.stderr)
 
 
+async def test_a_survey_blames_a_silent_kdc(realm, start, tmp_path, monkeypatch):
+    realm.add("gil")
+    await start(settings := kerberized(realm))
+    isolate(monkeypatch, tmp_path)
+    flags = f"-X security.protocol=SASL_PLAINTEXT -X sasl.kerberos.keytab={realm.keytab('gil')}"
+    line = f"cluster -b {address_of(settings)} {flags} --timeout=1 -X request.timeout.ms=600000"
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        use_kdc(silent, realm, tmp_path, monkeypatch)
+        # On a slow machine, the time may end before the broker has responded.
+        await until(
+            lambda: CommandRunner().run(line, status=1),
+            lambda failed: f"ticket for {BROKER}: the KDC does not respond" in failed.stderr,
+        )
+
+
 async def test_a_slow_kdc_holds_up_nobody_else_and_a_dead_one_may_return(realm, start, tmp_path, monkeypatch):
     node, known = await start(kerberized(realm)), login_of(realm, "ann")
     await log_in(node, known)
@@ -332,6 +363,7 @@ async def test_a_slow_kdc_holds_up_nobody_else_and_a_dead_one_may_return(realm, 
         (BROKER, "ann", "DEFAULT", f"has no key of {BROKER}"),
         (f"{BROKER}@{TRUSTED}", BROKER, "DEFAULT", "has no key of"),
         (BROKER, BROKER, "RULE:[1:$1", "is not a rule"),
+        (BROKER, BROKER, "RULE:[1:$1](a{1,3})", "A comma ends a rule"),
         (BROKER, BROKER, ",", "no principal has a user name"),
     ],
 )

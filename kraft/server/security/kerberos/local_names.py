@@ -81,7 +81,8 @@ def _parsed(text: str) -> _Rule:
     found = _RULE.fullmatch(text)
     if found is None:
         raise ValueError(
-            f"{text!r} in {RULES} is not a rule. Write RULE:[1:$1@$0](.*@REALM)s/@.*// or DEFAULT"
+            f"{text!r} in {RULES} is not a rule. Write RULE:[1:$1@$0](.*@REALM)s/@.*// or DEFAULT. "
+            "A comma ends a rule, even within a pattern"
         )
     components = int(found["count"])
     if any(not number or int(number) > components for number in _PARAMETER.findall(found["format"])):
