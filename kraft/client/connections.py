@@ -209,12 +209,12 @@ class Connection(asyncio.BufferedProtocol):
         return _AGELESS if self._session is None else self._session.ages
 
     def judge_login(self, now: float) -> None:
-        """Let requests start a re-authentication only if that is due at `now`, until the next such call.
+        """Let requests start a re-authentication only if it cannot wait at `now`, until the next such call.
 
         An owner that has looked at `login_ages` is then not overtaken by the clock before it sends.
         """
         if self._session is not None:
-            self._session.may_renew = now >= self._session.ages.renew_at
+            self._session.may_renew = now >= self._session.ages.usable_until
 
     @property
     def peer_certificate(self) -> bytes:

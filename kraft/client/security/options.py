@@ -53,6 +53,8 @@ class LoginAges(NamedTuple):
     """From here on, a new connection gets new credentials."""
     renew_at: float = math.inf
     """From here on, the next request starts the re-authentication."""
+    usable_until: float = math.inf
+    """The latest time to which the owner may put off that re-authentication."""
 
 
 class Security(NamedTuple):

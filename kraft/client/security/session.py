@@ -22,6 +22,8 @@ RENEW_AFTER = 0.85
 """The share of a session's lifetime after which the next request starts a re-authentication."""
 _REPLACE_AFTER = 0.81
 """The share for `LoginAges.replace_at`. It lies between the refresh of a token and RENEW_AFTER."""
+_LAST_MARGIN = 30.0
+"""Seconds before a session's end from which a request might reach the broker too late."""
 
 _RATE_LIMIT = "Too many connects"
 """Amazon MSK's text for its limit of new connections. The error code is that of wrong credentials."""
@@ -98,5 +100,7 @@ class SaslSession:
                 f"The broker refused the {self._mechanism.name} login: {reason}. Check the credentials.", code
             )
         lifetime = response.session_lifetime_ms / 1000 or math.inf
-        self.ages = LoginAges(sent_at + lifetime * _REPLACE_AFTER, sent_at + lifetime * RENEW_AFTER)
+        renew_at = sent_at + lifetime * RENEW_AFTER
+        usable_until = max(renew_at, sent_at + lifetime - _LAST_MARGIN)
+        self.ages = LoginAges(sent_at + lifetime * _REPLACE_AFTER, renew_at, usable_until)
         return bytes(response.auth_bytes)

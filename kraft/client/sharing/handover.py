@@ -9,7 +9,9 @@ share session therefore changes its connection instead:
    member's old session, and the member keeps its records. Apache Kafka does the same.
 3. After the broker's response, the old connection is closed.
 
-If step 1 takes too long, as at a broker's limit of connections, the old connection re-authenticates.
+While step 1 fails, the old connection serves until its login is nearly over. Requests then wait for as long
+as the locks allow. Only after that does the old connection re-authenticate, which helps at a broker's limit
+of connections. If that fails too, no connection can renew the locks, and they are lost.
 """
 
 from __future__ import annotations

@@ -254,10 +254,11 @@ class ShareSession:
             cluster = self._owner.cluster
             # A lock is renewed after a third of its time. The last third is left for a re-authentication.
             patience = min(self.locks.duration / 3, cluster.options.request_timeout)
-            self._handover = Handover(cluster, self.broker, self._owner.wake, now + patience)
+            awaited_until = max(now, old.login_ages.usable_until) + patience
+            self._handover = Handover(cluster, self.broker, self._owner.wake, awaited_until)
         new = self._handover.successor(now)
         if new is None or self._sent:
-            self._is_paused = old.login_ages.renew_at <= now < self._handover.awaited_until
+            self._is_paused = old.login_ages.usable_until <= now < self._handover.awaited_until
             return
         self._former_purpose, self.purpose = self.purpose, self._handover.purpose
         self._connection, self._handover, self._is_paused = new, None, False

@@ -297,6 +297,33 @@ async def test_each_task_of_a_busy_worker_runs_once_under_changing_principals(aw
     assert {(task.outcome, task.is_lost) for task in runs} == {("accepted", False)}
 
 
+@pytest.mark.usefixtures("pod_identity", "_fresh_tokens")
+async def test_a_worker_that_cannot_log_in_uses_the_rest_of_its_login(aws, msk, file_with, name, monkeypatch):
+    for share in ("_REPLACE_AFTER", "RENEW_AFTER"):
+        monkeypatch.setattr(f"kraft.client.security.session.{share}", 1 / 3600)
+    msk.lifetimes_ms["pod:first"], runs, may_end = 3_600_000, [], asyncio.Event()
+
+    async def work(task):
+        runs.append(task)
+        await may_end.wait()
+
+    async with kraft.connect(file_with(iam())) as k:
+        topic = k.topic(name, value=int)
+        await topic.create(partitions=1)
+        await topic.send_many(range(2))
+        async with topic.queue(name) as queue, asyncio.TaskGroup() as group:
+            group.create_task(queue.handle(work, concurrency=1, until_end=True))
+            await until(lambda: runs)
+            aws.pod_key, msk.too_many, changed_at = "pod:second", math.inf, time.monotonic()
+            await until(lambda: time.monotonic() > changed_at + 1)  # each login is due for a renewal
+            may_end.set()
+            await until(lambda: len(runs) == 2)
+            msk.too_many = 0
+    assert [(task.value, task.outcome, task.is_lost) for task in runs] == [
+        (value, "accepted", False) for value in range(2)
+    ]
+
+
 async def test_a_lock_that_ends_with_its_connection_says_so(msk, file_with, name, caplog):
     runs, may_end = [], asyncio.Event()
 
