@@ -6,6 +6,7 @@ import asyncio
 import zlib
 from collections.abc import Iterable
 from functools import partial
+from itertools import chain
 from typing import Final, cast
 
 from aiohttp import web
@@ -52,8 +53,6 @@ MAX_SCRAPES: Final = 8
 """Scrapes in progress. Each may hold its own text in memory."""
 SEND_TIMEOUT: Final = 30.0
 """Seconds for a scraper to read its response."""
-_CACHED_SCOPES: Final = ("partitions", "topics", "groups", "queues", "clients")
-"""Only `topics` and `groups` have kafka_exporter's names."""
 _SELECTIONS: Final = {
     "node": ("node",),
     "partitions": ("partitions", "topics"),
@@ -63,7 +62,7 @@ _SELECTIONS: Final = {
     "queues": ("queues",),
     "clients": ("clients",),
 }
-"""The scopes for each name in a query. A job beside kafka_exporter takes `replicas` and `queues`."""
+"""The scopes for each name in a query. Only the scopes `topics` and `groups` have kafka_exporter's names."""
 _CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 
@@ -84,9 +83,7 @@ class Exporter:
         self._identity = (config.node_id, cluster_id, ",".join(sorted(role.value for role in config.roles)))
         self._slots = asyncio.Semaphore(MAX_SCRAPES)
         node = MetricsScope(names, longest_cache=0)
-        cached = {name: MetricsScope(names) for name in _CACHED_SCOPES}
-        partitions, topics, groups, queues, clients = cached.values()
-        self._scopes = {"node": node, **cached}
+        self._scopes = {name: MetricsScope(names) for name in chain(*_SELECTIONS.values())} | {"node": node}
         node.collectors += [self._collect_own, collect_process, LoopCollector(watch), SchedulerCollector()]
         node.collectors.append(partial(collect_certificates, tls))
         node.collectors.append(partial(collect_audit, audit))
@@ -94,7 +91,7 @@ class Exporter:
             node.collectors += [ControllerCollector(member.service), VoterCollector(member)]
             node.collectors.append(partial(collect_autopilot, member))
             node.collectors.append(DecisionCollector(member.service))
-            topics.collectors.append(partial(collect_cluster, member.service))
+            self._scopes["topics"].collectors.append(partial(collect_cluster, member.service))
         elif broker is not None:
             node.collectors.append(ObserverCollector(broker))
         if broker is not None:
@@ -113,15 +110,17 @@ class Exporter:
             if broker.listeners.logins is not None:
                 node.collectors.append(partial(collect_logins, broker.listeners.logins.report))
             node.collectors.append(partial(collect_registry, broker.context.registry))
-            partitions.collectors.append(partial(collect_partitions, broker.replicas))
-            partitions.collectors.append(partial(collect_mirrors, broker))
-            partitions.collectors.append(partial(collect_remote_logs, broker))
-            partitions.collectors.append(partial(collect_iceberg, broker))
-            topics.collectors.append(partial(collect_offsets, broker.replicas))
-            groups.collectors.append(partial(collect_groups, broker))
-            queues.collectors.append(partial(collect_share_groups, broker))
-            clients.collectors.append(partial(collect_client_rates, broker))
-            clients.collectors.append(partial(collect_clients, broker.context))
+            self._scopes["partitions"].collectors += [
+                partial(collect_partitions, broker.replicas),
+                partial(collect_mirrors, broker),
+                partial(collect_remote_logs, broker),
+                partial(collect_iceberg, broker),
+            ]
+            self._scopes["topics"].collectors.append(partial(collect_offsets, broker.replicas))
+            self._scopes["groups"].collectors.append(partial(collect_groups, broker))
+            self._scopes["queues"].collectors.append(partial(collect_share_groups, broker))
+            self._scopes["clients"].collectors.append(partial(collect_client_rates, broker))
+            self._scopes["clients"].collectors.append(partial(collect_clients, broker.context))
 
     async def _collect_own(self, out: Exposition) -> None:
         out.add(NodeMetrics.INFO, 1, *self._identity)
