@@ -154,6 +154,12 @@ def test_api_versions_says_what_the_table_says(wire: Any) -> None:
         assert ranges == {api.key: (api.advertised_min, api.max_version) for api in unsubscribed}
 
 
+def test_api_versions_lack_the_mark_of_kafka_3_5(wire: Any) -> None:
+    """franz-go, and so kminion, take a broker whose AddPartitionsToTxn ends at version 3 for Kafka 3.5."""
+    newest = {each.api_key: each.max_version for each in wire.call(ApiKey.API_VERSIONS, 0).api_keys}
+    assert newest[ApiKey.ADD_PARTITIONS_TO_TXN] >= 5
+
+
 @pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
 def test_a_body_of_nonsense_closes_or_is_answered(connect: Any, unharmed: str, api: Any) -> None:
     """At worst, a garbage body closes its own connection."""
