@@ -19,12 +19,16 @@ def project(kraft_bootstrap: str, tmp_path_factory: pytest.TempPathFactory) -> P
 
 
 @pytest.fixture(scope="module", params=[(), ("--time-limit=1h",)], ids=["threads", "time-limit"])
-def mode(request: pytest.FixtureRequest, project: Project) -> Iterator[None]:
-    """Runs a test with and without a time limit, which must change nothing else."""
-    project.mode = request.param
-    yield
-    project.mode = ()
+def mode_flags(request: pytest.FixtureRequest, project: Project) -> Iterator[tuple[str, ...]]:
+    """A worker's flags in each mode. The tests of a module run mode by mode."""
+    yield request.param
     project.rows.filter(finished_at=None).update(status="FAILED")  # the next mode's workers skip them
+
+
+@pytest.fixture
+def mode(project: Project, mode_flags: tuple[str, ...], monkeypatch: pytest.MonkeyPatch) -> None:
+    """Runs a test with and without a time limit, which must change nothing else."""
+    monkeypatch.setattr(project, "mode", mode_flags)
 
 
 @pytest.fixture(scope="module")

@@ -29,16 +29,16 @@ from kraft.django.options import sdk_priority
 from tests.sdk.django.projects import NAMESPACE, Project
 from tests.waiting import PATIENCE, eventually
 
-pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("django")]
+pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("django"), pytest.mark.usefixtures("mode")]
 
 Worker = subprocess.Popen[bytes]
 TOPIC = f"{NAMESPACE}.default"
 
 
 @pytest.fixture(scope="module", autouse=True)
-def worker(project: Project, mode: None) -> Iterator[Worker]:
+def worker(project: Project, mode_flags: tuple[str, ...]) -> Iterator[Worker]:
     """The worker of the queue "default"."""
-    yield project.worker("--queue=default", "--concurrency=4")
+    yield project.worker(*mode_flags, "--queue=default", "--concurrency=4")
     project.close()
 
 

@@ -167,9 +167,8 @@ def test_a_stopping_worker_warns_of_a_database_until_it_can_reach_it(project: Pr
     ("task", "has_second_signal"), [("await_for_ever_aloud", False), ("wait_for_an_executor", True)]
 )
 def test_a_worker_exits_without_the_threads_of_an_abandoned_task(
-    project: Project, monkeypatch: pytest.MonkeyPatch, task: str, has_second_signal: bool
+    project: Project, task: str, has_second_signal: bool
 ) -> None:
-    monkeypatch.setattr(project, "mode", ())  # the fixture `mode` outlives the tests that use it
     result = getattr(project.tasks, task).using(queue_name="abandoning").enqueue()
     worker = project.worker("--queue=abandoning", f"--drain-timeout={3600 if has_second_signal else 0.1}")
     eventually(lambda: "the task waits" in project.log(worker))
