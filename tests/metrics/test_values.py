@@ -148,7 +148,7 @@ async def test_members_count_and_odd_commits_do_no_harm(start) -> None:
     await cluster.commit("ahead", "orders", 99, -1)
     await cluster.commit("g" * (LONGEST_GROUP_ID + 1), "orders", 0)
     samples = await cluster.shows("kraft_metrics_dropped_samples", [7], scope="groups")
-    assert samples("kafka_consumergroup_lag") == [-94]
+    assert samples("kafka_consumergroup_lag") == [-94, -1]
     assert samples("kafka_consumergroup_members") == [0]
     assert samples("kraft_consumergroup_beyond_end") == [94]
     async with (

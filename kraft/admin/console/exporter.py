@@ -5,7 +5,7 @@ The names that begin with `kafka_` are kafka_exporter's, as on a node.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from prometheus_client import Metric, generate_latest
@@ -105,8 +105,9 @@ def _series(sample: ClusterSample, now_ms: int) -> Iterator[_Series]:
         yield from _of_topic(topic, sample.measures)
     for summary in sample.topics.topics:
         yield "kraft_topic_local_size_bytes", {"topic": summary.name}, summary.size
+    sizes = {topic.name: len(topic.partitions) for topic in sample.metadata}
     for group in sample.groups.groups:
-        yield from _of_group(group)
+        yield from _of_group(group, sizes)
     for queue in sample.queues.queues:
         yield from _of_queue(queue)
     for depth in sample.depths.topics:
@@ -152,7 +153,8 @@ def _of_queue(queue: QueueDetails) -> Iterator[_Series]:
         yield "kraft_queue_deleted_tasks", labels, each.deleted
 
 
-def _of_group(group: GroupDetails) -> Iterator[_Series]:
+def _of_group(group: GroupDetails, sizes: Mapping[str, int]) -> Iterator[_Series]:
+    """`sizes` counts each topic's partitions. As in kafka_exporter, those without a commit have -1."""
     named = {"consumergroup": group.group_id}
     if group.members or not (group.gaps and group.is_active):
         yield "kafka_consumergroup_members", named, len(group.members)
@@ -170,7 +172,13 @@ def _of_group(group: GroupDetails) -> Iterator[_Series]:
             yield "kraft_consumergroup_beyond_end", labels, each.beyond_end
     for topic, offsets in by_topic.items():
         labels = {**named, "topic": topic}
-        yield "kafka_consumergroup_current_offset_sum", labels, sum(each.committed or 0 for each in offsets)
+        partitions = range(0 if group.type == SHARE else sizes.get(topic, 0))
+        uncommitted = sorted(set(partitions).difference(each.partition for each in offsets))
+        for index in uncommitted:
+            yield "kafka_consumergroup_current_offset", {**labels, "partition": str(index)}, -1
+            yield "kafka_consumergroup_lag", {**labels, "partition": str(index)}, -1
+        total = sum(each.committed or 0 for each in offsets) - len(uncommitted)
+        yield "kafka_consumergroup_current_offset_sum", labels, total
         if all(each.lag is not None for each in offsets):
             yield "kafka_consumergroup_lag_sum", labels, sum(_offset_lag(group, each) for each in offsets)
 

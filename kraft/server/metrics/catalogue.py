@@ -454,13 +454,17 @@ class GroupMetrics:
     """Consumer groups.
 
     Scope `groups`, on the group's coordinator. The names that begin with `kafka_` are kafka_exporter's. Only
-    the members and the committed offsets are present while the partition's leader does not answer.
+    the members and the committed offsets are present while the partition's leader does not answer. If a group
+    has committed in only some partitions of a topic, its offset and its lag in the others are -1.
     """
 
     MEMBERS = plain("kafka_consumergroup_members", "Members of a group.", "consumergroup")
     OFFSET = plain("kafka_consumergroup_current_offset", "Committed offset.", "consumergroup", *_PARTITION)
     OFFSET_SUM = plain(
-        "kafka_consumergroup_current_offset_sum", "Sum of the committed offsets.", "consumergroup", "topic"
+        "kafka_consumergroup_current_offset_sum",
+        "Sum of the offsets, with each -1.",
+        "consumergroup",
+        "topic",
     )
     LAG = plain(
         "kafka_consumergroup_lag",
@@ -468,7 +472,9 @@ class GroupMetrics:
         "consumergroup",
         *_PARTITION,
     )
-    LAG_SUM = plain("kafka_consumergroup_lag_sum", "Sum of the lags.", "consumergroup", "topic")
+    LAG_SUM = plain(
+        "kafka_consumergroup_lag_sum", "Sum of the lags of the committed offsets.", "consumergroup", "topic"
+    )
     DELETED_UNREAD = plain(
         "kraft_consumergroup_deleted_unread",
         "Offsets between the committed offset and the log's start.",

@@ -64,6 +64,11 @@ class Exposition:
         self._families: dict[str, _Family] = {}
         self.pause = scrape_pace().pause
 
+    @property
+    def is_full(self) -> bool:
+        """Whether further rows would be dropped."""
+        return self._room <= 0
+
     async def chunks(self, items: Iterable[T]) -> AsyncIterator[list[T]]:
         """Iterate with pauses. `items` must tolerate changes of the node's state in between."""
         rest = iter(items)
@@ -83,7 +88,7 @@ class Exposition:
         """Add the samples of metrics that share their labels."""
         families = [self._family(metric.spelling(self._names), metric.doc) for metric in metrics]
         async for chunk in self.chunks(rows):
-            if self._room <= 0:
+            if self.is_full:
                 self.dropped += len(chunk) * len(families)
                 continue
             for column, family in enumerate(families):

@@ -1,6 +1,8 @@
 """The series of kafka_exporter after the load, without internal topics and the brokers' addresses.
 
-The values are worked out by hand, not recorded. A lag is the high watermark minus the committed offset.
+The values are worked out from the exporter's source (kafka_exporter.go at 00498a4a), not recorded. A lag is
+the high watermark minus the committed offset. A partition without a commit has -1 for both, which counts in
+the sum of the offsets, but not in the sum of the lags.
 """
 
 from __future__ import annotations
@@ -35,16 +37,22 @@ kafka_consumergroup_members{consumergroup="late"} 0
 kafka_consumergroup_current_offset{consumergroup="billing",topic="orders",partition="0"} 4
 kafka_consumergroup_current_offset{consumergroup="billing",topic="orders",partition="1"} 5
 kafka_consumergroup_current_offset{consumergroup="ahead",topic="aged",partition="0"} 99
+kafka_consumergroup_current_offset{consumergroup="ahead",topic="orders",partition="0"} 15
+kafka_consumergroup_current_offset{consumergroup="ahead",topic="orders",partition="1"} -1
 kafka_consumergroup_current_offset{consumergroup="late",topic="aged",partition="0"} 2
 kafka_consumergroup_current_offset_sum{consumergroup="billing",topic="orders"} 9
 kafka_consumergroup_current_offset_sum{consumergroup="ahead",topic="aged"} 99
+kafka_consumergroup_current_offset_sum{consumergroup="ahead",topic="orders"} 14
 kafka_consumergroup_current_offset_sum{consumergroup="late",topic="aged"} 2
 kafka_consumergroup_lag{consumergroup="billing",topic="orders",partition="0"} 11
 kafka_consumergroup_lag{consumergroup="billing",topic="orders",partition="1"} 0
 kafka_consumergroup_lag{consumergroup="ahead",topic="aged",partition="0"} -79
+kafka_consumergroup_lag{consumergroup="ahead",topic="orders",partition="0"} 0
+kafka_consumergroup_lag{consumergroup="ahead",topic="orders",partition="1"} -1
 kafka_consumergroup_lag{consumergroup="late",topic="aged",partition="0"} 18
 kafka_consumergroup_lag_sum{consumergroup="billing",topic="orders"} 11
 kafka_consumergroup_lag_sum{consumergroup="ahead",topic="aged"} -79
+kafka_consumergroup_lag_sum{consumergroup="ahead",topic="orders"} 0
 kafka_consumergroup_lag_sum{consumergroup="late",topic="aged"} 18
 """
 EXPORTER_SERIES = parse(

@@ -95,6 +95,7 @@ async def under_load(bootstrap: str) -> AsyncIterator[None]:
         await load.write_and_read()
         await load.commit("billing", "orders", 4, 5)
         await load.commit("ahead", "aged", 99)
+        await load.commit("ahead", "orders", 15)  # and nothing in the second partition
         await load.lose_unread_records()
         await load.fail_in_a_batch_of_topics()
         await load.join("billing")

@@ -24,6 +24,8 @@ from metadata.image import TopicImage, TopicsImage
 
 LONGEST_GROUP_ID: Final = 1000
 """Characters. Every series of a group repeats the id, so groups with longer ids are left out."""
+_UNCOMMITTED: Final = -1
+"""kafka_exporter's offset and lag in a partition without a commit, if the group has one in that topic."""
 _OF_PARTITION: Final = (
     GroupMetrics.OFFSET,
     GroupMetrics.LAG,
@@ -39,6 +41,11 @@ class _TopicOffsets(msgspec.Struct, frozen=True, gc=False):
     topic: TopicImage
     offsets: dict[int, int]
 
+    @property
+    def uncommitted(self) -> int:
+        """The number of partitions without an offset."""
+        return len(self.topic.partitions) - len(self.offsets)
+
 
 async def collect_groups(broker: BrokerServer, out: Exposition) -> None:
     """Add the series of each consumer group."""
@@ -47,8 +54,11 @@ async def collect_groups(broker: BrokerServer, out: Exposition) -> None:
         for group_id in shard.classic.groups.keys() | shard.consumer.groups.keys():
             committed += await _read_group(shard, group_id, broker.metadata.image.topics, out)
     ends = await _high_watermarks(broker, committed, out)
+    incomplete = [each for each in committed if each.uncommitted]
     while committed:
         await _add_lag(committed.pop(), ends, out)
+    for each in incomplete:  # last, so that a scrape at its limit keeps the real lags
+        await _add_uncommitted(each, out)
 
 
 async def collect_share_groups(broker: BrokerServer, out: Exposition) -> None:
@@ -129,6 +139,17 @@ async def _add_lag(
                 lags.append(end - offset)
                 rows.append((labels, (offset, lags[-1], max(0, start - offset), max(0, offset - end))))
         await out.add_rows(_OF_PARTITION, rows)
-    await out.add_rows([GroupMetrics.OFFSET_SUM], [(committed.labels, [sum(committed.offsets.values())])])
+    total = sum(committed.offsets.values()) + _UNCOMMITTED * committed.uncommitted
+    await out.add_rows([GroupMetrics.OFFSET_SUM], [(committed.labels, [total])])
     if len(lags) == len(committed.offsets):
         await out.add_rows([GroupMetrics.LAG_SUM], [(committed.labels, [sum(lags)])])
+
+
+async def _add_uncommitted(committed: _TopicOffsets, out: Exposition) -> None:
+    metrics = (GroupMetrics.OFFSET, GroupMetrics.LAG)
+    if out.is_full:
+        out.dropped += len(metrics) * committed.uncommitted
+        return
+    lacking = (index for index in range(len(committed.topic.partitions)) if index not in committed.offsets)
+    values = (_UNCOMMITTED, _UNCOMMITTED)
+    await out.add_rows(metrics, ((f'{committed.labels},partition="{index}"', values) for index in lacking))

@@ -130,6 +130,15 @@ async def test_the_console_serves_the_metrics_of_any_kafka(target, marked):
     )
 
 
+async def test_the_console_marks_a_partition_without_a_commit(target, topic):
+    await commit_offsets(target, group := f"{topic}-partial", {(topic, 0): 4})
+    async with console_of(target) as api:
+        series = await scrape(api, group)
+    for name, values in {"current_offset": [4, -1, 3], "lag": [6, -1, 6]}.items():
+        prefix = f"kafka_consumergroup_{name}"
+        assert [series[prefix, "0"], series[prefix, "1"], series[f"{prefix}_sum", None]] == values
+
+
 async def test_the_metrics_of_an_unreachable_cluster_are_a_failed_scrape():
     async with console_of() as api, api.http.get("/metrics") as response:
         assert response.status == 503
