@@ -86,13 +86,13 @@ class Prober(Writer):
         ) as self._producer:
             await self.stopping.wait()
 
-    def probe(self) -> None:
-        """Send a round of records."""
+    def probe(self, partitions: Sequence[int] | None = None) -> None:
+        """Send a round of records, by default to all partitions of the prober."""
         self._rounds += 1
-        self.loop.call_soon(lambda: self.loop.create_task(self._round()))
+        self.loop.call_soon(lambda: self.loop.create_task(self._round(partitions or self._partitions)))
 
-    async def _round(self) -> None:
-        for partition in self._partitions:
+    async def _round(self, partitions: Sequence[int]) -> None:
+        for partition in partitions:
             await self._send(self._producer, partition, 1)
         await self._producer.flush()
         self._rounds -= 1

@@ -153,8 +153,13 @@ class DiskHistory(ClusterHistory):
         storage.clean()
         victim.disk.conditions.stall = PIECE_TAKES
         self._run_for(seconds)
-        prober.probe()
-        self._await("a busy disk takes no small record", SESSION, prober.is_answered)
+        # A connection's requests are served in order, as in Kafka. If each needs a roll and several syncs,
+        # their disk operations alone add up to more than the bound. The bound then holds for each record.
+        partitions = range(self._shape.partitions)
+        takes_many_operations = self._shape.flush and self._shape.roll is not None
+        for probed in [[each] for each in partitions] if takes_many_operations else [list(partitions)]:
+            prober.probe(probed)
+            self._await("a busy disk takes no small record", SESSION, prober.is_answered)
         if self.image.topics is not before:
             raise ViolationError(
                 f"the disk of broker {victim.node_id} is only busy, but a partition has changed"
