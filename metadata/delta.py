@@ -14,7 +14,7 @@ import msgspec
 
 from kafkawire.shared_map import changed_keys, keys_unlike
 from metadata.image import BrokerImage, ConfigResource, MetadataImage, PartitionImage, TopicImage, TopicsImage
-from metadata.records import CLUSTER_DEFAULT, ConfigResourceType
+from metadata.records import CLUSTER_DEFAULT, ConfigResourceType, RunningMove
 from metadata.topic_index import replaced_numbers
 
 
@@ -59,11 +59,11 @@ class LocalChanges(msgspec.Struct, frozen=True):
     """Topics with a replica here whose configs changed, new topics excepted."""
     broker_configs: bool = False
     """Whether the dynamic configs of this broker or of all brokers changed."""
+    rethrottled: tuple[RunningMove, ...] = ()
+    """Moves of local partitions that the autopilot has begun or forgotten, or whose rate has changed."""
 
     def __bool__(self) -> bool:
-        return bool(
-            self.delete or self.stop or self.lead or self.follow or self.topic_configs or self.broker_configs
-        )
+        return any(msgspec.structs.astuple(self))
 
 
 class MetadataDelta:
@@ -178,6 +178,7 @@ def changes_for(delta: MetadataDelta, broker_id: int) -> LocalChanges:
         follow=tuple(follow),
         topic_configs=_topic_configs(delta, broker_id),
         broker_configs=not broker_resources.isdisjoint(delta.configs),
+        rethrottled=tuple(_rethrottled(delta, broker_id)),
     )
 
 
@@ -189,10 +190,10 @@ def _replicas_of(topics: Iterable[TopicImage], broker_id: int) -> Iterator[Assig
 
 
 def _topic_configs(delta: MetadataDelta, broker_id: int) -> tuple[str, ...]:
-    """Existing topics with changed configs, throttles or mirror states, and a replica on the broker."""
+    """Existing topics with changed configs or mirror states, and a replica on the broker."""
     names = []
     remirrored = {ConfigResource(ConfigResourceType.TOPIC, each.name) for each in delta.remirrored_topics}
-    changed = delta.configs | _rethrottled(delta) | remirrored
+    changed = delta.configs | remirrored
     for kind, name in sorted(changed):
         topic = delta.new.topics.get(name) if kind is ConfigResourceType.TOPIC else None
         if topic is None or topic.topic_id not in delta.old.topics.by_id:
@@ -202,11 +203,13 @@ def _topic_configs(delta: MetadataDelta, broker_id: int) -> tuple[str, ...]:
     return tuple(names)
 
 
-def _rethrottled(delta: MetadataDelta) -> set[ConfigResource]:
-    """The topics in which the autopilot has begun or forgotten a move, or has changed the rate."""
+def _rethrottled(delta: MetadataDelta, broker_id: int) -> Iterator[RunningMove]:
     old, new = delta.old.autopilot, delta.new.autopilot
     if old is new:
-        return set()
-    moves = {*old.moves} ^ {*new.moves} if old.rate == new.rate else {*old.moves, *new.moves}
-    topics = (delta.new.topics.by_id.get(each.topic_id) for each in moves)
-    return {ConfigResource(ConfigResourceType.TOPIC, each.name) for each in topics if each is not None}
+        return
+    unchanged = {*old.moves} & {*new.moves} if old.rate == new.rate else set()
+    for move in dict.fromkeys((*old.moves, *new.moves)):
+        topic = None if move in unchanged else delta.new.topics.by_id.get(move.topic_id)
+        partition = None if topic is None else topic.partition(move.partition)
+        if partition is not None and broker_id in partition.replicas:
+            yield move

@@ -84,7 +84,7 @@ class TopicSettings(Protocol):
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig: ...
 
-    def replication_settings(self, image: MetadataImage, topic: str) -> ReplicationSettings: ...
+    def replication_settings(self, image: MetadataImage, topic: str, index: int) -> ReplicationSettings: ...
 
 
 class Replicas:
@@ -309,7 +309,8 @@ class Replicas:
         has_new_bucket = old.bucket.url != image.bucket.url
         if changes.broker_configs or has_new_level or has_new_bucket:
             self._due.reconfigure_all(self._by_key)
-        for partition in self._of_topics(changes.topic_configs):
+        moved = (self._by_key.get((each.topic_id.bytes, each.partition)) for each in changes.rethrottled)
+        for partition in (*self._of_topics(changes.topic_configs), *filter(None, moved)):
             self._due.want(partition.key, self._urgency(partition)).configs = True
         for change in (*changes.lead, *changes.follow):
             key = (change.topic_id.bytes, change.partition)
@@ -463,7 +464,7 @@ class Replicas:
             key,
             log,
             self.local_id,
-            self._settings.replication_settings(self._image, opened.topic),
+            self._settings.replication_settings(self._image, opened.topic, opened.partition),
             self.outbox,
             high_watermark=high_watermark,
         )
@@ -511,7 +512,8 @@ class Replicas:
             # Configuration first: an ISR must be read with the min.insync.replicas under which it was made.
             was_behind = partition.log.compaction.is_behind
             partition.log.config = self._settings.log_config(self._image, partition.topic)
-            configure_replica(partition, self._settings.replication_settings(self._image, partition.topic))
+            settings = self._settings.replication_settings(self._image, partition.topic, partition.index)
+            configure_replica(partition, settings)
             if was_behind or partition.log.compaction.is_behind:
                 self.fetch_again(partition)
         if due.image is not None:

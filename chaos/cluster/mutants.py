@@ -189,9 +189,11 @@ def _begin_with_nothing(self: CoordinatorRuntime[Any], index: int, partition: Lo
     self._activate(loading, self._new_replay(loading))
 
 
-def _use_local_min_isr(self: BrokerConfiguration, image: MetadataImage, topic: str) -> ReplicationSettings:
+def _use_local_min_isr(
+    self: BrokerConfiguration, image: MetadataImage, *partition: Any
+) -> ReplicationSettings:
     """Use min.insync.replicas=1, as if read from the broker's own file."""
-    return replace(_replication_settings(self, image, topic), min_insync_replicas=1)
+    return replace(_replication_settings(self, image, *partition), min_insync_replicas=1)
 
 
 def _reply_before_commit(self: Pipeline, share: list[EncodedStep], size: int) -> None:

@@ -18,6 +18,7 @@ FOUND = [
     ("damage", 613198196),  # a voter was removed, although another had come back without its log
     ("damage", 731074382),  # recovery guessed the start of an unsynced epoch within corrupt bytes
     ("operations", 3074669547),  # slow brokers were fenced while they opened a large topic's logs
+    ("operations", 4185925511),  # each move of the autopilot reconfigured all replicas of its topic
     ("soak", 61203213),  # the share coordinator remembered the keys of deleted queues
     ("soak", 1427047301),  # both ends of a stream kept an old fetch, with all its partitions
     ("soak", 846579681),  # caches and the broker's start kept outdated metadata images

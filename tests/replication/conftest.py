@@ -149,12 +149,12 @@ class Settings:
             keeps_manifest=self._broker.log_config(image, topic).keeps_manifest,
         )
 
-    def replication_settings(self, image: MetadataImage, topic: str) -> ReplicationSettings:
+    def replication_settings(self, image: MetadataImage, topic: str, index: int) -> ReplicationSettings:
         values = image.configs.topic(topic)
         layers = ConfigLayers(values, {}, image.configs.cluster_defaults, self._static)
         min_isr = resolve(TOPIC_KEYS["min.insync.replicas"], layers).value
         assert isinstance(min_isr, int)
-        resolved = self._broker.replication_settings(image, topic)
+        resolved = self._broker.replication_settings(image, topic, index)
         return ReplicationSettings(
             min_insync_replicas=min_isr,
             replica_lag_time_max=LAG,

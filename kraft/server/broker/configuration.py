@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from uuid import UUID
 
 import msgspec
 from msgspec.structs import replace
@@ -43,17 +44,14 @@ _MAX_STALE_SETTINGS = 64
 """Settings that no topic has any more, and that may stay in the cache before it is emptied."""
 
 
-def throttle_moves(
-    settings: ReplicationSettings, image: MetadataImage, name: str, layers: ConfigLayers
+def throttle_move(
+    settings: ReplicationSettings, image: MetadataImage, index: int, layers: ConfigLayers
 ) -> ReplicationSettings:
-    """A topic's settings, with its moving partitions throttled.
+    """The settings of a partition that the autopilot moves, from those of its topic.
 
     A broker has one budget as a leader and one as a follower. So an operator's rate holds here too.
     """
-    topic = image.topics.get(name)
-    moving = frozenset() if topic is None else image.autopilot.moving(topic.topic_id)
-    if not moving:
-        return settings
+    moving = frozenset({index})
 
     def widened(rule: ThrottleRule | None, rate_key: str) -> ThrottleRule:
         if rule is not None:
@@ -111,7 +109,7 @@ class BrokerConfiguration:
         """Topics with equal overrides share their settings, since resolving takes a millisecond."""
         self._last: tuple[object, str, _Resolved] | None = None
         """The last result, since the partitions of one topic are resolved in a row."""
-        self._last_moving: tuple[MetadataImage, str, ReplicationSettings] | None = None
+        self._last_moving: tuple[object, frozenset[tuple[UUID, int]]] = (), frozenset()
         self.auto_create_topics = bool(self.value("auto.create.topics.enable"))
 
     def value(self, name: str) -> ConfigValue:
@@ -191,8 +189,10 @@ class BrokerConfiguration:
         layers = self.layers(image)._replace(topic=overrides)
         return self._log_config(topic_config(*layers), layers)
 
-    def replication_settings(self, image: MetadataImage, topic: str) -> ReplicationSettings:
-        """See `replication.replicas.TopicSettings`."""
+    def replication_settings(
+        self, image: MetadataImage, topic: str, index: int | None = None
+    ) -> ReplicationSettings:
+        """See `replication.replicas.TopicSettings`. Partitions differ only while the autopilot moves them."""
         resolved = self._resolve(image, topic)
         settings = resolved.replication_with_bucket if image.bucket.url else resolved.replication
         known = image.topics.get(topic)
@@ -206,20 +206,16 @@ class BrokerConfiguration:
                 )
             elif image.mirrors:
                 settings = replace(settings, mirrored=known.mirrored)
-        return self._with_moves(settings, image, topic) if image.autopilot.moves else settings
+        if known is not None and index is not None and (known.topic_id, index) in self._moving(image):
+            return throttle_move(settings, image, index, self.layers(image))
+        return settings
 
-    def _with_moves(
-        self, settings: ReplicationSettings, image: MetadataImage, topic: str
-    ) -> ReplicationSettings:
-        """The settings, with the partitions throttled that the autopilot moves."""
-        last = self._last_moving
-        if last is None or last[0] is not image or last[1] != topic:
-            last = self._last_moving = (
-                image,
-                topic,
-                throttle_moves(settings, image, topic, self.layers(image)),
-            )
-        return last[2]
+    def _moving(self, image: MetadataImage) -> frozenset[tuple[UUID, int]]:
+        """The topic ids and indexes of the partitions that the autopilot moves."""
+        moves = image.autopilot.moves
+        if moves is not self._last_moving[0]:
+            self._last_moving = moves, frozenset((each.topic_id, each.partition) for each in moves)
+        return self._last_moving[1]
 
     def _resolve(self, image: MetadataImage, topic: str) -> _Resolved:
         last = self._last

@@ -294,15 +294,17 @@ def test_brokers_throttle_a_move_for_as_long_as_it_is_recorded() -> None:
     cluster.ask(SetDrain(3))
     before = cluster.image
     cluster.steer()
-    settings = configuration.replication_settings(cluster.image, "t")
+    settings = configuration.replication_settings(cluster.image, "t", 0)
     assert settings.leader_throttle == settings.follower_throttle == ThrottleRule(1024, frozenset({0}))
-    assert local_changes(before, cluster.image, 1).topic_configs == ("t",)
+    assert configuration.replication_settings(cluster.image, "t", 1).leader_throttle is None
+    changes = local_changes(before, cluster.image, 1)
+    assert ([each.partition for each in changes.rethrottled], changes.topic_configs) == ([0], ())
     cluster.copy()
     before = cluster.image
     cluster.take_over()
     cluster.steer()
-    assert local_changes(before, cluster.image, 1).topic_configs == ("t",)
-    assert configuration.replication_settings(cluster.image, "t").leader_throttle is None
+    assert local_changes(before, cluster.image, 1).rethrottled == changes.rethrottled
+    assert configuration.replication_settings(cluster.image, "t", 0).leader_throttle is None
 
 
 def test_a_partition_that_is_added_during_a_move_has_the_usual_replicas() -> None:
