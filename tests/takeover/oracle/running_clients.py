@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests.takeover.oracle.clients import Record, client_settings, new_producer, send, transactional_producer
@@ -52,8 +52,17 @@ class RunningClients:
         send(self._idempotent, _records("after"))
         self._expect("before", "opened", "finished", "after")
         self._member.commit(asynchronous=False)
-        (committed,) = self._outsider.committed([TopicPartition(TOPIC, 0)], PATIENCE)
+        (committed,) = eventually(self._outsiders_offsets, bool)
         assert committed.offset == 7, f"the transaction's offset is {committed}"
+
+    def _outsiders_offsets(self) -> list[TopicPartition]:
+        """Empty if the idle client has asked its former coordinator. librdkafka leaves the retry to us."""
+        try:
+            return self._outsider.committed([TopicPartition(TOPIC, 0)], PATIENCE)
+        except KafkaException as error:
+            if error.args[0].code() != KafkaError.NOT_COORDINATOR:
+                raise
+            return []
 
     def close(self) -> None:
         self._member.close()
