@@ -14,10 +14,10 @@ from typing import NamedTuple, TypeVar
 from uuid import UUID
 
 from kafkawire.apis import APIS, Api, ApiKey
-from kafkawire.codec.primitives import compact_string, invalid, plain_string
+from kafkawire.codec.primitives import invalid
 from kafkawire.codec.reader import FieldReader
-from kafkawire.codec.varints import unsigned
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.kernels.offset_commits import encode_results, read_topics
 
 MAX_COMMITTED_PARTITIONS = 100_000
 """Limit of the partitions in one OffsetCommit. Each takes far more memory than wire bytes."""
@@ -28,14 +28,7 @@ _OFFSET_COMMIT = APIS[ApiKey.OFFSET_COMMIT]
 _HEARTBEAT_0 = Struct(">iih")  # size and correlation id, error code
 _HEARTBEAT_1 = Struct(">iiih")  # throttle time
 _FLEXIBLE_HEARTBEAT = Struct(">iiBihB")  # tags of the header and of the body
-_INT32 = Struct(">i")
-_INDEX_OFFSET = Struct(">iq")
-_INDEX_OFFSET_EPOCH = Struct(">iqi")
-_BARE_PARTITION = Struct(">iqiH")
-_BARE_METADATA = {0x0000: None, 0x0100: ""}
-"""The metadata of a partition without tags, by its compact length and the number of tags."""
-_INDEX_ERROR = Struct(">ih")
-_INDEX_ERROR_TAGS = Struct(">ihB")
+_NO_THROTTLE = bytes(4)
 _FRAME_HEADER = Struct(">ii")
 
 R = TypeVar("R")
@@ -113,28 +106,8 @@ def encode_offset_commit_response(
     topics: Iterable[tuple[str, UUID | None, Iterable[tuple[int, int]]]],
 ) -> bytes:
     """The whole frame; `topics` are (name, topic id, (partition, error code) for each partition)."""
-    flexible = version >= 8
-    parts = [_INT32.pack(0) if version >= 3 else b"", b""]
-    count = 0
-    for name, topic_id, partitions in topics:
-        count += 1
-        if version >= 10:
-            parts.append(bytes(16) if topic_id is None else topic_id.bytes)
-        else:
-            parts.append(compact_string(name) if flexible else plain_string(name))
-        if flexible:
-            entries = [_INDEX_ERROR_TAGS.pack(index, code, 0) for index, code in partitions]
-            parts += (unsigned(len(entries) + 1), *entries, b"\x00")
-        else:
-            entries = [_INDEX_ERROR.pack(index, code) for index, code in partitions]
-            parts += (_INT32.pack(len(entries)), *entries)
-    parts[1] = unsigned(count + 1) if flexible else _INT32.pack(count)
-    return _frame(correlation_id, parts, flexible=flexible)
-
-
-def _frame(correlation_id: int, parts: Iterable[bytes], *, flexible: bool) -> bytes:
-    body = b"".join(parts)
-    if flexible:
+    body = (_NO_THROTTLE if version >= 3 else b"") + encode_results(version, topics)
+    if version >= 8:  # the header and the body end with their tags
         return b"".join((_FRAME_HEADER.pack(len(body) + 6, correlation_id), b"\x00", body, b"\x00"))
     return _FRAME_HEADER.pack(len(body) + 4, correlation_id) + body
 
@@ -162,61 +135,8 @@ def _offset_commit(version: int, reader: FieldReader) -> OffsetCommitRequest:
     group_id, generation, member_id = reader.string(), reader.int32(), reader.string()
     instance_id = reader.nullable_string() if version >= 7 else None
     retention_ms = reader.int64() if version <= 4 else -1
-    topics: list[CommittedTopic] = []
-    left = MAX_COMMITTED_PARTITIONS
-    for _ in reader.required_items(left):
-        name, topic_id = "", None
-        if version >= 10:
-            topic_id = _topic_id(reader.uuid())
-        else:
-            name = reader.string()
-        partitions = _partitions(version, reader, left)
-        left -= len(partitions)
-        topics.append(tuple.__new__(CommittedTopic, (name, topic_id, partitions)))
-        if version >= 8:
-            reader.skip_tags()
+    topics = read_topics(reader, version, MAX_COMMITTED_PARTITIONS, CommittedTopic, CommittedPartition)
     reader.skip_tags()
     return tuple.__new__(
         OffsetCommitRequest, (group_id, generation, member_id, instance_id, retention_ms, topics)
     )
-
-
-def _partitions(version: int, reader: FieldReader, most: int) -> list[CommittedPartition]:
-    items = reader.required_items(most)
-    if version >= 8 and (bare := _bare_partitions(reader, len(items))) is not None:
-        return bare
-    partitions = []
-    epoch = -1
-    for _ in items:
-        if version >= 6:
-            index, offset, epoch = reader.fields(_INDEX_OFFSET_EPOCH)
-        else:
-            index, offset = reader.fields(_INDEX_OFFSET)
-        partitions.append(tuple.__new__(CommittedPartition, (index, offset, epoch, reader.nullable_string())))
-        if version >= 8:
-            reader.skip_tags()
-    return partitions
-
-
-def _bare_partitions(reader: FieldReader, count: int) -> list[CommittedPartition] | None:
-    """Read flexible partitions that have neither metadata nor tags, as nearly all do. Otherwise read nothing.
-
-    Such partitions have a fixed size. The first one that differs shows this in its last two bytes, which are
-    still at their expected place.
-    """
-    section = reader.peek(count * _BARE_PARTITION.size)
-    if len(section) < count * _BARE_PARTITION.size:
-        return None
-    try:
-        partitions = [
-            tuple.__new__(CommittedPartition, (index, offset, epoch, _BARE_METADATA[ending]))
-            for index, offset, epoch, ending in _BARE_PARTITION.iter_unpack(section)
-        ]
-    except KeyError:
-        return None
-    reader.position += len(section)
-    return partitions
-
-
-def _topic_id(raw: bytes) -> UUID | None:
-    return UUID(bytes=raw) if any(raw) else None
