@@ -43,6 +43,7 @@ from kraft.server.broker.handlers.records.fetch_loads import FetchLoads, RemoteF
 from kraft.server.broker.handlers.records.fetch_sessions import (
     CLOSING_EPOCH,
     OPENING_EPOCH,
+    SESSIONLESS,
     FetchSession,
     FetchSessionCache,
     by_partition,
@@ -73,6 +74,8 @@ PARTITION_BYTES = 500
 """The memory of each such partition. Nor does a fetch wait if the memory budget has no room for it."""
 MAX_RESULT_AGE = 10.0
 """Age in seconds after which results are read again before sending, since their files may be gone."""
+REMEMBERED_FETCHES = 64
+"""Short fetches without a session that stay decoded. Readers at the same offsets send equal bytes."""
 FIRST_FETCH_MAX_WAIT = 0.01
 """Longest wait in seconds of a fetch that omits partitions whose offsets the client has just listed."""
 
@@ -102,6 +105,10 @@ class FetchHandler:
         self._rack = context.configuration.value("broker.rack")
         self._max_bytes = max_bytes
         self._count = context.traffic.fetched
+        self._remembered: dict[
+            tuple[int, bytes], tuple[FetchRequest, FetchSession, list[FetchPartition]]
+        ] = {}
+        """By version and body. A session that is not cached has no state, so clients can share it."""
         self.turns = context.turns
         self.now = context.clock.monotonic
         self.reads = Lane(WorkClass.RESPONSES, self.now)
@@ -111,7 +118,10 @@ class FetchHandler:
         if len(request.body) >= LONG_REQUEST:
             admit_long(request, self._start_long)
             return None
-        fetch = decode_fetch_request(request.version, request.body)
+        sent = request.header.api_version, request.body.tobytes()
+        if (known := self._remembered.get(sent)) is not None and request.connection.session.fetch_limit:
+            return self._handle_few(request, *known)
+        fetch = decode_fetch_request(request.header.api_version, request.body)
         try:
             session = self._open(request, fetch)
         except KafkaError as error:
@@ -127,6 +137,10 @@ class FetchHandler:
                 request.connection.defer(hold=True)
             )
             return None
+        if (fetch.session_id, fetch.session_epoch) == (SESSIONLESS, CLOSING_EPOCH):
+            if len(self._remembered) >= REMEMBERED_FETCHES:
+                self._remembered.clear()
+            self._remembered[sent] = fetch, session, wanted
         return self._handle_few(request, fetch, session, wanted)
 
     def _refuse(self, request: Request, error: KafkaError) -> list[ResponsePart]:

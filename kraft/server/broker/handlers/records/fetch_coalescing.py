@@ -23,7 +23,7 @@ from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult, encode_fe
 from kafkawire.frequent.fetch_response import readdress
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.fetch_lingers import Linger, Lingers
-from kraft.server.broker.handlers.records.fetch_sessions import FetchSession
+from kraft.server.broker.handlers.records.fetch_sessions import SESSIONLESS, FetchSession
 from kraft.server.broker.handlers.records.fetched import FetchResults
 from kraft.server.broker.handlers.records.guarded_reads import refusal
 from kraft.server.broker.network.connection import ClientConnection
@@ -81,7 +81,7 @@ def coalescing_key(
     ):
         return None
     limits = (fetch.max_wait_ms, fetch.min_bytes, fetch.max_bytes, client.fetch_limit)
-    return request.version, fetch.isolation_level, limits, frozenset(wanted)
+    return request.header.api_version, fetch.isolation_level, limits, frozenset(wanted)
 
 
 class FetchCoalescer:
@@ -193,16 +193,23 @@ class _SharedResponse:
         self._results = {result[:2]: result for result in results}
         self._count = count
         self._encoded: dict[tuple[Hashable, ...], Sequence[ResponsePart]] = {}
+        self._by_session: dict[FetchSession, tuple[list[FetchResult], Sequence[ResponsePart]]] = {}
+        """For fetches without a cached session. They share their session only if their bytes are equal."""
 
     def copy(self, joined: JoinedFetch) -> list[ResponsePart]:
         """The response to one fetch."""
+        selected, (first, *others) = self._by_session.get(joined.session) or self._select(joined)
+        self._count(selected)
+        assert isinstance(first, bytes)
+        correlation_id = joined.request.header.correlation_id
+        return [readdress(self._version, first, correlation_id, joined.session.session_id), *others]
+
+    def _select(self, joined: JoinedFetch) -> tuple[list[FetchResult], Sequence[ResponsePart]]:
         selected = joined.session.select_results([self._results[part[:2]] for part in joined.wanted])
         key = tuple([result[:2] for result in selected])
         if key not in self._encoded:
             parts = encode_fetch_response(self._version, 0, selected)
             self._encoded[key] = joined_if_small(cast("list[ResponsePart]", parts))
-        self._count(selected)
-        first, *others = self._encoded[key]
-        assert isinstance(first, bytes)
-        correlation_id = joined.request.header.correlation_id
-        return [readdress(self._version, first, correlation_id, joined.session.session_id), *others]
+        if joined.session.session_id == SESSIONLESS:
+            self._by_session[joined.session] = selected, self._encoded[key]
+        return selected, self._encoded[key]
