@@ -11,8 +11,8 @@ from __future__ import annotations
 
 import struct
 import zlib
-from collections.abc import Iterable, Iterator
-from itertools import accumulate, islice, pairwise
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import accumulate, count, islice, pairwise
 from typing import Final, NamedTuple
 
 from coordinator.decision import LogRecord, TransactionMarker
@@ -73,6 +73,16 @@ class LiveRecords:
         else:
             for pending in self._open.values():
                 pending.pop(key, None)
+
+    def add_values(self, keys: Sequence[bytes], values: Sequence[bytes], first_offset: int) -> None:
+        """As `add`, for consecutive records that have a value and belong to no transaction."""
+        self.written += len(keys) + sum([len(value) // BYTES_PER_RECORD for value in values])
+        forget = self._latest.pop
+        for key in keys:
+            forget(key, None)
+        self._latest.update(zip(keys, count(first_offset)))
+        for key in keys if self._markers else ():
+            self._markers.pop(key, None)
 
     def add_marker(self, marker: TransactionMarker, marker_offset: int) -> None:
         """Follow the end of a transaction. As in compaction, the value with the higher offset wins."""

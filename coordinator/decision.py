@@ -7,7 +7,8 @@ ShardDecision(records, reply)`, and only `replay(record)` changes durable state.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
+from operator import attrgetter
 from typing import Any, Final, Generic, Protocol, TypeVar, runtime_checkable
 
 import msgspec
@@ -41,12 +42,14 @@ class LogRecord(msgspec.Struct, frozen=True):
     transactional: bool = False
 
 
-def size_of(records: Iterable[LogRecord]) -> int:
+key_of: Final = attrgetter("key")
+value_of: Final = attrgetter("value")
+
+
+def size_of(records: Sequence[LogRecord]) -> int:
     """Upper bound of the records' bytes in a batch."""
-    size = 0
-    for each in records:
-        size += len(each.key) + len(each.value or b"") + RECORD_OVERHEAD
-    return size
+    keys, values = map(key_of, records), filter(None, map(value_of, records))
+    return sum(map(len, keys)) + sum(map(len, values)) + len(records) * RECORD_OVERHEAD
 
 
 class TransactionMarker(msgspec.Struct, frozen=True):
@@ -85,6 +88,10 @@ class ShardDecision(msgspec.Struct, Generic[R_co], frozen=True):
     `reply` is sent when `records` and all earlier records are committed. A PendingReply is completed by the
     `deferred_replies` of a later decision. With `producer`, the records form a separate transactional batch.
     `events` tell the broker's log what the decision did.
+
+    `replay_all` spares the shard the decoding of what it has just encoded. It takes the offset of the first
+    record, and must have the same effect as a `Shard.replay` of each record. Only records with a value,
+    without a timestamp of their own and without a `producer` may have it.
     """
 
     records: tuple[LogRecord, ...]
@@ -92,6 +99,7 @@ class ShardDecision(msgspec.Struct, Generic[R_co], frozen=True):
     deferred_replies: tuple[DeferredReply, ...] = ()
     producer: TransactionOwner | None = None
     events: tuple[Any, ...] = ()
+    replay_all: Callable[[int], None] | None = None
 
 
 class Shard(Protocol):

@@ -61,6 +61,9 @@ class RecordingConnection:
     def send(self, response: Sequence[bytes]) -> None:
         self._frame.set_result(b"".join(response))
 
+    def respond(self, _slot: RecordingConnection, response: Sequence[bytes]) -> None:
+        self.send(response)
+
     async def results(self) -> list[ProduceResult]:
         """The results that the client receives."""
         return decode_produce_response(VERSION, memoryview(await self._frame)[4:]).results

@@ -24,7 +24,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.cluster.controller_links import ControllerLinks
 from kraft.server.broker.cluster.isolation import Isolation
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.coordination.host import ShardHost, resolve
+from kraft.server.broker.coordination.host import OnReply, ShardHost
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, _Loading
 from kraft.server.broker.disks import log_directories, log_syncs, offset_checkpoints, stray_logs
 from kraft.server.broker.disks.ballast import Ballast
@@ -35,6 +35,7 @@ from kraft.server.broker.handlers.records.refused_batches import RefusedBatches
 from kraft.server.broker.transactions.verification import TransactionVerification
 from kraft.server.controller import quorum_entry
 from kraft.server.controller.pipeline import EncodedStep, Pipeline
+from kraft.server.stepping.later import resolve
 from logstore import preparation
 from logstore.checkpoints import encode_entries
 from logstore.content import LogContent
@@ -100,8 +101,9 @@ def _accept_gaps(self: ProducerStates, header: BatchHeader) -> RememberedBatch |
         raise
 
 
-def _release_at_once(_: ShardHost[Any], future: asyncio.Future[Any], reply: Any) -> None:
-    resolve(future, reply)
+def _release_at_once(self: ShardHost[Any], on_reply: OnReply, reply: Any) -> None:
+    self._flush_soon()
+    on_reply(reply)
 
 
 def _commit_in_any_generation(

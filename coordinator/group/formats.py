@@ -22,13 +22,14 @@ Source: Kafka's `OffsetCommitKey.json`, `OffsetCommitValue.json`, `GroupMetadata
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import lru_cache
 from struct import Struct
 from typing import Final, NamedTuple, TypeVar
 
 import msgspec
 
+from coordinator.decision import LogRecord
 from kafkawire.codec.primitives import plain_string
 from kafkawire.codec.reader import FieldReader
 from kafkawire.codec.varints import unsigned
@@ -66,6 +67,7 @@ _TIMEOUTS = Struct(">ii")
 _BARE_OFFSET = Struct(">hqiBq3s16s")
 _BARE_TEXT: Final = 1
 """The compact length of an empty text."""
+_NO_TEXT: Final = bytes((_BARE_TEXT,))
 _TOPIC_ID_TAG: Final = 0
 _TOPIC_ID_FRONT: Final = bytes((1, _TOPIC_ID_TAG, 16))
 """Bytes before the topic's id: the number of tagged fields, the tag, the size."""
@@ -190,22 +192,28 @@ def encode_offset(committed: CommittedOffset) -> bytes:
     if committed.expires_ms != NO_EXPIRY:
         front = _OLD_OFFSET_FRONT.pack(_OFFSET_VALUE_WITH_EXPIRY, offset)
         return front + _text(committed.metadata) + _INT64_PAIR.pack(committed_ms, committed.expires_ms)
-    topic_id = committed.topic_id
-    if not committed.metadata and topic_id != NO_TOPIC_ID:
-        return _BARE_OFFSET.pack(
-            _OFFSET_VALUE,
-            offset,
-            leader_epoch,
-            _BARE_TEXT,
-            committed_ms,
-            _TOPIC_ID_FRONT,
-            topic_id,
-        )
     front = _OFFSET_FRONT.pack(_OFFSET_VALUE, offset, leader_epoch)
-    metadata = committed.metadata.encode()
-    text = unsigned(len(metadata) + 1) + metadata
+    return front + _compact_text(committed.metadata) + _offset_end(committed_ms, committed.topic_id)
+
+
+def offset_records(
+    group_id: str, topic: str, topic_id: bytes, offsets: Iterable[tuple[str, int, int, int, str]], now_ms: int
+) -> list[LogRecord]:
+    """The records of one topic's offsets (see `NewOffset`), which have no expiry of their own."""
+    key_front, end = offset_key_front(group_id, topic), _offset_end(now_ms, topic_id)
+    bare_end, pack_index, pack_front = _NO_TEXT + end, _INT32.pack, _OFFSET_FRONT.pack
+    return [
+        LogRecord(
+            key_front + pack_index(partition),
+            pack_front(_OFFSET_VALUE, offset, epoch) + (_compact_text(text) + end if text else bare_end),
+        )
+        for _, partition, offset, epoch, text in offsets
+    ]
+
+
+def _offset_end(committed_ms: int, topic_id: bytes) -> bytes:
     tags = b"\x00" if topic_id == NO_TOPIC_ID else _TOPIC_ID_FRONT + topic_id
-    return front + text + _INT64.pack(committed_ms) + tags
+    return _INT64.pack(committed_ms) + tags
 
 
 def decode_offset(value: bytes, record_offset: int = -1) -> CommittedOffset:
@@ -310,6 +318,11 @@ def _text(value: str | None) -> bytes:
         return b"\xff\xff"
     encoded = value.encode()
     return _INT16.pack(len(encoded)) + encoded
+
+
+def _compact_text(value: str) -> bytes:
+    encoded = value.encode()
+    return unsigned(len(encoded) + 1) + encoded
 
 
 def _check_version(version: int) -> None:

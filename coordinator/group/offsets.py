@@ -9,12 +9,15 @@ record of the same commit, and inherits its id. After compaction of the ordinary
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from itertools import groupby
+from operator import attrgetter
 from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
 from coordinator.decision import LogRecord, TransactionMarker
-from coordinator.group.commands import CommitOffsets, FetchedOffset, FetchedOffsets, FetchOffsets
+from coordinator.group.commands import CommitOffsets, FetchedOffset, FetchedOffsets, FetchOffsets, NewOffset
 from coordinator.group.config import GroupConfig
 from coordinator.group.formats import (
     MAX_STRING,
@@ -25,7 +28,7 @@ from coordinator.group.formats import (
     decode_offset,
     encode_offset,
     encode_offset_key,
-    offset_key_front,
+    offset_records,
 )
 from coordinator.group.mirrored_offsets import MIRRORED
 from coordinator.group.outcome import Effects
@@ -38,12 +41,23 @@ _LATEST: Final = 2**63 - 1
 """The latest time that a record can hold, in milliseconds since the epoch."""
 
 _Partitions = dict[int, CommittedOffset]
+_topic_of: Final = attrgetter("topic")
+_metadata_of: Final = attrgetter("metadata")
+
+
+class OffsetRun(msgspec.Struct, frozen=True):
+    """Consecutive offsets of one topic in a commit, and their records."""
+
+    topic: str
+    topic_id: bytes
+    offsets: list[NewOffset]
+    records: list[LogRecord]
 
 
 class Offsets:
     """Offsets by group, topic and partition.
 
-    Only `replay` and `replay_marker` change them. `topics` are the current topics.
+    Only the `replay` methods change them. `topics` are the current topics.
     """
 
     def __init__(self, config: GroupConfig, topics: KnownTopics) -> None:
@@ -75,6 +89,13 @@ class Offsets:
             self._unstable.setdefault(key.group_id, {}).setdefault(key, set()).add(record.producer_id)
         else:
             self._put(key, committed)
+
+    def replay_run(self, group_id: str, run: OffsetRun, first_offset: int, now_ms: int) -> None:
+        """Apply the rest of a run whose first record has just been replayed, at `first_offset`."""
+        topic_id, partitions = run.topic_id, self._groups[group_id][run.topic]
+        for at, (_, partition, offset, epoch, text) in enumerate(run.offsets[1:], first_offset + 1):
+            partitions[partition] = CommittedOffset(offset, epoch, text, now_ms, NO_EXPIRY, at, topic_id)
+        self.latest = first_offset + len(run.offsets) - 1
 
     def _with_topic_id(self, key: OffsetKey, expiring: CommittedOffset) -> CommittedOffset:
         """Add the topic id of the preceding record, if both records belong to one commit."""
@@ -203,25 +224,26 @@ class Offsets:
             for producer_id in pending.get(key, ())
         )
 
-    def commit(self, command: CommitOffsets, out: Effects, now_ms: int) -> tuple[ErrorCode, ...]:
-        """Write the valid offsets; return an error code for each offset."""
-        expires_ms = NO_EXPIRY if command.retention_ms < 0 else min(now_ms + command.retention_ms, _LATEST)
-        most = self._config.offset_metadata_max_bytes
-        codes = [ErrorCode.NONE] * len(command.offsets)
-        last_topic, topic_id, key_front = None, NO_TOPIC_ID, b""
-        for position, (topic, partition, offset, leader_epoch, metadata) in enumerate(command.offsets):
-            if metadata and (len(metadata) > most or len(metadata.encode()) > MAX_STRING):
-                codes[position] = ErrorCode.OFFSET_METADATA_TOO_LARGE
-                continue
-            if topic != last_topic:
-                last_topic, topic_id = topic, self._topics.id_of(topic) or NO_TOPIC_ID
-                key_front = offset_key_front(command.group_id, topic)
-            key = key_front + partition.to_bytes(4, signed=True)
-            committed = CommittedOffset(offset, leader_epoch, metadata, now_ms, expires_ms, -1, topic_id)
-            if expires_ms != NO_EXPIRY:
-                out.write(key, encode_offset(replace(committed, metadata="", expires_ms=NO_EXPIRY)))
-            out.write(key, encode_offset(committed))
-        return tuple(codes)
+    def commit(self, command: CommitOffsets, now_ms: int) -> tuple[list[OffsetRun], tuple[ErrorCode, ...]]:
+        """The runs of the valid offsets, and an error code for each offset."""
+        valid, codes = command.offsets, (ErrorCode.NONE,) * len(command.offsets)
+        if any(map(_metadata_of, valid)):
+            codes = tuple(map(self._metadata_error, valid))
+            valid = tuple(each for each, code in zip(valid, codes, strict=True) if not code)
+        runs = []
+        for topic, of_topic in groupby(valid, _topic_of):
+            offsets, topic_id = list(of_topic), self._topics.id_of(topic) or NO_TOPIC_ID
+            if command.retention_ms < 0:
+                records = offset_records(command.group_id, topic, topic_id, offsets, now_ms)
+            else:
+                records = list(_expiring_records(command, topic_id, offsets, now_ms))
+            runs.append(OffsetRun(topic, topic_id, offsets, records))
+        return runs, codes
+
+    def _metadata_error(self, offset: NewOffset) -> ErrorCode:
+        text = offset.metadata
+        is_too_large = len(text) > self._config.offset_metadata_max_bytes or len(text.encode()) > MAX_STRING
+        return ErrorCode.OFFSET_METADATA_TOO_LARGE if text and is_too_large else ErrorCode.NONE
 
     def partitions_of(self, group_id: str) -> tuple[tuple[str, tuple[int, ...]], ...]:
         """The topics and partitions for which the group has offsets."""
@@ -293,3 +315,14 @@ class Offsets:
         """Write tombstones for these offsets."""
         for key in keys:
             out.write(encode_offset_key(*key), None)
+
+
+def _expiring_records(
+    command: CommitOffsets, topic_id: bytes, offsets: Iterable[NewOffset], now_ms: int
+) -> Iterator[LogRecord]:
+    """For each offset, an ordinary record with the topic's id, and then the record with the expiry."""
+    expires_ms = min(now_ms + command.retention_ms, _LATEST)
+    for topic, partition, offset, epoch, metadata in offsets:
+        key = encode_offset_key(command.group_id, topic, partition)
+        yield LogRecord(key, encode_offset(CommittedOffset(offset, epoch, "", now_ms, topic_id=topic_id)))
+        yield LogRecord(key, encode_offset(CommittedOffset(offset, epoch, metadata, now_ms, expires_ms)))

@@ -6,6 +6,7 @@ A shard holds consumer groups of both protocols with their offsets, and share gr
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
+from functools import partial
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -50,7 +51,7 @@ from coordinator.group.formats import (
 )
 from coordinator.group.housekeeping import Housekeeping
 from coordinator.group.mirrored_offsets import DroppedOffsets, MirrorOffsets, copied_offsets, due_offsets
-from coordinator.group.offsets import Offsets
+from coordinator.group.offsets import OffsetRun, Offsets
 from coordinator.group.outcome import Effects
 from coordinator.group.parts import BYTES_AT_ONCE
 from coordinator.group.share.groups import ShareGroupContext, ShareGroups
@@ -265,9 +266,21 @@ class GroupShard:
             self.consumer.check_commit(command)
         else:
             self._check_commit(command, now)
-        out = Effects()
-        codes = self.offsets.commit(command, out, now_ms)
-        return ShardDecision(tuple(out.records), codes, producer=command.producer if out.records else None)
+        runs, codes = self.offsets.commit(command, now_ms)
+        records = _records_of(runs)
+        if command.producer is not None or command.retention_ms >= 0:
+            return ShardDecision(records, codes, producer=command.producer if records else None)
+        return ShardDecision(
+            records, codes, replay_all=partial(self._replay_runs, command.group_id, runs, now_ms)
+        )
+
+    def _replay_runs(self, group_id: str, runs: list[OffsetRun], now_ms: int, offset: int) -> None:
+        """See `ShardDecision.replay_all`. Only a run's first record is decoded, which proves it readable."""
+        for run in runs:
+            first = run.records[0]
+            self.replay(LogRecord(first.key, first.value, now_ms, offset))
+            self.offsets.replay_run(group_id, run, offset, now_ms)
+            offset += len(run.records)
 
     def mirror(self, command: MirrorOffsets, now: float, now_ms: int) -> ShardDecision[bool]:
         """Store the offsets of a mirror's source. The reply is whether the group has moved here.
@@ -275,14 +288,15 @@ class GroupShard:
         Raises KafkaError if the group or an offset's metadata do not fit this cluster.
         """
         del now
-        group_id, out = command.group_id, Effects()
+        group_id = command.group_id
         self._refuse_share(group_id)
         in_use = self._topics_in_use(group_id) if self._is_consumers(group_id) else lambda _topic: False
         stored, pending = self.offsets.by_topic(group_id), self.offsets.pending_of(group_id)
         due, has_moved = due_offsets(command, stored, pending, in_use, now_ms)
-        for code in filter(None, self.offsets.commit(CommitOffsets(group_id, due), out, now_ms)):
+        runs, codes = self.offsets.commit(CommitOffsets(group_id, due), now_ms)
+        for code in filter(None, codes):
             raise KafkaError(code)
-        return ShardDecision(tuple(out.records), has_moved)
+        return ShardDecision(_records_of(runs), has_moved)
 
     def copied_partitions(self, group_id: str, since_ms: Mapping[str, int]) -> set[PartitionName]:
         """The mirrored partitions in which an idle group may follow a deletion at the source."""
@@ -457,3 +471,10 @@ class GroupShard:
 
     def _bytes_at_once(self) -> int:
         return min(BYTES_AT_ONCE, self.classic.room() // 2)
+
+
+def _records_of(runs: list[OffsetRun]) -> tuple[LogRecord, ...]:
+    records: list[LogRecord] = []
+    for run in runs:
+        records += run.records
+    return tuple(records)

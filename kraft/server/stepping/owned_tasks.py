@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import Any
+from typing import Any, TypeVar
+
+T = TypeVar("T")
 
 
 class OwnedTasks:
@@ -13,9 +15,9 @@ class OwnedTasks:
     def __init__(self, on_failure: Callable[[BaseException], None] | None = None) -> None:
         self.is_closed = False
         self._on_failure = on_failure
-        self._tasks: dict[asyncio.Task[None], None] = {}  # ordered, to keep simulations deterministic
+        self._tasks: dict[asyncio.Task[Any], None] = {}  # ordered, to keep simulations deterministic
 
-    def start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+    def start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run `work`. After `close`, the task is cancelled before its first step."""
         task = asyncio.get_running_loop().create_task(work)
         self._tasks[task] = None
@@ -24,7 +26,7 @@ class OwnedTasks:
             task.cancel()
         return task
 
-    def _ended(self, task: asyncio.Task[None]) -> None:
+    def _ended(self, task: asyncio.Task[Any]) -> None:
         del self._tasks[task]
         if self._on_failure is None or task.cancelled():
             return

@@ -67,6 +67,9 @@ class Connection:
     def send(self, parts: Sequence[bytes]) -> None:
         self.response.set_result(b"".join(parts))
 
+    def respond(self, _slot: Connection, parts: Sequence[bytes]) -> None:
+        self.send(parts)
+
 
 class Groups:
     """Commits everything."""
@@ -74,11 +77,11 @@ class Groups:
     def submit(self, group_id: str, decide: Callable[..., Any]) -> asyncio.Future[tuple[ErrorCode, ...]]:
         assert group_id == "g"
         done: asyncio.Future[tuple[ErrorCode, ...]] = asyncio.get_running_loop().create_future()
-        decide(SimpleNamespace(commit=lambda command, *_: done.set_result(self.commit(command))), 0, 0)
+        decide(SimpleNamespace(commit=lambda command, *_: self.commit(command, done.set_result)), 0, 0)
         return done
 
-    def commit(self, command: CommitOffsets) -> tuple[ErrorCode, ...]:
-        return tuple(ErrorCode.NONE for _ in command.offsets)
+    def commit(self, command: CommitOffsets, on_reply: Callable[[Any], None]) -> None:
+        on_reply(tuple(ErrorCode.NONE for _ in command.offsets))
 
 
 class Replicas:

@@ -16,6 +16,7 @@ from kafkawire.messages import request_class
 from kraft.server.broker.handlers.transactions import add_partitions_to_txn
 from kraft.server.broker.handlers.transactions.add_partitions_to_txn import AddPartitionsToTxnHandler
 from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.stepping.later import Later
 from metadata.image import EMPTY_IMAGE, MetadataImage, PartitionImage, TopicImage, TopicsImage
 
 NEW = TopicImage("new", UUID(int=1), (PartitionImage((1,), (1,), 1, 1, 1),))
@@ -25,8 +26,9 @@ TOPICS = TopicsImage.of([NEW])
 class Coordinator:
     """Adds everything."""
 
-    async def add_partitions(self, command: AddPartitions) -> None:
+    def add_partitions(self, command: AddPartitions) -> Later[None]:
         assert command.partitions == {("new", 0)}
+        return Later.of(None)
 
 
 def begin(metadata: MetadataCache, replicas: Any) -> asyncio.Future[Any]:

@@ -6,7 +6,8 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, Generic, NamedTuple, TypeVar
+from itertools import repeat
+from typing import Any, Final, Generic, NamedTuple, TypeVar, cast
 
 from coordinator.checkpoints import LiveRecords
 from coordinator.decision import (
@@ -19,12 +20,15 @@ from coordinator.decision import (
     ShardDecision,
     TransactionMarker,
     TransactionOwner,
+    key_of,
     size_of,
+    value_of,
 )
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, NewRecord, build_batch, build_control_batch
 from kraft.process.clock import Clock
 from kraft.process.events import Events
+from kraft.server.stepping.later import resolve
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import LogAppendInfo, Origin, QueuedAppend
 from replication.leader import LeaderRole
@@ -32,6 +36,9 @@ from replication.partition import LocalReplica
 
 S = TypeVar("S", bound=Shard)
 R = TypeVar("R")
+
+OnReply = Callable[[Any], object]
+"""Takes a reply or a KafkaError. It has the duties of a `Later`'s receiver."""
 
 _TRANSLATIONS: Final = {
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: ErrorCode.COORDINATOR_NOT_AVAILABLE,
@@ -55,6 +62,8 @@ BATCHES_AT_ONCE: Final = 50
 """Batches that are appended in one pass after a wait for the log."""
 MAX_UNWRITTEN_BYTES: Final = 4 << 20
 """Bytes of batches that may wait for the log. Further commands are refused, and clients retry."""
+UNAWAITED_DELAY: Final = 0.02
+"""Seconds for which records may wait to share the next batch, if no reply waits for their commit."""
 
 
 class _Replies:
@@ -64,7 +73,7 @@ class _Replies:
 
     def __init__(self) -> None:
         self.open = True
-        self.waiting: deque[tuple[asyncio.Future[Any], Any]] = deque()
+        self.waiting: deque[tuple[OnReply, Any]] = deque()
 
     def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:  # noqa: ARG002 - see the protocol
         self.open = False
@@ -76,8 +85,8 @@ class _Replies:
 
     def _release(self, error: KafkaError | None) -> None:
         for _ in range(min(REPLIES_AT_ONCE, len(self.waiting))):
-            future, reply = self.waiting.popleft()
-            resolve(future, reply if error is None else error)
+            on_reply, reply = self.waiting.popleft()
+            on_reply(reply if error is None else error)
         if self.waiting:
             asyncio.get_running_loop().call_soon(self._release, error)
 
@@ -88,17 +97,6 @@ class _UnwrittenBatch(NamedTuple):
     replies: _Replies
     ended_producer: int = NO_PRODUCER_ID
     """The producer whose transaction this batch ends, if it is a marker."""
-
-
-def resolve(future: asyncio.Future[Any], reply: Any) -> None:
-    """Complete `future` with a reply or a KafkaError, unless it is already done."""
-    if future.done():
-        return
-    if isinstance(reply, KafkaError):
-        future.set_exception(reply)
-        future.exception()  # avoids asyncio's warning if the client has left
-    else:
-        future.set_result(reply)
 
 
 def _reply_or(refused: KafkaError, reply: R | None) -> R:
@@ -153,6 +151,10 @@ class ShardHost(Generic[S]):
         self._end = partition.log.end_offset
         self._records: list[NewRecord] = []
         self._size = BATCH_OVERHEAD
+        self._producer: TransactionOwner | None = None
+        self._is_flush_due = False
+        """Whether the next pass of the event loop appends `_records`."""
+        self._late_flush: asyncio.TimerHandle | None = None
         self._unwritten: deque[_UnwrittenBatch] = deque()
         """The batches that the log has yet to accept."""
         self._in_writing: deque[_UnwrittenBatch] = deque()
@@ -161,7 +163,7 @@ class ShardHost(Generic[S]):
         """The bytes of both."""
         self._replies = _Replies()
         self._replies.open = False
-        self._pending_replies: dict[PendingReply, asyncio.Future[Any]] = {}
+        self._pending_replies: dict[PendingReply, OnReply] = {}
         self._unloaded: KafkaError | None = None
 
     @property
@@ -178,59 +180,63 @@ class ShardHost(Generic[S]):
     def submit(
         self,
         decide: Callable[[S, float, int], ShardDecision[R]],
+        on_reply: OnReply | None,
         unwritten: Callable[[S, float, int], R | None] | None = None,
-    ) -> asyncio.Future[R]:
-        """See `CoordinatorRuntime.submit`."""
-        future: asyncio.Future[R] = asyncio.get_running_loop().create_future()
+    ) -> None:
+        """See `CoordinatorRuntime.decide`."""
         try:
             self._check()
         except KafkaError as error:
             refused = KafkaError(as_coordinator(error.code))
+            if on_reply is None:
+                return
             if unwritten is None or error.code is not ErrorCode.NOT_ENOUGH_REPLICAS:
-                resolve(future, refused)
-                return future
-            return self.observe(lambda *now: _reply_or(refused, unwritten(*now)))
+                on_reply(refused)
+            else:
+                self.observe(lambda *now: _reply_or(refused, unwritten(*now)), on_reply)
+            return
         now_ms = self._clock.wall_ms()
         try:
             decision = decide(self.shard, self._clock.monotonic(), now_ms)
         except KafkaError as error:
-            self._release(future, error)
-            return future
-        self.apply(decision, future, now_ms)
-        return future
+            decision = ShardDecision((), cast("R", error))
+        self.apply(decision, on_reply, now_ms)
 
-    def observe(self, read: Callable[[S, float, int], R]) -> asyncio.Future[R]:
+    def observe(self, read: Callable[[S, float, int], R], on_reply: OnReply) -> None:
         """See `CoordinatorRuntime.observe`."""
-        future: asyncio.Future[R] = asyncio.get_running_loop().create_future()
         reply: R | KafkaError
         try:
             reply = read(self.shard, self._clock.monotonic(), self._clock.wall_ms())
         except KafkaError as error:
             reply = error
-        self._release(future, reply)
-        return future
+        self._release(on_reply, reply)
 
     def is_settled(self) -> bool:
         """Whether the shard's whole state is committed, so reads can be answered at once."""
         return self._unloaded is None and not self._records and self.partition.high_watermark >= self._end
 
-    def apply(self, decision: ShardDecision[R], future: asyncio.Future[R], now_ms: int) -> None:
-        """Write a decision, and complete `future` after the commit."""
+    def apply(self, decision: ShardDecision[R], on_reply: OnReply | None, now_ms: int) -> None:
+        """Write a decision, and pass its reply to `on_reply` after the commit."""
         if decision.records:
             try:
-                self._write(decision.records, decision.producer, now_ms)
+                self._write(decision, now_ms)
             except KafkaError as error:
                 refused = KafkaError(as_coordinator(error.code), error.message)
-                resolve(future, refused)
+                if on_reply is not None:
+                    on_reply(refused)
                 for deferred in decision.deferred_replies:
                     self._release_deferred(DeferredReply(deferred.pending_reply, refused))
                 return
         if decision.events:
             self._on_events(decision.events)
-        if isinstance(decision.reply, PendingReply):
-            self._pending_replies[decision.reply] = future
+        if on_reply is None:
+            if self._records and self._late_flush is None:
+                self._late_flush = asyncio.get_running_loop().call_later(UNAWAITED_DELAY, self._flush_late)
+        elif isinstance(decision.reply, PendingReply):
+            self._pending_replies[decision.reply] = on_reply
+            self._flush_soon()
         else:
-            self._release(future, decision.reply)
+            self._release(on_reply, decision.reply)
         for deferred in decision.deferred_replies:
             self._release_deferred(deferred)
         if decision.producer is not None:
@@ -265,7 +271,7 @@ class ShardHost(Generic[S]):
         if self.live is not None:
             self.live.add_marker(marker, self._end)
         self.shard.replay_marker(marker)
-        self._add_single(batch, appended, future, marker.producer_id)
+        self._add_single(batch, appended, partial(resolve, future), marker.producer_id)
         return future
 
     def append_checkpoint(self, record: LogRecord) -> bool:
@@ -294,14 +300,14 @@ class ShardHost(Generic[S]):
         self,
         data: bytes,
         appended: LogAppendInfo | QueuedAppend,
-        future: asyncio.Future[None] | None = None,
+        on_commit: OnReply | None = None,
         ended_producer: int = NO_PRODUCER_ID,
     ) -> None:
-        """Go on behind a batch of one record that the log has accepted. `future` waits for its commit."""
+        """Go on behind a batch of one record that the log has accepted."""
         self._end += 1
         self._replies = _Replies()
-        if future is not None:
-            self._replies.waiting.append((future, None))
+        if on_commit is not None:
+            self._replies.waiting.append((on_commit, None))
         self._unwritten_bytes += len(data)
         self._follow(_UnwrittenBatch(data, self._end, self._replies, ended_producer), appended)
 
@@ -335,7 +341,7 @@ class ShardHost(Generic[S]):
             if decision is not None:
                 future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
                 future.add_done_callback(done)
-                self.apply(decision, future, now_ms)
+                self.apply(decision, partial(resolve, future), now_ms)
             if self._unloaded is not None or self._clock.monotonic() >= until:
                 return
 
@@ -348,8 +354,27 @@ class ShardHost(Generic[S]):
 
     # -- records ----------------------------------------------------------------------------------
 
-    def _write(self, written: tuple[LogRecord, ...], producer: TransactionOwner | None, now_ms: int) -> None:
-        size, room = size_of(written), room_in(self.partition)
+    def _write(self, decision: ShardDecision[Any], now_ms: int) -> None:
+        """Add a decision's records to the next batch, and replay them."""
+        written = decision.records
+        self._make_room(size_of(written), decision.producer)
+        first_offset, self._end = self._end, self._end + len(written)
+        try:
+            if decision.replay_all is None:
+                self._add_each(written, first_offset, now_ms)
+            else:
+                keys, values = list(map(key_of, written)), list(map(value_of, written))
+                self._records += zip(repeat(now_ms), keys, values)
+                decision.replay_all(first_offset)
+                if self.live is not None:
+                    self.live.add_values(keys, values, first_offset)
+        except KafkaError as unreadable:
+            # Once in the log, the record would keep every broker from loading this partition.
+            self.fail(unreadable)
+            raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, unreadable.message) from unreadable
+
+    def _make_room(self, size: int, producer: TransactionOwner | None) -> None:
+        room = room_in(self.partition)
         if size > room:
             raise KafkaError(
                 ErrorCode.MESSAGE_TOO_LARGE, f"a decision of {size} bytes, {room} fit into a batch"
@@ -366,32 +391,35 @@ class ShardHost(Generic[S]):
                 raise self._unloaded
         if not self._records:
             self._replies = _Replies()
-            asyncio.get_running_loop().call_soon(self.flush)
         self._size += size
         self._producer = producer
-        producer_id, producer_epoch = NO_PRODUCER_ID, -1
+
+    def _add_each(self, written: tuple[LogRecord, ...], first_offset: int, now_ms: int) -> None:
+        producer, producer_id, producer_epoch = self._producer, NO_PRODUCER_ID, -1
         if producer is not None:
             producer_id, producer_epoch = producer.producer_id, producer.producer_epoch
         transactional = producer is not None
-        first_offset, self._end = self._end, self._end + len(written)
         for offset, each in enumerate(written, first_offset):
             key, value = each.key, each.value
             timestamp = each.timestamp_ms if each.timestamp_ms >= 0 else now_ms
             self._records.append((timestamp, key, value))
             record = LogRecord(key, value, timestamp, offset, producer_id, producer_epoch, transactional)
-            try:
-                self.shard.replay(record)
-            except KafkaError as unreadable:
-                # Once in the log, the record would keep every broker from loading this partition.
-                self.fail(unreadable)
-                raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, unreadable.message) from unreadable
+            self.shard.replay(record)
             if self.live is not None:
                 self.live.add(record)
 
-    _producer: TransactionOwner | None = None
+    def _flush_soon(self) -> None:
+        if self._records and not self._is_flush_due:
+            self._is_flush_due = True
+            asyncio.get_running_loop().call_soon(self.flush)
+
+    def _flush_late(self) -> None:
+        self._late_flush = None
+        self.flush()
 
     def flush(self) -> None:
         """Append the decisions of this pass of the loop as one batch."""
+        self._is_flush_due = False
         if not self._records:
             return
         written, self._records, self._size = self._records, [], BATCH_OVERHEAD
@@ -472,24 +500,25 @@ class ShardHost(Generic[S]):
     # -- replies ----------------------------------------------------------------------------------
 
     def _release_deferred(self, deferred: DeferredReply) -> None:
-        future = self._pending_replies.pop(deferred.pending_reply, None)
-        if future is not None:
-            self._release(future, deferred.reply)
+        on_reply = self._pending_replies.pop(deferred.pending_reply, None)
+        if on_reply is not None:
+            self._release(on_reply, deferred.reply)
 
-    def _release(self, future: asyncio.Future[Any], reply: Any) -> None:
+    def _release(self, on_reply: OnReply, reply: Any) -> None:
         """Send a reply once all earlier records are committed."""
         if self._unloaded is not None:
-            resolve(future, self._unloaded)
+            on_reply(self._unloaded)
         elif self.is_settled():
-            resolve(future, reply)
+            on_reply(reply)
         elif self._replies.open:
-            self._replies.waiting.append((future, reply))
+            self._replies.waiting.append((on_reply, reply))
+            self._flush_soon()
         else:
-            self._await_alone(future, reply)
+            self._await_alone(on_reply, reply)
 
-    def _await_alone(self, future: asyncio.Future[Any], reply: Any) -> None:
+    def _await_alone(self, on_reply: OnReply, reply: Any) -> None:
         self._replies = _Replies()
-        self._replies.waiting.append((future, reply))
+        self._replies.waiting.append((on_reply, reply))
         self._await(self._replies, self._end)
 
     def _await(self, replies: _Replies, end_offset: int) -> None:
@@ -506,12 +535,14 @@ class ShardHost(Generic[S]):
         """Unload the shard. Waiting requests get NOT_COORDINATOR."""
         self._unloaded = error = KafkaError(ErrorCode.NOT_COORDINATOR)
         self._records = []
+        if self._late_flush is not None:
+            self._late_flush.cancel()
         self.partition.watchers.pop(self, None)
         for batches in (self._in_writing, self._unwritten):
             while batches:
                 batches.popleft().replies.fail(error)
         if self._replies.open:
             self._replies.fail(error)
-        for future in self._pending_replies.values():
-            resolve(future, error)
+        for on_reply in self._pending_replies.values():
+            on_reply(error)
         self._pending_replies.clear()

@@ -41,10 +41,11 @@ from kafkawire.steps import take_while
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.coordination.checkpointing import CheckpointPolicy, write_checkpoint
-from kraft.server.broker.coordination.host import ShardHost, as_coordinator, leads_in, resolve, room_in
+from kraft.server.broker.coordination.host import OnReply, ShardHost, as_coordinator, leads_in, room_in
 from kraft.server.broker.coordination.replaying import LoadPolicy, Replay
 from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.later import resolve
 from kraft.server.stepping.log_waits import until_ready
 from kraft.server.stepping.pace import Pace
 from kraft.server.stepping.runner import run_steps
@@ -197,12 +198,27 @@ class CoordinatorRuntime(Generic[S]):
         - UNKNOWN_SERVER_ERROR if the records exceed a batch. Nothing is replayed then, so decisions that
           change soft state must be small.
         """
-        host = self._current_host(index)
-        if isinstance(host, KafkaError):
-            return _refused(host)
-        future = host.submit(decide, unwritten)
-        self._schedule_tick(host)
+        future: asyncio.Future[R] = asyncio.get_running_loop().create_future()
+        self.decide(index, decide, partial(resolve, future), unwritten)
         return future
+
+    def decide(
+        self,
+        index: int,
+        decide: Callable[[S, float, int], ShardDecision[R]],
+        on_reply: OnReply | None,
+        unwritten: Callable[[S, float, int], R | None] | None = None,
+    ) -> None:
+        """As `submit`, but `on_reply` gets the reply or the error, possibly before this call returns.
+
+        Without `on_reply`, the records wait briefly to share the next batch.
+        """
+        host = self._current_host(index)
+        if not isinstance(host, KafkaError):
+            host.submit(decide, on_reply, unwritten)
+            self._schedule_tick(host)
+        elif on_reply is not None:
+            on_reply(host)
 
     def observe(self, index: int, read: Callable[[S, float, int], R]) -> asyncio.Future[R]:
         """Run `read(shard, now, now_ms)` at once. The call may change soft state, but writes nothing.
@@ -213,7 +229,8 @@ class CoordinatorRuntime(Generic[S]):
         host = self._current_host(index)
         if isinstance(host, KafkaError):
             return _refused(host)
-        future = host.observe(read)
+        future: asyncio.Future[R] = asyncio.get_running_loop().create_future()
+        host.observe(read, partial(resolve, future))
         self._schedule_tick(host)
         return future
 

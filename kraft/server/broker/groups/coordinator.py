@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
 from coordinator.decision import ShardDecision, TransactionMarker
-from coordinator.group.commands import Heartbeat, ListedGroup
+from coordinator.group.commands import CommitOffsets, Heartbeat, ListedGroup
 from coordinator.group.config import GroupConfig
 from coordinator.group.consumer.commands import ConsumerHeartbeat, ConsumerHeartbeatReply
 from coordinator.group.consumer.config import TimingOf
@@ -16,6 +16,7 @@ from coordinator.group.shard import GroupShard
 from coordinator.group.topics import KnownTopics
 from coordinator.placement import partition_of
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.broker.coordination.host import OnReply
 from kraft.server.broker.coordination.listing import listing
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeContext
 from kraft.server.broker.groups.group_log import GroupLog
@@ -89,6 +90,11 @@ class GroupCoordinator(Part):
     ) -> asyncio.Future[R]:
         """Run a command on the group's shard; see `CoordinatorRuntime.submit`."""
         return self.runtime.submit(self.partition_of(group_id), decide)
+
+    def commit(self, command: CommitOffsets, on_reply: OnReply) -> None:
+        """See `GroupShard.commit`, and `CoordinatorRuntime.decide`."""
+        index = self.partition_of(command.group_id)
+        self.runtime.decide(index, lambda shard, now, now_ms: shard.commit(command, now, now_ms), on_reply)
 
     def observe(self, group_id: str, read: Callable[[GroupShard, float, int], R]) -> asyncio.Future[R]:
         """Read from the group's shard; see `CoordinatorRuntime.observe`."""

@@ -621,6 +621,13 @@ class ClientConnection(asyncio.BufferedProtocol):
         if self._frames.needs_accounting or not flow.is_reading:
             self.process_soon()
 
+    def respond(self, slot: ResponseSlot, parts: Sequence[ResponsePart]) -> None:
+        """As `send_at_once`, unless a later response is pending, which may share the write."""
+        if self._waiting and self._waiting[-1] is slot:
+            self.send_at_once(slot, parts)
+        else:
+            slot.send(parts)
+
     def _process_later(self) -> None:
         # A moving high watermark often completes several responses, which then share one write.
         if self._flow.turn is not _RUNNING:

@@ -34,6 +34,7 @@ from kraft.server.broker.network.working_memory import RequestKind, Reservation
 from kraft.server.stepping.budgets import ITEMS_PER_STEP
 from kraft.server.stepping.coroutines import run_in_lane
 from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.later import Later
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.stepping.scheduler import Lane
 from kraft.server.stepping.turns import Turns
@@ -69,7 +70,10 @@ class Request(msgspec.Struct, frozen=True):
 
 ResponseT = TypeVar("ResponseT", bound=Message)
 Eventually: TypeAlias = ResponseT | Awaitable[ResponseT] | Steps[ResponseT]
-"""A response, an awaitable of a response, or steps that return a response (see `Turns`)."""
+"""A response, an awaitable of a response, or steps that return a response (see `Turns`).
+
+The awaitable needs no task if it is a `Later`. That is only for a response which grows with its request.
+"""
 MessageHandler = Callable[[Request, Any], Eventually[Message]]
 """Takes the decoded request of its API. A handler whose work grows with the request returns steps."""
 
@@ -185,19 +189,36 @@ class Dispatcher:
             return None
         message = decode_request(api.key, request.header.api_version, request.body)
         result = self._message_handlers[api.key](request, message)
+        if isinstance(result, Later) and kind is None:
+            result.then(partial(self._respond_by_callback, api, request, connection.defer(hold=True)))
+            return None
         if isinstance(result, Generator):
             result = self._turns.begin(result, connection)
         if not isinstance(result, Message):
             reservation = None if kind is None else memory.reserve_started(kind)
             self._tasks.start(self._respond(api, request, result, connection.defer(hold=True), reservation))
             return None
-        if self.inspect_response is not None:
-            for _ in self.inspect_response(api, result):
-                pass
-        response = encode_response(api.key, request.version, request.header.correlation_id, result)
+        response = self._encode(api, request.header, result)
         if kind is not None:
             kind.note_response(len(response))
         return [response]
+
+    def _encode(self, api: Api, header: RequestHeader, response: Message) -> bytes:
+        if self.inspect_response is not None:
+            for _ in self.inspect_response(api, response):
+                pass
+        return encode_response(api.key, header.api_version, header.correlation_id, response)
+
+    def _respond_by_callback(
+        self, api: Api, request: Request, slot: ResponseSlot, outcome: Message | KafkaError
+    ) -> None:
+        if isinstance(outcome, KafkaError):
+            self._failed(request.connection, outcome)
+            return
+        try:
+            request.connection.respond(slot, [self._encode(api, request.header, outcome)])
+        except Exception as error:  # noqa: BLE001 - as in `dispatch`
+            self._failed(request.connection, error)
 
     def _start_later(self, api: Api, request: Request, kind: RequestKind) -> None:
         """Keep a request's bytes, to decode them once the request has working memory."""

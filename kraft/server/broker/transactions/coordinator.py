@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -35,6 +35,8 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.coordination.listing import listing
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeContext
 from kraft.server.broker.transactions.marker_delivery import CatchUp, MarkerSender, SendMarkers
+from kraft.server.stepping.later import Later
+from kraft.server.stepping.owned_tasks import OwnedTasks
 from metadata.image import TRANSACTION_STATE
 
 WATCH_INTERVAL: Final = 0.5
@@ -50,15 +52,13 @@ CONCURRENT_TRANSACTIONS.
 NextProducerId = Callable[[], Awaitable[int]]
 """Returns an unused producer id; raises KafkaError if no controller allocates any."""
 
-R = TypeVar("R")
-
 
 class TransactionCoordinator:
     """Coordinates transactions. Call `reconcile` after each role change, and keep `run` running.
 
-    `partition_count` is the size of `__transaction_state`, 0 before its creation. Methods for handlers raise
-    the KafkaError of `TransactionShard`, NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS or
-    COORDINATOR_NOT_AVAILABLE.
+    `partition_count` is the size of `__transaction_state`, 0 before its creation. Methods for handlers fail
+    with the KafkaError of `TransactionShard`, NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS or
+    COORDINATOR_NOT_AVAILABLE. Without that topic, even a method that returns a `Later` raises at once.
     """
 
     def __init__(
@@ -76,6 +76,7 @@ class TransactionCoordinator:
         self._shards: dict[int, TransactionShard] = {}
         self._had_shards = asyncio.Event()
         self._endings: dict[tuple[int, str], asyncio.Event] = {}
+        self._retries = OwnedTasks(context.on_failure)
         self._markers = MarkerSender(leader_of, send, self._complete, catch_up)
         self.runtime: CoordinatorRuntime[TransactionShard] = CoordinatorRuntime(
             TRANSACTION_STATE,
@@ -119,24 +120,40 @@ class TransactionCoordinator:
 
     def _begin(
         self, index: int, command: InitProducer
-    ) -> asyncio.Future[TransactionOwner | Decided | ProducerIdNeeded]:
-        future = self.runtime.submit(index, lambda shard, _, now_ms: shard.init_producer(command, now_ms))
-        return self._delivering(index, future)
+    ) -> Later[TransactionOwner | Decided | ProducerIdNeeded]:
+        reply: Later[TransactionOwner | Decided | ProducerIdNeeded] = Later()
 
-    async def add_partitions(self, command: AddPartitions) -> None:
+        def on_reply(outcome: Any) -> None:
+            if isinstance(outcome, Decided):
+                self.committed(index, outcome)
+            reply.resolve(outcome)
+
+        self.runtime.decide(index, lambda shard, _, now_ms: shard.init_producer(command, now_ms), on_reply)
+        return reply
+
+    def add_partitions(self, command: AddPartitions) -> Later[None]:
         """Add partitions. CONCURRENT_TRANSACTIONS if the previous transaction outlasts COMPLETION_TIMEOUT."""
-        index = self.partition_for(command.transactional_id)
+        added: Later[None] = Later()
         until = asyncio.get_running_loop().time() + COMPLETION_TIMEOUT
-        while True:
-            try:
-                return await self.runtime.submit(
-                    index, lambda shard, now, now_ms: shard.add_partitions(command, now, now_ms)
-                )
-            except KafkaError as error:
-                if error.code is not ErrorCode.CONCURRENT_TRANSACTIONS:
-                    raise
-                if not await self._await_completion(index, command.transactional_id, until):
-                    raise
+        self._add(self.partition_for(command.transactional_id), command, until, added)
+        return added
+
+    def _add(self, index: int, command: AddPartitions, until: float, added: Later[None]) -> None:
+        def on_reply(error: KafkaError | None) -> None:
+            if error is not None and error.code is ErrorCode.CONCURRENT_TRANSACTIONS:
+                self._retries.start(self._add_after_completion(index, command, until, added))
+            else:
+                added.resolve(error)
+
+        self.runtime.decide(index, lambda shard, *now: shard.add_partitions(command, *now), on_reply)
+
+    async def _add_after_completion(
+        self, index: int, command: AddPartitions, until: float, added: Later[None]
+    ) -> None:
+        if await self._await_completion(index, command.transactional_id, until):
+            self._add(index, command, until, added)
+        else:
+            added.resolve(KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS))
 
     async def _await_completion(self, index: int, transactional_id: str, until: float) -> bool:
         """Wait for the previous transaction until the deadline; return whether a retry is useful."""
@@ -162,23 +179,36 @@ class TransactionCoordinator:
         except KafkaError:
             return False
 
-    async def end(self, command: EndTransaction) -> TransactionOwner:
-        """Commit or abort.
+    def end(self, command: EndTransaction) -> Later[TransactionOwner]:
+        """Commit or abort. The result is the next producer id and epoch, once Prepare is committed.
 
-        Returns the next producer id and epoch once Prepare is committed; markers follow.
+        The markers follow, even if the client has left.
         """
-        index = self.partition_for(command.transactional_id)
-        reply = await self._end(index, command)
-        if isinstance(reply, ProducerIdNeeded):
-            reply = await self._end(index, replace(command, spare_producer_id=await self._spare()))
-        assert isinstance(reply, Decided | TransactionOwner), "a spare producer id was supplied"
-        return reply.successor if isinstance(reply, Decided) else reply
+        successor: Later[TransactionOwner] = Later()
+        self._end(self.partition_for(command.transactional_id), command, successor)
+        return successor
 
-    def _end(
-        self, index: int, command: EndTransaction
-    ) -> asyncio.Future[Decided | TransactionOwner | ProducerIdNeeded]:
-        future = self.runtime.submit(index, lambda shard, _, now_ms: shard.end(command, now_ms))
-        return self._delivering(index, future)
+    def _end(self, index: int, command: EndTransaction, successor: Later[TransactionOwner]) -> None:
+        def on_reply(reply: Decided | TransactionOwner | ProducerIdNeeded | KafkaError) -> None:
+            if isinstance(reply, Decided):
+                self.committed(index, reply)
+                successor.resolve(reply.successor)
+            elif isinstance(reply, ProducerIdNeeded):
+                self._retries.start(self._end_with_spare_id(index, command, successor))
+            else:
+                successor.resolve(reply)
+
+        self.runtime.decide(index, lambda shard, _, now_ms: shard.end(command, now_ms), on_reply)
+
+    async def _end_with_spare_id(
+        self, index: int, command: EndTransaction, successor: Later[TransactionOwner]
+    ) -> None:
+        try:
+            spare = await self._spare()
+        except KafkaError as error:
+            successor.resolve(error)
+        else:
+            self._end(index, replace(command, spare_producer_id=spare), successor)
 
     async def describe(self, transactional_id: str) -> TransactionMetadata:
         """Describe one transactional id."""
@@ -191,27 +221,13 @@ class TransactionCoordinator:
 
     # -- markers ----------------------------------------------------------------------------------
 
-    def _delivering(self, index: int, future: asyncio.Future[R]) -> asyncio.Future[R]:
-        """Send the markers of the decision in `future`, even if its client has left."""
-        outcome: asyncio.Future[R] = asyncio.get_running_loop().create_future()
-
-        def settled(done: asyncio.Future[R]) -> None:
-            error = done.exception()
-            if error is None and isinstance(done.result(), Decided):
-                self.committed(index, done.result())
-            if outcome.done():
-                return
-            if error is None:
-                outcome.set_result(done.result())
-            else:
-                outcome.set_exception(error)
-
-        future.add_done_callback(settled)
-        return outcome
-
     def _complete(self, index: int, decided: Decided) -> None:
-        """Complete a transaction whose markers are written. If the write fails, `_watch` retries."""
-        self.runtime.submit(index, lambda shard, _, now_ms: shard.complete(decided, now_ms))
+        """Complete a transaction whose markers are written. If the write fails, `_watch` retries.
+
+        Nobody waits for this record, so it usually shares a batch with the next transaction's first record.
+        If it is lost, the next coordinator only sends the markers again.
+        """
+        self.runtime.decide(index, lambda shard, _, now_ms: shard.complete(decided, now_ms), None)
         if (ended := self._endings.pop((index, decided.transactional_id), None)) is not None:
             ended.set()
 
@@ -259,10 +275,13 @@ class TransactionCoordinator:
 
     async def run(self) -> None:
         """Coordinate, until cancelled."""
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self.runtime.run())
-            group.create_task(self._markers.run())
-            group.create_task(self._watch())
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self.runtime.run())
+                group.create_task(self._markers.run())
+                group.create_task(self._watch())
+        finally:
+            await self._retries.close()
 
     def close(self) -> None:
         """Unload all shards at shutdown."""

@@ -20,8 +20,11 @@ MAX_CALLS: Final = 8
 Further markers are batched.
 """
 
-SendMarkers = Callable[[int, Sequence[Marker]], Awaitable[Sequence[Sequence[ErrorCode]]]]
-"""(broker, markers) -> for each marker one code per partition. Raises KafkaError if there is no reply."""
+MarkerCodes = list[list[ErrorCode]]
+"""For each marker, one code per partition."""
+
+SendMarkers = Callable[[int, Sequence[Marker]], MarkerCodes | Awaitable[MarkerCodes]]
+"""Sends markers to a broker. The awaitable raises KafkaError if there is no reply."""
 
 CatchUp = Callable[[], Awaitable[None]]
 """Waits until `leader_of` uses metadata as new as the call. Raises KafkaError if that fails."""
@@ -67,8 +70,12 @@ class MarkerSender:
                     await self._wake.wait()
                     self._wake.clear()
                     for broker, entries in self._queue.take(self._leader_of, self._may_send):
-                        self._calls[broker] += 1
-                        group.create_task(self._call(broker, entries))
+                        reply = self._send(broker, [entry.marker for entry in entries])
+                        if isinstance(reply, list):
+                            self._note_reply(entries, reply)
+                        else:
+                            self._calls[broker] += 1
+                            group.create_task(self._await_reply(broker, entries, reply))
                     if not self._searching and (missing := self._queue.unknown()):
                         self._searching = True
                         group.create_task(self._search(missing))
@@ -82,15 +89,20 @@ class MarkerSender:
     def _may_send(self, broker: int) -> bool:
         return self._calls[broker] < MAX_CALLS
 
-    async def _call(self, broker: int, entries: list[MarkerEntry]) -> None:
+    def _note_reply(self, entries: list[MarkerEntry], results: MarkerCodes) -> None:
+        for entry, codes in zip(entries, results, strict=True):
+            self._queue.on_reply(entry, codes)
+
+    async def _await_reply(
+        self, broker: int, entries: list[MarkerEntry], reply: Awaitable[MarkerCodes]
+    ) -> None:
         try:
-            results = await self._send(broker, [entry.marker for entry in entries])
+            results = await reply
         except KafkaError:
             for entry in entries:
                 self._queue.lost(entry)
         else:
-            for entry, codes in zip(entries, results, strict=True):
-                self._queue.on_reply(entry, codes)
+            self._note_reply(entries, results)
         finally:
             was_full = self._calls[broker] == MAX_CALLS
             self._calls[broker] -= 1

@@ -7,7 +7,7 @@ has one list of error codes per marker, in partition order.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
 from coordinator.decision import TransactionMarker, TransactionOwner
@@ -17,8 +17,10 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType, build_control_batch
 from kraft.process.clock import Clock
 from kraft.server.broker.cluster.broker_links import BrokerLinks
+from kraft.server.broker.transactions.marker_delivery import MarkerCodes
 from kraft.server.broker.transactions.transactional_offsets import TransactionalOffsets
 from kraft.server.stepping.log_waits import until_ready
+from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.link import Link
@@ -81,46 +83,60 @@ class MarkerWriter:
         self._on_storage_failure = on_storage_failure
         self._waiting: set[tuple[int, str, int]] = set()
         """The producer id, topic and partition of each marker that waits for its log."""
+        self._tasks = OwnedTasks()
+        """They wait for logs, each for at most COMMIT_TIMEOUT."""
 
     async def handle(self, _: Link, value: Any) -> CallResult:
         """Answer WRITE_MARKERS."""
         results = await self.write([_decode(each) for each in value])
         return CallResult([[int(code) for code in codes] for codes in results])
 
-    async def write(self, markers: Sequence[Marker]) -> list[list[ErrorCode]]:
+    async def write(self, markers: Sequence[Marker]) -> MarkerCodes:
         """Write the markers, and wait until each is committed or rejected."""
+        begun = self.begin(markers)
+        return begun if isinstance(begun, list) else await begun
+
+    def begin(self, markers: Sequence[Marker]) -> MarkerCodes | Awaitable[MarkerCodes]:
+        """As `write`, but returns the codes directly if no marker has to wait."""
+        if sum([len(marker.partitions) for marker in markers]) > MARKERS_AT_ONCE:
+            return self._write_many(markers)
+        pending = [[self._write_one(marker, *each) for each in marker.partitions] for marker in markers]
+        if all(code.done() for codes in pending for code in codes):
+            return [[code.result() for code in codes] for codes in pending]
+        return _results(pending)
+
+    async def _write_many(self, markers: Sequence[Marker]) -> MarkerCodes:
         # Append all markers before waiting, so that followers fetch them together.
         pending: list[list[asyncio.Future[ErrorCode]]] = [[] for _ in markers]
         written = 0
-        async with asyncio.TaskGroup() as waiting:
-            for marker, codes in zip(markers, pending, strict=True):
-                for topic, index in marker.partitions:
-                    codes.append(self._begin(marker, topic, index, waiting))
-                    written += 1
-                    if written % MARKERS_AT_ONCE == 0:
-                        await asyncio.sleep(0)
-        return [[await code for code in codes] for codes in pending]
+        for marker, codes in zip(markers, pending, strict=True):
+            for topic, index in marker.partitions:
+                codes.append(self._write_one(marker, topic, index))
+                written += 1
+                if written % MARKERS_AT_ONCE == 0:
+                    await asyncio.sleep(0)
+        return await _results(pending)
 
-    def _begin(
-        self, marker: Marker, topic: str, index: int, waiting: asyncio.TaskGroup
-    ) -> asyncio.Future[ErrorCode]:
+    async def close(self) -> None:
+        """End the waits for logs."""
+        await self._tasks.close()
+
+    def _write_one(self, marker: Marker, topic: str, index: int) -> asyncio.Future[ErrorCode]:
         key = marker.producer.producer_id, topic, index
         if key in self._waiting:  # an overtaken copy could end the producer's next transaction
             refused: asyncio.Future[ErrorCode] = asyncio.get_running_loop().create_future()
             refused.set_result(ErrorCode.REQUEST_TIMED_OUT)
             return refused
-        if (code := self._write(marker, topic, index, waiting)) is None:
-            code = waiting.create_task(self._write_later(marker, topic, index, waiting))
+        if (code := self._write(marker, topic, index)) is None:
+            code = self._tasks.start(self._write_later(marker, topic, index))
             self._waiting.add(key)
             code.add_done_callback(lambda _: self._waiting.remove(key))
         return code
 
-    async def _write_later(
-        self, marker: Marker, topic: str, index: int, waiting: asyncio.TaskGroup
-    ) -> ErrorCode:
+    async def _write_later(self, marker: Marker, topic: str, index: int) -> ErrorCode:
         try:
             async with asyncio.timeout(COMMIT_TIMEOUT):
-                while (code := self._write(marker, topic, index, waiting)) is None:
+                while (code := self._write(marker, topic, index)) is None:
                     partition = self._find(topic, index)
                     if (busy := partition.log.busy_for_appends()) is not None:
                         await until_ready(busy, partition)
@@ -130,9 +146,7 @@ class MarkerWriter:
         except TimeoutError:
             return ErrorCode.REQUEST_TIMED_OUT
 
-    def _write(
-        self, marker: Marker, topic: str, index: int, waiting: asyncio.TaskGroup
-    ) -> asyncio.Future[ErrorCode] | None:
+    def _write(self, marker: Marker, topic: str, index: int) -> asyncio.Future[ErrorCode] | None:
         """None if the marker must wait for a change of the log, such as a roll."""
         is_duplicate = marker.bumped and self._is_duplicate(marker, topic, index)
         written = AwaitedCommit()
@@ -153,7 +167,7 @@ class MarkerWriter:
             if end is None:
                 return None
             if isinstance(end, QueuedAppend):
-                return waiting.create_task(self._await_write(partition, partition.leads(), end))
+                return self._tasks.start(self._await_write(partition, partition.leads(), end))
             if partition.await_commit(end, self._clock.monotonic() + COMMIT_TIMEOUT, written):
                 written.code.set_result(ErrorCode.NONE)
         return written.code
@@ -224,13 +238,11 @@ class MarkerClient:
         self._writer = writer
         self._broker_links = broker_links
 
-    async def send(self, broker: int, markers: Sequence[Marker]) -> Sequence[Sequence[ErrorCode]]:
-        """Return one list of codes per marker.
+    def send(self, broker: int, markers: Sequence[Marker]) -> MarkerCodes | Awaitable[MarkerCodes]:
+        """The awaitable raises KafkaError NETWORK_EXCEPTION, or the other broker's error."""
+        return self._writer.begin(markers) if broker == self._local_id else self._call(broker, markers)
 
-        Raises KafkaError NETWORK_EXCEPTION, or the other broker's error.
-        """
-        if broker == self._local_id:
-            return await self._writer.write(markers)
+    async def _call(self, broker: int, markers: Sequence[Marker]) -> MarkerCodes:
         peer = self._broker_links.peer(broker)
         if peer is None:
             raise KafkaError(ErrorCode.NETWORK_EXCEPTION, f"broker {broker} is not registered")
@@ -239,6 +251,10 @@ class MarkerClient:
         except PeerError as error:
             raise KafkaError(ErrorCode.NETWORK_EXCEPTION, str(error)) from error
         return [[ErrorCode(code) for code in codes] for codes in reply.value]
+
+
+async def _results(pending: list[list[asyncio.Future[ErrorCode]]]) -> MarkerCodes:
+    return [[await code for code in codes] for codes in pending]
 
 
 def _encode(marker: Marker) -> list[Any]:

@@ -101,6 +101,7 @@ class Transactions(Part):
     async def close(self) -> None:
         """Unload all shards."""
         self.coordinator.close()
+        await self.markers.close()
 
     def _partition_count(self) -> int:
         topic = self._metadata.image.topics.get(TRANSACTION_STATE)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Sequence
 from functools import partial
+from itertools import repeat
 from typing import Final
 from uuid import UUID
 
@@ -17,7 +18,6 @@ from kafkawire.access.acls import AclOperation, ResourceType
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.group_traffic import (
-    CommittedTopic,
     decode_offset_commit_request,
     encode_offset_commit_response,
 )
@@ -33,6 +33,7 @@ from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.committed_offsets import existing_offsets, partition_error, response_topics
 from kraft.server.broker.handlers.long_lists import OFFSETS_AT_ONCE
 from kraft.server.broker.handlers.topic_names import are_same, find_topic
+from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.dispatch import Request, admit_long, close_after
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.stepping.coroutines import run_in_lane
@@ -42,6 +43,10 @@ from metadata.image import MetadataImage
 
 METADATA_TIMEOUT: Final = 0.5
 """Seconds to wait for the metadata of partitions that are not known, before they are refused."""
+
+_Answered = list[tuple[str, UUID | None, Sequence[int]]]
+"""The name, the id and the partitions of each topic in a request."""
+_new_offset: Final = partial(tuple.__new__, NewOffset)  # without the Python code of the constructor
 
 
 class OffsetCommitHandler:
@@ -69,18 +74,22 @@ class OffsetCommitHandler:
         asked = decode_offset_commit_request(version, request.body)
         # Include topics whose logs are not open here yet: other brokers may already serve them.
         known, by_id = self._context.replicas.topics, names_topics_by_id(version)
-        offsets = []
+        offsets: list[NewOffset] = []
+        answered: _Answered = []
         if self._rights and not self._was_allowed(request, ResourceType.GROUP, asked.group_id):
             return False
         for name, topic_id, partitions in asked.topics:
             found = find_topic(known, name, topic_id, by_id=by_id)
             if self._rights and not (found and self._was_allowed(request, ResourceType.TOPIC, found.name)):
                 return False
-            for partition, offset, leader_epoch, metadata in partitions:
-                if found is None or not 0 <= partition < len(found.partitions):
-                    return False
-                fields = (found.name, partition, offset, leader_epoch, metadata or "")
-                offsets.append(tuple.__new__(NewOffset, fields))  # half the cost of the constructor
+            if found is None or not partitions:
+                return False
+            indexes, positions, epochs, metadata = zip(*partitions, strict=True)
+            if min(indexes) < 0 or max(indexes) >= len(found.partitions):
+                return False
+            texts = [each or "" for each in metadata] if any(metadata) else repeat("")
+            offsets += map(_new_offset, zip(repeat(found.name), indexes, positions, epochs, texts))
+            answered.append((name, topic_id, indexes))
         if not 0 < len(offsets) <= OFFSETS_AT_ONCE:
             return False
         command = CommitOffsets(
@@ -94,30 +103,30 @@ class OffsetCommitHandler:
             tells_missing_group(version),
         )
         # The commit is decided at once, so later requests need not wait for its replication.
-        done = self._submit(command)
-        slot = request.connection.defer(hold=False)
-        done.add_done_callback(partial(self._send, request.header, asked.topics, slot))
+        connection = request.connection
+        respond = partial(self._respond, connection, request.header, answered, connection.defer(hold=False))
+        self._context.groups.commit(command, respond)
         return True
 
-    def _send(
+    def _respond(
         self,
+        connection: ClientConnection,
         header: RequestHeader,
-        topics: Sequence[CommittedTopic],
+        topics: _Answered,
         slot: ResponseSlot,
-        done: asyncio.Future[tuple[ErrorCode, ...]],
+        outcome: Sequence[ErrorCode] | KafkaError,
     ) -> None:
-        try:
-            outcome = done.result()
-        except KafkaError as error:
-            outcome = (error.code,) * sum(len(each.partitions) for each in topics)
+        if isinstance(outcome, KafkaError):
+            outcome = [outcome.code for _, _, indexes in topics for _ in indexes]
         if any(outcome):
             self._count_errors(outcome)
         codes = iter(outcome)
-        results = [
-            (name, topic_id, [(each.partition, next(codes)) for each in partitions])
-            for name, topic_id, partitions in topics
-        ]
-        slot.send([encode_offset_commit_response(header.api_version, header.correlation_id, results)])
+        results = [(name, topic_id, zip(indexes, codes, strict=False)) for name, topic_id, indexes in topics]
+        try:
+            response = encode_offset_commit_response(header.api_version, header.correlation_id, results)
+            connection.respond(slot, [response])
+        except Exception as error:  # noqa: BLE001 - the root of a deferred request
+            close_after(connection, error)
 
     def _count_errors(self, codes: Iterable[int]) -> None:
         self._context.traffic.errors.update((ApiKey.OFFSET_COMMIT, code) for code in codes if code)

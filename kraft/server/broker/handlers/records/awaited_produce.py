@@ -97,11 +97,8 @@ class AwaitedProduce:
         if error:
             self._refuse(partition, error)
         if not self._outstanding and self._slot is not None:
-            lane = self._responses.turns.lane
-            if lane.has_time():
-                self._respond(self._slot)
-            else:  # one change of the ISR may release thousands of requests
-                lane.call(partial(self._respond, self._slot))
+            # One change of the ISR may release thousands of requests.
+            self._responses.turns.lane.call(partial(self._respond, self._slot))
 
     def _refuse(self, partition: LocalReplica, error: ErrorCode) -> None:
         for topic in (partition.topic, partition.key[0]):
@@ -112,7 +109,8 @@ class AwaitedProduce:
             continue_in_turns(self._responses.turns, self._connection, self._encode_in_steps(), slot.send)
         else:
             listener = self._connection.session.listener
-            slot.send(self._responses.encode(listener, self._version, self._correlation_id, self._results))
+            response = self._responses.encode(listener, self._version, self._correlation_id, self._results)
+            self._connection.respond(slot, response)
 
     def _encode_in_steps(self) -> Steps[Sequence[ResponsePart]]:
         results, listener = self._results, self._connection.session.listener

@@ -10,7 +10,8 @@ The coordinator first waits for the metadata of unknown partitions.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping
+from functools import partial
 
 from coordinator.decision import TransactionOwner
 from coordinator.transaction.commands import AddPartitions, VerifyPartitions
@@ -24,12 +25,14 @@ from kafkawire.protocol.transactions.add_partitions_to_txn import (
 )
 from kafkawire.versions.transactions import adds_for_producers, known_code
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.network.dispatch import Request
+from kraft.server.broker.network.dispatch import Eventually, Request
 from kraft.server.broker.transactions.verification import METADATA_TIMEOUT
+from kraft.server.stepping.later import Later
 from metadata.image import INTERNAL_TOPICS, MetadataImage
 
 _Transaction = AddPartitionsToTxnRequest.AddPartitionsToTxnTransaction
 _Result = AddPartitionsToTxnResponse.AddPartitionsToTxnResult
+_Codes = dict[PartitionName, ErrorCode]
 
 
 class AddPartitionsToTxnHandler:
@@ -38,25 +41,29 @@ class AddPartitionsToTxnHandler:
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
 
-    async def __call__(
+    def __call__(
         self, request: Request, message: AddPartitionsToTxnRequest
-    ) -> AddPartitionsToTxnResponse:
+    ) -> Eventually[AddPartitionsToTxnResponse]:
         if adds_for_producers(request.version):
-            return AddPartitionsToTxnResponse(results_by_transaction=await self._add_each(request, message))
+            return self._add_each(request, message)
         asked = message.v3_and_below_topics
         partitions = [(topic.name, index) for topic in asked for index in topic.partitions]
         producer = TransactionOwner(message.v3_and_below_producer_id, message.v3_and_below_producer_epoch)
         command = AddPartitions(message.v3_and_below_transactional_id, producer, frozenset(partitions))
-        await self._await_metadata(partitions)
-        codes = await self._codes(request, command)
-        make = AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult
-        result = make.AddPartitionsToTxnPartitionResult
-        topics = [
-            make(it.name, [result(index, codes[it.name, index]) for index in it.partitions]) for it in asked
-        ]
-        return AddPartitionsToTxnResponse(results_by_topic_v3_and_below=topics)
+        reasons = self._reasons(command)
+        if ErrorCode.UNKNOWN_TOPIC_OR_PARTITION in reasons.values():
+            return self._add_after_metadata(request, message, command)
+        return self._add(request, command, reasons).map(partial(_response, message))
 
-    async def _add_each(self, request: Request, message: AddPartitionsToTxnRequest) -> list[_Result]:
+    async def _add_after_metadata(
+        self, request: Request, message: AddPartitionsToTxnRequest, command: AddPartitions
+    ) -> AddPartitionsToTxnResponse:
+        await self._await_metadata(command.partitions)
+        return _response(message, await self._add(request, command, self._reasons(command)))
+
+    async def _add_each(
+        self, request: Request, message: AddPartitionsToTxnRequest
+    ) -> AddPartitionsToTxnResponse:
         """Decide the transactions one after the other. They share one wait for the metadata."""
         turns, results = self._context.turns, []
         named = (name for each in message.transactions for name in _partitions(each))
@@ -65,12 +72,13 @@ class AddPartitionsToTxnHandler:
             producer = TransactionOwner(each.producer_id, each.producer_epoch)
             partitions = frozenset(await turns.collect(_partitions(each)))
             command = AddPartitions(each.transactional_id, producer, partitions, TRANSACTION_V2)
-            codes = await self._codes(request, command, verify_only=each.verify_only)
+            decide = self._verify if each.verify_only else self._add
+            codes = await decide(request, command, self._reasons(command))
             results.append(_result(each, codes))
             await asyncio.sleep(0)
-        return results
+        return AddPartitionsToTxnResponse(results_by_transaction=results)
 
-    async def _await_metadata(self, partitions: Sequence[PartitionName]) -> None:
+    async def _await_metadata(self, partitions: Collection[PartitionName]) -> None:
         def knows_all(_: MetadataImage) -> bool:
             topics = self._context.replicas.topics
             return all(topics.partition(*each) is not None for each in partitions)
@@ -80,22 +88,29 @@ class AddPartitionsToTxnHandler:
         if not knows_all(self._context.metadata.image):
             await self._context.metadata.wait_until(knows_all, METADATA_TIMEOUT)
 
-    async def _codes(
-        self, request: Request, command: AddPartitions, *, verify_only: bool = False
-    ) -> dict[PartitionName, ErrorCode]:
-        reasons = {each: self._partition_error(each) for each in command.partitions}
+    def _add(self, request: Request, command: AddPartitions, reasons: _Codes) -> Later[_Codes]:
+        """Add the partitions, unless one has a reason against that."""
         if any(reasons.values()):
-            return {each: reason or ErrorCode.OPERATION_NOT_ATTEMPTED for each, reason in reasons.items()}
-        coordinator = self._context.transactions.coordinator
+            return Later.of(_not_attempted(reasons))
         try:
-            if verify_only:
-                question = VerifyPartitions(command.transactional_id, command.producer, tuple(reasons))
-                return dict(zip(reasons, await coordinator.verify(question), strict=True))
-            await coordinator.add_partitions(command)
+            added = self._context.transactions.coordinator.add_partitions(command)
         except KafkaError as error:
-            code = known_code(ApiKey.ADD_PARTITIONS_TO_TXN, request.version, error.code)
-            return dict.fromkeys(reasons, code)
-        return reasons
+            return Later.of(_refused(request, reasons, error))
+        return added.map(lambda error: reasons if error is None else _refused(request, reasons, error))
+
+    async def _verify(self, request: Request, command: AddPartitions, reasons: _Codes) -> _Codes:
+        if any(reasons.values()):
+            return _not_attempted(reasons)
+        question = VerifyPartitions(command.transactional_id, command.producer, tuple(reasons))
+        try:
+            return dict(
+                zip(reasons, await self._context.transactions.coordinator.verify(question), strict=True)
+            )
+        except KafkaError as error:
+            return _refused(request, reasons, error)
+
+    def _reasons(self, command: AddPartitions) -> _Codes:
+        return {each: self._partition_error(each) for each in command.partitions}
 
     def _partition_error(self, partition: PartitionName) -> ErrorCode:
         """NONE if a client may write to the partition.
@@ -108,6 +123,26 @@ class AddPartitionsToTxnHandler:
         if self._context.replicas.topics.partition(name, index) is None:
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         return ErrorCode.NONE
+
+
+def _not_attempted(reasons: _Codes) -> _Codes:
+    return {each: reason or ErrorCode.OPERATION_NOT_ATTEMPTED for each, reason in reasons.items()}
+
+
+def _refused(request: Request, partitions: Collection[PartitionName], error: KafkaError) -> _Codes:
+    return dict.fromkeys(partitions, known_code(ApiKey.ADD_PARTITIONS_TO_TXN, request.version, error.code))
+
+
+def _response(message: AddPartitionsToTxnRequest, codes: _Codes | KafkaError) -> AddPartitionsToTxnResponse:
+    """The response to a producer."""
+    assert not isinstance(codes, KafkaError), "an error has become the code of each partition"
+    make = AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult
+    result = make.AddPartitionsToTxnPartitionResult
+    topics = [
+        make(topic.name, [result(index, codes[topic.name, index]) for index in topic.partitions])
+        for topic in message.v3_and_below_topics
+    ]
+    return AddPartitionsToTxnResponse(results_by_topic_v3_and_below=topics)
 
 
 def _partitions(transaction: _Transaction) -> Iterator[PartitionName]:

@@ -24,10 +24,10 @@ from coordinator.share_state.commands import (
 from coordinator.share_state.formats import key_of, topic_of
 from coordinator.share_state.shard import ShareStateConfig, ShareStateShard
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.broker.coordination.host import resolve
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeContext
 from kraft.server.broker.groups.wiring import led_partitions
 from kraft.server.broker.shares.context import ShareContext
+from kraft.server.stepping.later import resolve
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.transport.messages import CallResult
 from metadata.delta import MetadataDelta
