@@ -97,9 +97,12 @@ class SharedClient:
 
     def publish(self, message: Publication, timeout: float | None) -> None:
         """Store a message for each of its queues, within `timeout` seconds."""
-        self.call(self._publish, message, timeout or self.options.publish_timeout)
+        if (seconds := timeout or self.options.publish_timeout) is None:
+            self.call(self._publisher.publish, message)
+        else:
+            self.call(self._publish_within, message, seconds)
 
-    async def _publish(self, message: Publication, seconds: float | None) -> None:
+    async def _publish_within(self, message: Publication, seconds: float) -> None:
         try:
             async with asyncio.timeout(seconds) as limit:
                 await self._publisher.publish(message)

@@ -131,7 +131,9 @@ class RecordSender:
         """Queue a record that nobody awaits. Yields to the loop with each batch, and after `_TURN_MS`."""
         check_callback(on_failure)
         self._raise_lost([record.topic], "This record was not queued, because ")
-        _, batch, indexes = await self._queue(record)
+        partition, batch, indexes = await self._queue(record)
+        if indexes.start == 0:
+            self._outbox.linger(record.topic, partition)
         if on_failure is not None:
             self._callbacks.add(batch, indexes, on_failure)
         if indexes.start == 0 or wall_clock_ms() > self._turn_ends_ms:
@@ -165,13 +167,15 @@ class RecordSender:
         return self._outbox.append(topic, partition, record, size)
 
     async def _queue(self, record: EncodedRecord) -> tuple[int, PendingBatch, range]:
+        """Add a record to a batch, which waits until the caller lets it hurry or linger."""
         topic, value, key, headers, partition, timestamp = record
         size = record_size(key, value) + (headers_size(headers) if headers else 0)
         await self._admit(topic, partition, size)
         if partition is None:
             partition = await self._outbox.partition_for(topic, key, size)
         fields = (wall_clock_ms() if timestamp is None else timestamp, key, value)
-        (queued,) = self._outbox.extend(topic, partition, [(*fields, headers) if headers else fields], [size])
+        new: NewRecord = (*fields, headers) if headers else fields
+        (queued,) = self._outbox.extend(topic, partition, [new], [size], lingers=False)
         return partition, *queued
 
     async def _admit(self, topic: str, partition: int | None, size: int) -> int:

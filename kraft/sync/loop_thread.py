@@ -1,4 +1,10 @@
-"""Runs an asynchronous client on a thread of its own, and lets other threads wait for its calls."""
+"""Runs an asynchronous client on a thread of its own, and lets other threads wait for its calls.
+
+A waiting thread never runs the loop itself, although that would save two changes of threads for each call.
+A signal's handler may raise between any two bytecodes of the main thread, as Ctrl-C and Celery's time limits
+do. Inside the loop, that exception would end the task that all senders of a partition share, or asyncio would
+swallow it. Python cannot defer handlers, and replacing them for each call removes those that C code has set.
+"""
 
 from __future__ import annotations
 

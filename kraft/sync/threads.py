@@ -11,10 +11,13 @@ from typing import Any, Protocol, TypeVar
 
 from kraft.sdk.errors import UsageError
 from kraft.sdk.workers import BlockingJob, WorkerThreads
-from kraft.system.steady_clock import steady_time
+from kraft.system.steady_clock import steady_clock
 from kraft.system.waits import InterruptibleQueue
 
 T = TypeVar("T")
+
+POLL_INTERVAL = 0.001
+"""Seconds for which a loop with ready callbacks may go on without a look at its sockets."""
 
 
 def is_under_gevent() -> bool:
@@ -55,24 +58,31 @@ class Inbox(Protocol):
 
 
 class ClientLoop(asyncio.SelectorEventLoop):
-    """An event loop that releases `busy` while it waits for events."""
+    """An event loop that releases `busy` while it waits for events.
+
+    asyncio polls in each pass, and a call takes about seven passes. Each poll gives up the GIL, and a busy
+    thread of the application then keeps the GIL for 5 ms. So this loop polls only when it has nothing to do,
+    or after `POLL_INTERVAL`.
+    """
 
     def __init__(self, busy: Lock) -> None:
         selector = unpatched(selectors.__name__, "DefaultSelector")()
-        select = selector.select
+        select, now, next_poll = selector.select, steady_clock(), 0.0
 
         def select_unlocked(timeout: float | None = None) -> object:
+            nonlocal next_poll
+            if timeout == 0 and now() < next_poll:
+                return ()
             busy.release()
             try:
                 return select(timeout)
             finally:
                 busy.acquire()
+                next_poll = now() + POLL_INTERVAL
 
         selector.select = select_unlocked
+        self.time = now  # type: ignore[method-assign]
         super().__init__(selector)
-
-    def time(self) -> float:
-        return steady_time()
 
     def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         try:

@@ -169,8 +169,11 @@ class Lane:
         batch.compression = compression
         return batch.add(record, size)
 
-    def batch_for(self, size: int) -> PendingBatch:
-        """The newest batch if `size` more bytes fit, else a new batch. A failed lane raises its error."""
+    def batch_for(self, size: int, *, lingers: bool = True) -> PendingBatch:
+        """The newest batch if `size` more bytes fit, else a new batch. A failed lane raises its error.
+
+        Without `lingers`, the caller must call `hurry` or `linger` next.
+        """
         if self._failure is not None:
             raise self._report(self._failure)
         if size > self.queue.room:
@@ -178,12 +181,17 @@ class Lane:
             self._restart_if_cancelled()
             if len(self._waiting) > 1:
                 self._due.set()
-            elif self._linger is None:
-                loop, linger = asyncio.get_running_loop(), self._context.options.linger
-                self._linger = (
-                    loop.call_later(linger, self._end_linger) if linger else loop.call_soon(self._end_linger)
-                )
+            elif lingers:
+                self.linger()
         return self._waiting[-1]
+
+    def linger(self) -> None:
+        """Send the only waiting batch when the linger time ends."""
+        if self._linger is None and len(self._waiting) == 1:
+            loop, linger = asyncio.get_running_loop(), self._context.options.linger
+            self._linger = (
+                loop.call_later(linger, self._end_linger) if linger else loop.call_soon(self._end_linger)
+            )
 
     def _restart_if_cancelled(self) -> None:
         """Restart the task of an isolating lane: many programs cancel all tasks before they flush."""

@@ -165,14 +165,24 @@ class Outbox:
         return True
 
     def extend(
-        self, topic: str, partition: int, records: Sequence[NewRecord], sizes: Sequence[int]
+        self,
+        topic: str,
+        partition: int,
+        records: Sequence[NewRecord],
+        sizes: Sequence[int],
+        *,
+        lingers: bool = True,
     ) -> list[tuple[PendingBatch, range]]:
-        """Add records without waiting for `room`. Returns their batches, and their indexes in each batch."""
+        """Add records without waiting for `room`. Returns their batches, and their indexes in each batch.
+
+        Without `lingers`, the caller must call `hurry` or `linger` next. A hurried record then leaves no
+        timer behind, which would wake the event loop for nothing.
+        """
         lane = self._lane(topic, partition)
         totals = [0, *accumulate(sizes)]
         places, start = [], 0
         while start < len(records):
-            batch = lane.batch_for(sizes[start])
+            batch = lane.batch_for(sizes[start], lingers=lingers)
             first = len(batch.records)
             fitting = bisect_right(totals, totals[start] + lane.queue.room) - 1
             stop = min(max(fitting, start + 1), start + MAX_RECORDS - first)
@@ -201,6 +211,10 @@ class Outbox:
         """Send the waiting batches of these partitions, or of all partitions, without lingering."""
         for partition in partitions or self._lanes:
             self._lanes[partition].hurry()
+
+    def linger(self, topic: str, partition: int) -> None:
+        """Send the waiting batch of a partition when the linger time ends."""
+        self._lanes[topic, partition].linger()
 
     def batches(self) -> list[PendingBatch]:
         """All batches that are waiting or in flight."""
