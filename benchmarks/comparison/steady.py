@@ -18,6 +18,7 @@ LONGEST_MEDIAN = 0.01
 LONGEST_OVERRUN = 1.25
 """A product keeps up with a steady load if its p50 has at most LONGEST_MEDIAN seconds, and if the turn takes
 at most LONGEST_OVERRUN times its planned duration."""
+READ_RATE = 300
 BULK_VALUE = 100_000
 BULK_PARTITIONS = 8
 
@@ -49,6 +50,13 @@ def tailing_readers(side: Side) -> Iterator[Turn]:
     """One producer, and consumers that wait for each record."""
     with loads.tailed_records(side.client, side.new_topic(), loads.READERS) as send:
         yield partial(paced_turn, side, send, 1.2, loads.TAILED_RATE)
+
+
+@contextlib.contextmanager
+def one_reader(side: Side) -> Iterator[Turn]:
+    """One producer and one consumer, at a rate that three JVMs can keep up with on two cores."""
+    with loads.tailed_records(side.client, side.new_topic(), 1) as send:
+        yield partial(paced_turn, side, send, 2.0, READ_RATE)
 
 
 def bulk_process() -> ProcessPoolExecutor:

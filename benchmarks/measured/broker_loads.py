@@ -33,6 +33,7 @@ LOADS = {
     "beside_bulk": Workload("single records beside bulk", steady.beside_bulk),
     "cleaning": Workload("clean two million keys", cleaning.cleaning),
     "replicas": _small_requests("three replicas, 16 small batches a request", small_batches, nodes=3),
+    "reader": _small_requests("three replicas, single records with a reader", steady.one_reader, nodes=3),
 }
 
 
