@@ -145,7 +145,9 @@ class TransactionCoordinator:
             else:
                 added.resolve(error)
 
-        self.runtime.decide(index, lambda shard, *now: shard.add_partitions(command, *now), on_reply)
+        self.runtime.decide(
+            index, lambda shard, now, now_ms: shard.add_partitions(command, now, now_ms), on_reply
+        )
 
     async def _add_after_completion(
         self, index: int, command: AddPartitions, until: float, added: Later[None]
