@@ -14,6 +14,8 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from functools import partial
 from typing import cast
 
+import msgspec
+
 from kafkawire.apis import ApiKey
 from kafkawire.errors import KafkaError
 from kafkawire.fetch import (
@@ -74,13 +76,23 @@ PARTITION_BYTES = 500
 """The memory of each such partition. Nor does a fetch wait if the memory budget has no room for it."""
 MAX_RESULT_AGE = 10.0
 """Age in seconds after which results are read again before sending, since their files may be gone."""
-REMEMBERED_FETCHES = 64
-"""Short fetches without a session that stay decoded. Readers at the same offsets send equal bytes."""
 FIRST_FETCH_MAX_WAIT = 0.01
 """Longest wait in seconds of a fetch that omits partitions whose offsets the client has just listed."""
 
 _Correlation = tuple[int, int]
 """Version and correlation id of a request, which its response needs."""
+
+
+class _SessionlessFetch(msgspec.Struct, frozen=True):
+    """A short fetch, kept for the next one. The readers that one append has served all send the same bytes.
+
+    `sent` is the version and the body. A session that is not cached has no state, so clients can share it.
+    """
+
+    sent: tuple[int, bytes]
+    fetch: FetchRequest
+    session: FetchSession
+    wanted: list[FetchPartition]
 
 
 def _correlation(request: Request) -> _Correlation:
@@ -105,10 +117,7 @@ class FetchHandler:
         self._rack = context.configuration.value("broker.rack")
         self._max_bytes = max_bytes
         self._count = context.traffic.fetched
-        self._remembered: dict[
-            tuple[int, bytes], tuple[FetchRequest, FetchSession, list[FetchPartition]]
-        ] = {}
-        """By version and body. A session that is not cached has no state, so clients can share it."""
+        self._last: _SessionlessFetch | None = None
         self.turns = context.turns
         self.now = context.clock.monotonic
         self.reads = Lane(WorkClass.RESPONSES, self.now)
@@ -119,8 +128,8 @@ class FetchHandler:
             admit_long(request, self._start_long)
             return None
         sent = request.header.api_version, request.body.tobytes()
-        if (known := self._remembered.get(sent)) is not None and request.connection.session.fetch_limit:
-            return self._handle_few(request, *known)
+        if (last := self._last) is not None and last.sent == sent and request.connection.session.fetch_limit:
+            return self._handle_few(request, last.fetch, last.session, last.wanted)
         fetch = decode_fetch_request(request.header.api_version, request.body)
         try:
             session = self._open(request, fetch)
@@ -138,9 +147,7 @@ class FetchHandler:
             )
             return None
         if (fetch.session_id, fetch.session_epoch) == (SESSIONLESS, CLOSING_EPOCH):
-            if len(self._remembered) >= REMEMBERED_FETCHES:
-                self._remembered.clear()
-            self._remembered[sent] = fetch, session, wanted
+            self._last = _SessionlessFetch(sent, fetch, session, wanted)
         return self._handle_few(request, fetch, session, wanted)
 
     def _refuse(self, request: Request, error: KafkaError) -> list[ResponsePart]:
