@@ -180,6 +180,15 @@ async def test_a_successor_is_asked_to_wait_and_the_abort_is_sent(node: Node) ->
     assert await node.committed(fresh) == TransactionOwner(producer.producer_id, producer.producer_epoch + 2)
 
 
+async def test_a_bug_in_a_retried_request_fails_only_that_request(node: Node, monkeypatch) -> None:
+    producer = await node.begin()
+    await node.committed(node.end(producer))
+    monkeypatch.setattr(node.coordinator, "_await_completion", lambda *_: 1 / 0)
+    with pytest.raises(KafkaError) as caught:
+        await node.committed(node.add(producer))
+    assert caught.value.code is ErrorCode.UNKNOWN_SERVER_ERROR
+
+
 async def test_a_completed_transaction_gets_no_further_markers(node: Node) -> None:
     """A repeated marker would end the next transaction, which looks the same to the partition."""
     producer = await node.begin()

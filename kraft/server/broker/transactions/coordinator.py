@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Any, Final
 
@@ -32,6 +32,7 @@ from coordinator.transaction.marker_queue import LeaderOf
 from coordinator.transaction.shard import TransactionShard
 from coordinator.transaction.states import TransactionMetadata
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.process.events import Events
 from kraft.server.broker.coordination.listing import listing
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeContext
 from kraft.server.broker.transactions.marker_delivery import CatchUp, MarkerSender, SendMarkers
@@ -76,7 +77,7 @@ class TransactionCoordinator:
         self._shards: dict[int, TransactionShard] = {}
         self._had_shards = asyncio.Event()
         self._endings: dict[tuple[int, str], asyncio.Event] = {}
-        self._retries = OwnedTasks(context.on_failure)
+        self._retries = OwnedTasks()
         self._markers = MarkerSender(leader_of, send, self._complete, catch_up)
         self.runtime: CoordinatorRuntime[TransactionShard] = CoordinatorRuntime(
             TRANSACTION_STATE,
@@ -141,7 +142,7 @@ class TransactionCoordinator:
     def _add(self, index: int, command: AddPartitions, until: float, added: Later[None]) -> None:
         def on_reply(error: KafkaError | None) -> None:
             if error is not None and error.code is ErrorCode.CONCURRENT_TRANSACTIONS:
-                self._retries.start(self._add_after_completion(index, command, until, added))
+                self._retry(self._add_after_completion(index, command, until, added), added)
             else:
                 added.resolve(error)
 
@@ -196,7 +197,7 @@ class TransactionCoordinator:
                 self.committed(index, reply)
                 successor.resolve(reply.successor)
             elif isinstance(reply, ProducerIdNeeded):
-                self._retries.start(self._end_with_spare_id(index, command, successor))
+                self._retry(self._end_with_spare_id(index, command, successor), successor)
             else:
                 successor.resolve(reply)
 
@@ -211,6 +212,16 @@ class TransactionCoordinator:
             successor.resolve(error)
         else:
             self._end(index, replace(command, spare_producer_id=spare), successor)
+
+    def _retry(self, work: Coroutine[Any, Any, None], outcome: Later[Any]) -> None:
+        """Go on with a request in a task. A bug fails only that request."""
+
+        def report_failure(task: asyncio.Task[None]) -> None:
+            if not task.cancelled() and (failure := task.exception()) is not None:
+                Events("coordinator").error("request.failed", failure=failure)
+                outcome.resolve(KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR))
+
+        self._retries.start(work).add_done_callback(report_failure)
 
     async def describe(self, transactional_id: str) -> TransactionMetadata:
         """Describe one transactional id."""
