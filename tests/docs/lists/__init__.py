@@ -1,1 +1,1 @@
-"""The lists of log events, findings, routes and settings. `python -m tests.docs.lists` writes them."""
+"""The lists of events, findings, routes, metrics and settings. `python -m tests.docs.lists` writes them."""

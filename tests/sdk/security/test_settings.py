@@ -189,7 +189,8 @@ def test_a_jaas_line_has_the_quoting_of_java(options: str, password: str) -> Non
 
 
 def test_the_page_lists_every_setting() -> None:
-    page = (Path(__file__).parents[3] / "docs/sdk/settings.md").read_text().replace(".", "_")
+    folder = Path(__file__).parents[3] / "docs/sdk"
+    page = "".join((folder / name).read_text() for name in ("settings.md", "foreign-settings.md"))
     names = {*ClientSettings.__annotations__, *dialects.SYNONYMS, *dialects.WITHOUT_EFFECT}
     assert {name for name in names if f"`{name}`" not in page} == set()
     assert not dialects.WITHOUT_EFFECT & ClientSettings.__annotations__.keys()
