@@ -92,8 +92,9 @@ async def test_requests_that_do_not_end_are_bounded(connect: Connect, listeners:
     for size in (10, 10_000):
         small_writer.write(framed(bytes(size)))
         assert await receive(small_reader) == b"%d" % size
-    # Medium requests use a part of the pool that large requests leave free.
-    small_writer.write(framed(bytes(100_000)))
+    # Medium requests use a part of the pool that large requests leave free. The stalled requests may have
+    # used up the share of their own client id, so this request has another.
+    small_writer.write(framed((bytes(8) + b"\0\5other").ljust(100_000, b"\0")))
     assert await receive(small_reader) == b"100000"
     for _, writer in clients:
         writer.write(b"\0")
