@@ -11,10 +11,12 @@ from msgspec.structs import replace
 from chaos.cluster import scenarios
 from chaos.replication.mutants import ignore_divergence
 from chaos.simulation.planting import Mutant
+from coordinator.decision import LogRecord
 from coordinator.group import offsets
 from coordinator.group.classic.group import ClassicGroup, ClassicGroupMember
 from coordinator.group.consumer.commands import ConsumerHeartbeat
-from coordinator.group.formats import NO_TOPIC_ID, CommittedOffset, encode_offset
+from coordinator.group.formats import NO_TOPIC_ID, offset_records
+from coordinator.group.offsets import OffsetRun
 from coordinator.transaction.marker_queue import LeaderOf, MarkerQueue, PendingMarkers
 from coordinator.transaction.shard import TransactionShard
 from coordinator.transaction.states import TransactionMetadata
@@ -223,8 +225,12 @@ def _forget_unwritten(self: GroupCoordinator, command: ConsumerHeartbeat) -> asy
     return self.submit(command.group_id, lambda shard, *now: shard.consumer_heartbeat(command, *now))
 
 
-def _encode_without_topic_id(committed: CommittedOffset) -> bytes:
-    return encode_offset(replace(committed, topic_id=NO_TOPIC_ID))
+def _records_without_topic_id(group_id: str, topic: str, _topic_id: bytes, *rest: Any) -> list[LogRecord]:
+    return offset_records(group_id, topic, NO_TOPIC_ID, *rest)
+
+
+def _run_without_topic_id(topic: str, _topic_id: bytes, *rest: Any) -> OffsetRun:
+    return OffsetRun(topic, NO_TOPIC_ID, *rest)
 
 
 def _expire_without_time(self: ProducerStates, expiry: ProducerExpiry) -> int:
@@ -373,7 +379,10 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "offsets-of-a-namesake": Mutant(
         "committed offsets lack the topic id, so they apply to a recreated topic",
-        ((offsets, "encode_offset", _encode_without_topic_id),),
+        (
+            (offsets, "offset_records", _records_without_topic_id),
+            (offsets, "OffsetRun", _run_without_topic_id),
+        ),
         scenarios.RECREATED_TOPICS,
     ),
     "batches-without-time-expire": Mutant(
