@@ -39,7 +39,7 @@ async def _measure(directory: Path) -> None:
     disk = ManagedProcess("disk", command, directory / "disk.log")
     await disk.start()
     try:
-        async with rivals.running(volume, 1, None, None, properties={"log.append.thread": "always"}) as node:
+        async with rivals.running(volume, 1, None, None) as node:
             await asyncio.to_thread(_print_waits, node.bootstrap)
     finally:
         await disk.kill()

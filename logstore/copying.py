@@ -105,8 +105,7 @@ def _copying(
         run = batches[start:stop]
         data = records[run[0].position : run[-1].position + run[-1].size]
         # After `begin_inside_batch` the log ends below its start. No pause may show that to a reader.
-        is_small = len(data) < min(content.queued_append_bytes, content.large_append_bytes)
-        if is_small or content.end_offset < content.local_start:
+        if len(data) < content.queued_append_bytes or content.end_offset < content.local_start:
             segment = content.write(data, len(run))
         else:
             segment = yield from writing_in_thread(content, [data])

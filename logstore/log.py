@@ -106,7 +106,7 @@ class Log:
         self.is_moving = False
         """Whether the files are being copied to another directory. Compaction would undo that work."""
         self._writes_at_once = False
-        self._large_append_bytes = self._owners_append_bytes = NEVER_LARGE
+        self._large_append_bytes = NEVER_LARGE
         self._queues_small_appends = False
         self.remote_damage: tuple[range, ...] = ()
         """The offsets that `remote` should have, and that the bucket is known to have lost."""
@@ -271,15 +271,10 @@ class Log:
 
     # Queued changes.
 
-    def serve(
-        self, wake_runner: Callable[[], None], large_append_bytes: int, owners_append_bytes: int = 0
-    ) -> None:
-        """Leave the `changes` to a shell, and with them each append of at least `large_append_bytes`.
-
-        A leader's batch below `owners_append_bytes` is queued only if the small appends are.
-        """
+    def serve(self, wake_runner: Callable[[], None], large_append_bytes: int) -> None:
+        """Leave the `changes` to a shell, and with them each append of at least `large_append_bytes`."""
         self.changes.serve(wake_runner)
-        self._large_append_bytes, self._owners_append_bytes = large_append_bytes, owners_append_bytes
+        self._large_append_bytes = large_append_bytes
         self._choose_writer()
 
     def queue_small_appends(self, are_queued: bool) -> None:
@@ -295,8 +290,7 @@ class Log:
     def _choose_writer(self) -> None:
         content, at_once = self._content, self._writes_at_once
         large = content.large_append_bytes = NEVER_LARGE if at_once else self._large_append_bytes
-        queues_all = self._queues_small_appends and not at_once
-        content.queued_append_bytes = 0 if queues_all else max(large, self._owners_append_bytes)
+        content.queued_append_bytes = 0 if self._queues_small_appends and not at_once else large
 
     def busy(self) -> Busy | None:
         """The wait for all queued changes; None without any."""

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from chaos.bucket.cluster import scripted_cluster
-from kraft.server.broker.disks.change_runner import LOOP_APPEND_BYTES
+from kraft.server.broker.disks.change_runner import LARGE_APPEND_BYTES
 from tests.bucket.restore.scripts import create
 from tests.bucket.rounds.scripts import forked
 from tests.bucket.upkeep.test_forgetting import send, write
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.cluster
 @forked
 def test_a_large_batch_that_is_being_written_gets_its_response():
     cluster = scripted_cluster({"backup.interval.ms": "60000"}, brokers=1)
-    create(cluster, "t", configs={"max.message.bytes": str(2 * LOOP_APPEND_BYTES)})
+    create(cluster, "t")
     write(cluster, "t", (None, b"first"))
     machine = cluster.machines[1]
     process = machine.process
@@ -28,6 +28,6 @@ def test_a_large_batch_that_is_being_written_gets_its_response():
 
     async def produce(client):
         asyncio.get_running_loop().call_later(0.5, process.loop.call_soon, close_clients)
-        await send(cluster, client, "t", (None, bytes(LOOP_APPEND_BYTES)))
+        await send(cluster, client, "t", (None, bytes(LARGE_APPEND_BYTES)))
 
     cluster.do(produce)

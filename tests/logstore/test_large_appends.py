@@ -170,18 +170,6 @@ def test_copied_batches_that_need_rolls_are_one_append(log: Log) -> None:
     assert [log.epoch_at(offset) for offset in (3, 4)] == [0, 1]
 
 
-def test_only_a_leaders_batch_may_skip_the_thread_although_it_is_large(open_log) -> None:
-    log = open_log(segment_bytes=2000)
-    log.serve(lambda: None, LARGE, 100 * LARGE)
-    assert isinstance(log.append_as_leader(batch(), 0, 1), LogAppendInfo)
-    log.append_as_follower(b"".join(copied(offset) for offset in range(1, 5)))
-    ends_before_jobs = set()
-    for job in queued_jobs(log):
-        ends_before_jobs.add(log.end_offset)
-        run_job(job)
-    assert ends_before_jobs >= {1, 3, 4}, "a job writes each run, before and after the roll"
-
-
 def test_a_log_at_the_end_of_its_move_writes_large_batches_at_once(log: Log) -> None:
     log.write_at_once(True)
     assert isinstance(log.append_as_leader(batch(), 0, 1), LogAppendInfo)

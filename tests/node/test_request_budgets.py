@@ -49,7 +49,6 @@ REQUEST_FILES = (
     "broker/transactions/markers.py",
     "broker/transactions/marker_delivery.py",
     "broker/handlers/records/fetch.py",
-    "broker/disks/change_runner.py",
 )
 """A callback of the event loop works for a request if it enters one of these. Periodic work does not."""
 
@@ -239,7 +238,6 @@ async def transactions(connect):
 
 BUDGETS = {
     "a small record": (records_of(100), Work(106, 3100)),
-    "a batch of 1 MB": (records_of(1_000_000), Work(240, 6200)),
     "a record with one reader": (readers(1), Work(270, 7750)),
     "a record with ten readers": (readers(10), Work(750, 21_300)),
     "a commit of ten offsets": (commits, Work(178, 5200)),

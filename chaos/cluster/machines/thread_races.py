@@ -43,7 +43,6 @@ def thread_races(plan: Plan, *, may_pause: bool = True) -> Iterator[None]:
                 *([(broker, "must_use_threads", lambda *_: True)] if writes_all else ()),
                 (SimulatedDisk, "pauses", pauses if may_pause else None),
                 (change_runner, "LARGE_APPEND_BYTES", large),
-                (change_runner, "LOOP_APPEND_BYTES", large),
             ]
         ):
             yield

@@ -25,7 +25,6 @@ from tests.waiting import PATIENCE, until
 
 VERSION = 9
 LARGE = 300_000
-THREADS = {"log.append.thread": "always"}
 
 
 class Producer:
@@ -101,7 +100,7 @@ async def test_later_batches_queue_behind_a_write_and_other_requests_wait(tmp_pa
     data, may_go_on = tmp_path / "data", threading.Event()
     values = [bytes([number]) * (10 if number == 7 else LARGE + number) for number in range(30)]
     async with contextlib.AsyncExitStack() as stack:
-        nodes = OwnNodes(plan_cluster(1, 1, tmp_path), stack, tmp_path, {"log.dirs": str(data), **THREADS})
+        nodes = OwnNodes(plan_cluster(1, 1, tmp_path), stack, tmp_path, {"log.dirs": str(data)})
         await nodes.start(nodes.plan.nodes)
         stack.callback(may_go_on.set)
         async with ClusterClient(nodes.plan.bootstrap) as client:
@@ -135,7 +134,7 @@ async def test_a_larger_request_that_arrives_with_a_batch_leaves_that_batch_inta
     data, may_go_on = tmp_path / "data", threading.Event()
     values = [b"a" * LARGE, b"b" * 3 * LARGE]
     async with contextlib.AsyncExitStack() as stack:
-        nodes = OwnNodes(plan_cluster(1, 1, tmp_path), stack, tmp_path, {"log.dirs": str(data), **THREADS})
+        nodes = OwnNodes(plan_cluster(1, 1, tmp_path), stack, tmp_path, {"log.dirs": str(data)})
         await nodes.start(nodes.plan.nodes)
         stack.callback(may_go_on.set)
         async with ClusterClient(nodes.plan.bootstrap) as client:

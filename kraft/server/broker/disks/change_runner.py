@@ -28,12 +28,7 @@ from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 LARGE_APPEND_BYTES = 256 * 1024
-"""The size from which an append does not share a trip, and from which a thread always writes a copy."""
-LOOP_APPEND_BYTES = 1280 * 1024
-"""The size from which a thread always writes a leader's batch. Batches within the default limit are smaller.
-
-The way to a thread would add a third to their cost. `append_threads` tells when they take it nevertheless.
-"""
+"""The size from which a thread always writes an append. A smaller write costs less than the way there."""
 CHANGES_AT_ONCE: Final = 4
 """Changes that run at a time in one log directory, apart from appends."""
 APPENDS_AT_ONCE: Final = 4
@@ -66,7 +61,7 @@ class ChangeRunner:
 
     def serve(self, replica: LocalReplica) -> None:
         """Run all further changes of a replica's log."""
-        replica.log.serve(partial(self._start, replica), LARGE_APPEND_BYTES, LOOP_APPEND_BYTES)
+        replica.log.serve(partial(self._start, replica), LARGE_APPEND_BYTES)
 
     def write_before_appends(self, path: str, work: Callable[[], None]) -> None:
         """Have a log directory's writer do a short write. A StorageError counts as a failure of the disk."""
