@@ -33,10 +33,10 @@ SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: tools demo lint lint-console bench docs pictures interop bytecode kernels lock clean release manifest test-newest \
-	test test-without-lint test-rest test-full test-long test-simulations test-planted test-properties test-tools \
+	test test-without-lint test-rest test-full test-long test-simulations test-histories test-planted test-properties test-tools \
 	test-lowest test-pythons test-bytecode test-celery test-containers compiled test-compiled \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest test-takeover \
-	prepare-windows test-windows test-install lint-platforms release-check search select-tests
+	prepare-windows test-windows test-install lint-platforms release-check release-tools kerberos-tools search select-tests
 
 $(RUNTIME): pyproject.toml kraft/version.py $(LOCK)
 	$(PYTHON) -m venv $(if $(UV),--without-pip) $(VENV)
@@ -150,6 +150,10 @@ test-properties: $(WITH)test-long
 # of the cores, however little that is.
 test-simulations: $(WITH)test-full bytecode
 	$(PYTEST) --target=test-simulations -n auto --dist=worksteal -o faulthandler_timeout=3000 $(ARGS)
+
+# The fixed seeds that CI has no time for, and the whole sweeps.
+test-histories: $(WITH)test-full bytecode
+	$(PYTEST) --target=test-histories -n auto --dist=worksteal -o faulthandler_timeout=3000 $(ARGS)
 
 # Each planted bug must be found. These tests check the checks, and not the product.
 test-planted: $(WITH)test-full bytecode
@@ -287,9 +291,13 @@ pictures: $(WITH)test-tools bytecode
 	$(BIN)/python -m tests.admin.top.picture
 	$(BIN)/python -m tests.admin.console.browser.pictures
 
-# Everything that CI leaves out. ARGS=test-windows runs one stage again.
+# Everything that CI leaves out. ARGS=tests or ARGS=simulations runs one half, and ARGS=test-windows one stage.
 release-check:
 	$(PYTHON) .ci/release_check.py $(ARGS)
+
+# What the stages of the release check would otherwise install into the same environment at the same time.
+release-tools: tools $(addprefix $(WITH),pytest lint test test-full test-long test-apache test-celery) bytecode
+kerberos-tools: $(WITH)kerberos
 
 # A wheel, a git URL and the sdist, each installed outside the checkout, without a lock file, and then used.
 test-install:

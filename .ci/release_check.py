@@ -1,8 +1,12 @@
 """Runs the checks that are too slow for CI: `make release-check`, or `make release-check ARGS=test-windows`.
 
-Each stage is a target of the Makefile. A failure does not stop the later stages. The results are kept in
+Each stage is a target of the Makefile. A failure does not stop the other stages. The results are kept in
 `build/release-check/`. A result counts until a file of the stage's subject changes. A stage that has passed
 runs again only after such a change, or if it is named.
+
+The stages form two halves, which can run on different machines: `ARGS=tests` and `ARGS=simulations`. The
+tests often wait for processes, so several stages run at a time. The simulations follow one by one, because
+each uses all cores.
 """
 
 from __future__ import annotations
@@ -12,6 +16,7 @@ import json
 import subprocess
 import sys
 import time
+from multiprocessing.pool import ThreadPool
 from pathlib import Path
 
 import subjects
@@ -20,28 +25,31 @@ from subjects import BENCHMARKS, DEPLOYMENT, EXAMPLES, INTEGRATIONS, INTEROP, MA
 CHECKOUT = Path(__file__).resolve().parents[1]
 RESULTS = CHECKOUT / "build" / "release-check"
 KERBEROS = ("krb5-config", "krb5kdc", "kadmin.local")
-STAGES = {
-    "lint-platforms": (),
-    "test-planted": (),
+TEST_STAGES = {
     "test-long": ("curl", "javac", "jq", "kcat", "mvn", *KERBEROS, "libsasl2-modules-gssapi-mit"),
-    "test-newest": ("curl", "javac", "jq", "kcat", "mvn"),
-    "test-pythons": (),
-    "test-lowest": (),
-    "test-install": ("cc", *KERBEROS),
-    "test-compiled": ("cc",),
-    "test-windows": ("wine", "wineserver", "x86_64-w64-mingw32-ld"),
     "test-apache": ("javac", "mvn", "chromium-headless-shell", "curl", "jq"),
-    "test-takeover": ("javac", "mvn"),
+    "test-install": ("cc", *KERBEROS),
     "test-celery": ("redis-server",),
+    "test-windows": ("wine", "wineserver", "x86_64-w64-mingw32-ld"),
+    "test-lowest": (),
+    "test-pythons": (),
+    "lint-platforms": (),
+    "test-compiled": ("cc",),
     "test-containers": ("javac", "mvn"),
-    "search": (),
+    "test-takeover": ("javac", "mvn"),
+    "test-newest": ("curl", "javac", "jq", "kcat", "mvn"),
 }
+SIMULATION_STAGES = {"test-planted": (), "test-histories": (), "search": ()}
+STAGES = TEST_STAGES | SIMULATION_STAGES
 """Each stage, with the programs that it needs."""
+
+HALVES = {"tests": TEST_STAGES, "simulations": SIMULATION_STAGES}
 
 _BESIDE_THE_CODE = MANUAL + BENCHMARKS + DEPLOYMENT
 IGNORED = {
     "lint-platforms": _BESIDE_THE_CODE + EXAMPLES + ("tests/*",),
     "test-planted": _BESIDE_THE_CODE + EXAMPLES + INTEGRATIONS,
+    "test-histories": _BESIDE_THE_CODE + EXAMPLES + INTEGRATIONS,
     "test-pythons": _BESIDE_THE_CODE + EXAMPLES,
     "test-install": ("docs/*", *BENCHMARKS, *DEPLOYMENT),
     "test-compiled": MANUAL + DEPLOYMENT + EXAMPLES + INTEGRATIONS,
@@ -59,23 +67,34 @@ def source_digest(stage: str) -> str:
     return subjects.digest(CHECKOUT, IGNORED.get(stage, ()))
 
 
+def say(line: str) -> None:
+    """Print a line in one write, so that the lines of two stages do not mix."""
+    print(f"{line}\n", end="", flush=True)
+
+
+def prepare(stages: list[str]) -> None:
+    """Install what the stages share, so that no stage installs while another one runs. Exits on a failure."""
+    programs = sorted({program for stage in stages for program in STAGES[stage]})
+    shared = ["release-tools", *(["kerberos-tools"] if KERBEROS[0] in programs else [])]
+    for command in ([".ci/install-packages", *programs], ["make", "--silent", *shared, "ARGS="]):
+        if subprocess.call(command, cwd=CHECKOUT, stdin=subprocess.DEVNULL):
+            sys.exit(f"error: `{' '.join(command)}` has failed, and no stage has run")
+
+
 def run_stage(stage: str) -> bool:
     """Run a stage, store its result, and return whether it has passed."""
     log_path, result_path = RESULTS / f"{stage}.log", RESULTS / f"{stage}.json"
     result_path.unlink(missing_ok=True)
-    print(f"{stage}: running; the output goes to {log_path.relative_to(CHECKOUT)}", flush=True)
+    say(f"{stage}: running; the output goes to {log_path.relative_to(CHECKOUT)}")
     source, began = source_digest(stage), time.monotonic()
-    # Without `ARGS=`, the stage would inherit the arguments of `make release-check`.
-    commands = ([".ci/install-packages", *STAGES[stage]], ["make", stage, "ARGS="])
     with log_path.open("wb") as log:
-        passed = all(
-            subprocess.call(command, cwd=CHECKOUT, stdin=subprocess.DEVNULL, stdout=log, stderr=log) == 0
-            for command in commands
-        )
+        # Without `ARGS=`, the stage would inherit the arguments of `make release-check`.
+        command = ["make", stage, "ARGS="]
+        passed = subprocess.call(command, cwd=CHECKOUT, stdin=subprocess.DEVNULL, stdout=log, stderr=log) == 0
     result_path.write_text(
         json.dumps({"source": source, "passed": passed, "seconds": time.monotonic() - began})
     )
-    print(f"{stage}: {describe(stage)}", flush=True)
+    say(f"{stage}: {describe(stage)}")
     return passed
 
 
@@ -97,21 +116,33 @@ def has_passed(stage: str) -> bool:
     return describe(stage).startswith("passed")
 
 
+def stages_named(name: str) -> list[str]:
+    """The stage of this name, or those stages of a half that have not passed."""
+    return [stage for stage in HALVES[name] if not has_passed(stage)] if name in HALVES else [name]
+
+
 def main() -> None:
     """Run the chosen stages, and report all. The exit status is 1 if a chosen stage has failed."""
     parser = argparse.ArgumentParser(description="Run the checks that a release needs beyond CI.")
-    parser.add_argument(
-        "stages", nargs="*", help=f"by default those that have not passed, of: {', '.join(STAGES)}"
-    )
-    chosen = parser.parse_args().stages or [stage for stage in STAGES if not has_passed(stage)]
+    known = ", ".join([*HALVES, *STAGES])
+    parser.add_argument("stages", nargs="*", help=f"by default both halves; any of: {known}")
+    parser.add_argument("--jobs", type=int, default=2, help="the stages of tests that run at a time; 2")
+    options = parser.parse_args()
+    chosen = list(dict.fromkeys(stage for name in options.stages or HALVES for stage in stages_named(name)))
     if unknown := [stage for stage in chosen if stage not in STAGES]:
-        parser.error(f"{unknown[0]} is not one of {', '.join(STAGES)}")
+        parser.error(f"{unknown[0]} is not one of {known}")
+    if options.jobs < 1:
+        parser.error("--jobs must be at least 1")
     RESULTS.mkdir(parents=True, exist_ok=True)
-    failed = [stage for stage in chosen if not run_stage(stage)]
+    if chosen:
+        prepare(chosen)
+    with ThreadPool(options.jobs) as pool:  # its threads are daemons, so Ctrl-C starts no further stage
+        passed = pool.map(run_stage, [stage for stage in chosen if stage in TEST_STAGES], chunksize=1)
+    passed += [run_stage(stage) for stage in chosen if stage in SIMULATION_STAGES]
     print()
     for stage in STAGES:
         print(f"{stage:<17}{describe(stage)}")
-    sys.exit(1 if failed else 0)
+    sys.exit(0 if all(passed) else 1)
 
 
 if __name__ == "__main__":

@@ -24,6 +24,7 @@ TARGETS = {
     "containers": "test-containers",
     "tools": "test-tools",
     "planted": "test-planted",
+    "histories": "test-histories",
     "long": "test-long",
     "simulation": "test-simulations",
     "quick": "test",

@@ -83,7 +83,7 @@ def test_a_slice_of_the_sweep(name: str) -> None:
     check(in_a_child(sweep, name, a_slice))
 
 
-@pytest.mark.long
+@pytest.mark.histories
 @pytest.mark.parametrize("name", SITUATIONS)
 def test_the_whole_sweep(name: str) -> None:
     check(in_a_child(sweep, name, list))

@@ -17,7 +17,7 @@ FIFTY_BROKERS = small_cluster(FAULTS, brokers=50, controllers=3, partitions=40, 
     "seed",
     [
         pytest.param(0, marks=pytest.mark.simulation),
-        *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 5)),
+        *(pytest.param(seed, marks=pytest.mark.histories) for seed in range(1, 5)),
     ],
 )
 def test_fifty_brokers_lose_nothing(seed):

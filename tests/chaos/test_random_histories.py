@@ -21,7 +21,7 @@ class Counts(NamedTuple):
     ci: int
     """In `make test-simulations`."""
     release: int
-    """In `make test-long`."""
+    """In `make test-histories`."""
     chunk: int
     """In one test."""
 
@@ -47,7 +47,7 @@ def chunks() -> list:
         found.append(pytest.param(layer, 0, math.ceil(quick / stride()), marks=pytest.mark.quick))
         for start, count, mark in (
             (quick, ci, pytest.mark.simulation),
-            (quick + ci, release, pytest.mark.long),
+            (quick + ci, release, pytest.mark.histories),
         ):
             end = start + count
             found += [

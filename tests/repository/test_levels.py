@@ -69,7 +69,9 @@ def test_each_deferred_module_exists():
 def test_the_release_check_reports_each_stage_and_reruns_one(tmp_path):
     shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
     (tmp_path / ".gitignore").write_text("build/\n__pycache__/")
-    (tmp_path / "Makefile").write_text("test-planted:\n\ttest -e build/repaired\nsearch:\n\ttrue\n")
+    (tmp_path / "Makefile").write_text(
+        "test-planted:\n\ttest -e build/repaired\nrelease-tools search:\n\ttrue\n"
+    )
     subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True)
 
     def check(*stages):
@@ -91,7 +93,7 @@ def test_the_release_check_repeats_only_the_stages_whose_subject_has_changed(tmp
     shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
     (tmp_path / ".ci/install-packages").write_text("#!/bin/sh\n")
     (tmp_path / ".gitignore").write_text("build/\n__pycache__/")
-    (tmp_path / "Makefile").write_text(f"{' '.join(STAGES)}:\n\ttrue\n")
+    (tmp_path / "Makefile").write_text(f"release-tools kerberos-tools {' '.join(STAGES)}:\n\ttrue\n")
     subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True)
 
     def stages_after(name):
@@ -106,3 +108,27 @@ def test_the_release_check_repeats_only_the_stages_whose_subject_has_changed(tmp
     assert "test-long" in after_a_page
     assert not after_a_page & {"search", "test-planted", "test-takeover", "test-containers"}
     assert stages_after("new_package/module.py") == STAGES.keys()
+
+
+@pytest.mark.cluster
+def test_the_release_check_runs_two_stages_at_a_time_after_it_has_installed_for_both(tmp_path):
+    shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
+    (tmp_path / ".ci/install-packages").write_text("#!/bin/sh\n")
+    (tmp_path / ".gitignore").write_text("build/\n__pycache__/")
+    subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True)
+    # Either end of a pipe waits until the other end is opened.
+    recipes = {
+        "release-tools": "mkfifo build/pipe",
+        "test-long": "test -p build/pipe && timeout 120 tee build/pipe",
+        "test-apache": "test -p build/pipe && timeout 120 cat build/pipe",
+    }
+    lines = [
+        f"{name}:\n\t{recipes.get(name, 'true')}\n" for name in ("release-tools", "kerberos-tools", *STAGES)
+    ]
+    (tmp_path / "Makefile").write_text("".join(lines))
+
+    command = [sys.executable, tmp_path / ".ci/release_check.py", "tests"]
+    printed = subprocess.check_output(command, text=True)
+
+    not_run = set(re.findall(r"^([a-z-]+) +not run", printed, re.MULTILINE))
+    assert not_run == {"test-planted", "test-histories", "search"}

@@ -70,7 +70,7 @@ class Sweep:
                 os._exit(0)
 
 
-@pytest.mark.parametrize("stride", [37, pytest.param(1, marks=pytest.mark.long)])
+@pytest.mark.parametrize("stride", [37, pytest.param(1, marks=pytest.mark.histories)])
 @forked
 def test_no_wrong_answer_loses_a_record_or_a_kept_point(stride):
     sweep = Sweep(stride)
