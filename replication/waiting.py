@@ -65,6 +65,6 @@ class ProducePurgatory(Generic[P]):
         expired = [wait for wait in self._waits if wait.deadline <= now]
         if not expired:
             return
-        self._waits = deque(wait for wait in self._waits if wait.deadline > now)
+        self._waits = deque([wait for wait in self._waits if wait.deadline > now])
         for wait in expired:
             wait.waiter.acknowledged(partition, ErrorCode.REQUEST_TIMED_OUT)

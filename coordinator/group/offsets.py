@@ -171,7 +171,9 @@ class Offsets:
         """The committed and pending offsets of a group, each once."""
         pending = self._unstable.get(group_id, {})
         yield from pending
-        yield from (key for key, _ in self.of(group_id) if key not in pending)
+        for key, _ in self.of(group_id):
+            if key not in pending:
+                yield key
 
     def __contains__(self, key: OffsetKey) -> bool:
         committed = self._groups.get(key.group_id, {}).get(key.topic, ())
@@ -299,7 +301,7 @@ class Offsets:
 
     def next_expiry_ms(self, group_id: str, since_ms: int | None) -> int:
         """The time at which the first offset of an empty group is due; 0 if all its offsets are pending."""
-        times = (self._expiry_ms(group_id, committed, since_ms) for _, committed in self.of(group_id))
+        times = [self._expiry_ms(group_id, committed, since_ms) for _, committed in self.of(group_id)]
         return min(times, default=0)
 
     def _expiry_ms(self, group_id: str, committed: CommittedOffset, since_ms: int | None) -> int:

@@ -86,7 +86,7 @@ class GroupShard:
     ) -> None:
         self.config = config
         self.classic = ClassicGroups(config, new_id, room)
-        self._held = held or (lambda: self.classic.held.size)
+        self._held = held or self.classic.held_bytes
         topics = topics or KnownTopics()
         self.offsets = Offsets(config, topics)
         consumer = config.consumer
@@ -328,7 +328,7 @@ class GroupShard:
         dropped = sorted(self.copied_partitions(group_id, command.since_ms).intersection(command.partitions))
         if dropped and len(dropped) == sum(map(len, self.offsets.by_topic(group_id).values())):
             return self._housekeeping.delete_part(group_id)
-        self.offsets.forget((OffsetKey(group_id, *key) for key in dropped[:DROPPED_AT_ONCE]), out)
+        self.offsets.forget([OffsetKey(group_id, *key) for key in dropped[:DROPPED_AT_ONCE]], out)
         return out.decision(len(dropped) <= DROPPED_AT_ONCE)
 
     def _check_commit(self, command: CommitOffsets, now: float) -> None:

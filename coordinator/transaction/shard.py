@@ -287,16 +287,17 @@ class TransactionShard:
         CONCURRENT_TRANSACTIONS (the previous transaction is not complete).
         """
         transaction = self._of(command.transactional_id, command.producer)
-        if isinstance(transaction.state, Prepared):
+        state = transaction.state
+        if isinstance(state, Prepared):
             raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)
-        if isinstance(transaction.state, Ongoing) and command.partitions <= transaction.state.partitions:
+        if isinstance(state, Ongoing) and command.partitions <= state.partitions:
             return ShardDecision((), None)
         decision = self._write(
             transaction.with_partitions(command.partitions, now_ms, command.client_version), None
         )
         if size_of(decision.records) + ENDING_SIZE > self._room():
             raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, "too many partitions for one transaction")
-        if not isinstance(transaction.state, Ongoing):
+        if not isinstance(state, Ongoing):
             self._timeouts.set(transaction.transactional_id, now + transaction.timeout_ms / 1000)
         return decision
 
@@ -342,10 +343,11 @@ class TransactionShard:
                 raise KafkaError(ErrorCode.PRODUCER_FENCED)
             return self._repeated(known, command)
         transaction = self._of(command.transactional_id, command.producer)
-        if isinstance(transaction.state, Prepared):
+        state = transaction.state
+        if isinstance(state, Prepared):
             raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)
         # A client may abort a transaction to which nothing was added.
-        if command.kind is ControlType.COMMIT and not isinstance(transaction.state, Ongoing):
+        if command.kind is ControlType.COMMIT and not isinstance(state, Ongoing):
             raise _invalid_end(transaction, command)
         if transaction.epochs_exhausted and command.spare_producer_id == NO_PRODUCER_ID:
             return ShardDecision((), ProducerIdNeeded())

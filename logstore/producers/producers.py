@@ -190,10 +190,11 @@ class ProducerStates:
                 if found is None:
                     raise _out_of_order(header, state)
                 return found
+        is_open = state.transaction_start is not None
         if header.is_transactional:
-            if state.transaction_start is None or epoch != state.epoch:
+            if not is_open or epoch != state.epoch:
                 self._check_verified(header)
-        elif state.transaction_start is not None:
+        elif is_open:
             raise KafkaError(
                 ErrorCode.INVALID_TXN_STATE, f"producer {header.producer_id} has an open transaction"
             )

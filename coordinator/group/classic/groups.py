@@ -62,6 +62,10 @@ class ClassicGroups:
         self._new_id = new_id
         self.rebalancing = Rebalancing(config, room)
 
+    def held_bytes(self) -> int:
+        """The memory of all groups' members."""
+        return self.held.size
+
     # -- replay -----------------------------------------------------------------------------------
 
     def put(self, group: ClassicGroup) -> None:

@@ -184,4 +184,6 @@ class FramedSocket(asyncio.BufferedProtocol):
         if self._may_ping:
             self.post()
 
-    ping = pong  # a peer that knows frames sends its signs of life unasked
+    async def ping(self) -> None:
+        """As `pong`: a peer that knows frames sends its signs of life unasked."""
+        await self.pong()

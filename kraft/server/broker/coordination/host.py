@@ -99,7 +99,10 @@ class _UnwrittenBatch(NamedTuple):
     """The producer whose transaction this batch ends, if it is a marker."""
 
 
-def _reply_or(refused: KafkaError, reply: R | None) -> R:
+def _reply_or(
+    refused: KafkaError, read: Callable[[S, float, int], R | None], shard: S, now: float, now_ms: int
+) -> R:
+    reply = read(shard, now, now_ms)
     if reply is None:
         raise refused
     return reply
@@ -193,7 +196,7 @@ class ShardHost(Generic[S]):
             if unwritten is None or error.code is not ErrorCode.NOT_ENOUGH_REPLICAS:
                 on_reply(refused)
             else:
-                self.observe(lambda *now: _reply_or(refused, unwritten(*now)), on_reply)
+                self.observe(partial(_reply_or, refused, unwritten), on_reply)
             return
         now_ms = self._clock.wall_ms()
         try:
@@ -325,8 +328,9 @@ class ShardHost(Generic[S]):
             self._was_blocked = False
             self.shard.resumed(self._clock.monotonic())
         now, now_ms = self._clock.monotonic(), self._clock.wall_ms()
-        if is_date_held() and isinstance(self.shard, ExpiringShard):
-            self.shard.postpone_expiry(now)
+        shard: object = self.shard
+        if is_date_held() and isinstance(shard, ExpiringShard):
+            shard.postpone_expiry(now)
 
         def done(future: asyncio.Future[Any]) -> None:
             error = future.exception()

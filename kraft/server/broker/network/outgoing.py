@@ -334,10 +334,12 @@ class Outgoing:
     def resume(self) -> None:
         """The transport's buffer has drained."""
         self._paused = False
-        if self._next_pass is None and self._is_encrypted:
+        if self._next_pass is not None:
+            return
+        if self._is_encrypted:
             # Sending may close the transport, which asyncio does not expect while it resumes a protocol.
             self._next_pass = self._loop.call_soon(self._continue)
-        elif self._next_pass is None:
+        else:
             self._continue()
 
     def abort(self) -> None:

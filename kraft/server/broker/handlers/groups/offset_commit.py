@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Sequence
 from functools import partial
-from itertools import repeat
+from itertools import chain, repeat
+from operator import attrgetter
 from typing import Final
 from uuid import UUID
 
@@ -161,8 +162,8 @@ class OffsetCommitHandler:
         slot.send([await context.turns.finish(self._encode(request.header, response))])
 
     def _encode(self, header: RequestHeader, response: OffsetCommitResponse) -> Steps[bytes]:
-        codes = (each.error_code for topic in response.topics for each in topic.partitions)
-        yield from in_chunks(self._count_errors, codes)
+        partitions = chain.from_iterable(map(attrgetter("partitions"), response.topics))
+        yield from in_chunks(self._count_errors, map(attrgetter("error_code"), partitions))
         version, correlation_id = header.api_version, header.correlation_id
         return (yield from encode_response_in_steps(ApiKey.OFFSET_COMMIT, version, correlation_id, response))
 
@@ -181,7 +182,7 @@ class OffsetCommitHandler:
         parts = []
         for start in range(0, len(offsets), OFFSETS_AT_ONCE):
             part = _command(message, offsets[start : start + OFFSETS_AT_ONCE], version)
-            same = are_same((each.topic for each in part.offsets), known, replicas.topics)
+            same = are_same({each.topic for each in part.offsets}, known, replicas.topics)
             parts.append((len(part.offsets), self._submit(part) if same else None))
             await asyncio.sleep(0)
         slot.end_hold()

@@ -498,7 +498,7 @@ class _DelayedFetch:
         wait = _max_wait(self._fetch)
         if listed:
             quiet = [] if self._session.quiet is None else self._session.quiet.replicas()
-            if not listed.issubset(partition.key for partition in (*self._watched, *quiet)):
+            if not listed.issubset({partition.key for partition in (*self._watched, *quiet)}):
                 wait = min(wait, FIRST_FETCH_MAX_WAIT)
             listed.clear()
         return wait

@@ -186,11 +186,12 @@ class FetchResults:
         )
         records: LogSlice = result.records  # type: ignore[assignment] # as `_records`, without the call
         size = found = records.size
-        if records.awaited is not None:
-            if not isinstance(records.awaited, RemoteLoad):
-                self._await(index, records.awaited)
+        awaited = records.awaited
+        if awaited is not None:
+            if not isinstance(awaited, RemoteLoad):
+                self._await(index, awaited)
             elif len(self.awaited_remote) < MAX_LOADS:
-                self.awaited_remote[index] = records.awaited
+                self.awaited_remote[index] = awaited
         elif records is AFTER_REMOTE_ERROR:
             if not self.awaited_remote:  # all errors share one pause
                 self.awaited_remote[index] = None
@@ -199,7 +200,7 @@ class FetchResults:
             found = max(size, min(part.max_bytes, room))
         elif self.on_idle is not None and not size and not is_urgent(result):
             self.on_idle(part, result)
-        if not size and is_urgent(result) and records.awaited is None and records is not AFTER_REMOTE_ERROR:
+        if not size and is_urgent(result) and awaited is None and records is not AFTER_REMOTE_ERROR:
             self.is_urgent = True
         self.size += size
         self._total_found += found
