@@ -238,14 +238,18 @@ COMPILED := $(abspath $(VENV))/compiled
 compiled: $(WITH)lint
 	$(BIN)/python -m benchmarks.compiled_build
 
-# The wheel's packages stand before the checkout on the path, so the tests import the compiled modules.
+# The wheel's packages stand before the checkout on the path. Tests and simulations would run their source, so
+# tests/compiled_site loads the compiled modules for them. The demo runs as a user's does.
+COMPILED_TESTS := $(addprefix tests/,node/protocol logstore replication coordinator)
+
 test-compiled: $(WITH)test compiled
 	site=$$(echo $(COMPILED)/lib/python*/site-packages); \
-	export PYTHONPATH=$$site:$$site/kraft/_bundled:$(CURDIR) HYPOTHESIS_PROFILE=quick; \
-	$(COMPILED)/bin/kraft --version | grep compiled && \
+	export PYTHONPATH=$(CURDIR)/tests/compiled_site:$$site:$$site/kraft/_bundled:$(CURDIR) HYPOTHESIS_PROFILE=quick; \
+	$(COMPILED)/bin/python -P -c 'import logstore.log as log; assert not log.__file__.endswith(".py")' && \
 	$(COMPILED)/bin/python -P -m pytest -p no:randomly --target=test --target=test-rest -n auto --dist=loadfile \
-		-k 'not hypothesis and not _model.py' $(or $(ARGS),tests/node/protocol tests/logstore tests/replication)
+		-k 'not hypothesis and not _model.py' $(or $(ARGS),$(COMPILED_TESTS)) && \
 	$(COMPILED)/bin/kraft chaos sim --histories 10 --jobs 2
+	$(COMPILED)/bin/python -P .ci/installed/compiled.py
 	$(COMPILED)/bin/kraft chaos demo
 
 # The wheel in Windows' CPython. Needs Wine, MinGW's linker and micromamba.

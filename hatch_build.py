@@ -54,6 +54,9 @@ Code that mypy takes for unreachable is not compiled, so such code must fail the
 SERVER_LIBRARY = "kafkawire._compiled"
 """All listed modules lie in one library. Each module gets a small file that loads the library."""
 
+SERVER_FOLDER = Path("kraft", "_compiled")
+"""Has the library and those files. `kraft/compiled.py` says who loads them."""
+
 SERVER_CONFIG = f"""{KERNELS_CONFIG}
 [mypy-kafkawire.*,logstore.*,metadata.*,replication.*,coordinator.*,kraft.server.*,kraft.process.*,msgspec.*]
 follow_imports = silent
@@ -190,11 +193,18 @@ def kernels_load(copy: Path) -> bool:
 
 
 def compile_server(copy: Path, packages: list[str], modules: list[str]) -> bool:
-    """Compile a copy of the produce and replication path. Returns whether that has worked."""
+    """Compile a copy of the frequent requests' modules. Returns whether that has worked."""
     for package in packages:
         copy_sources(Path(package), copy)
     # A higher level has little to gain: six sevenths of a request's time pass outside this library.
-    return run_compiler(copy, SERVER_CONFIG, SERVER_LIBRARY, "1", modules)
+    if not run_compiler(copy, SERVER_CONFIG, SERVER_LIBRARY, "1", modules):
+        return False
+    (copy / SERVER_FOLDER).mkdir()
+    names = [module.removesuffix(".py").replace("/", ".") for module in modules]
+    for name in (*names, f"{SERVER_LIBRARY}__mypyc"):
+        library = copy / (name.replace(".", "/") + EXTENSION_SUFFIXES[0])
+        library.rename(copy / SERVER_FOLDER / (name + EXTENSION_SUFFIXES[0]))
+    return True
 
 
 def copy_sources(package: Path, copy: Path) -> None:

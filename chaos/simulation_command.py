@@ -30,7 +30,6 @@ from chaos.simulation.layers import (
 )
 from kraft.process.complaints import MISUSE, complain
 from kraft.system import posix
-from kraft.version import is_compiled
 
 LayerName = Annotated[
     str, typer.Option(help=" | ".join(f"{name}: {layer.what}" for name, layer in LAYERS.items()))
@@ -235,8 +234,6 @@ def mutants(
     markdown: Annotated[bool, typer.Option(help="Print a table in Markdown")] = False,
 ) -> None:
     """Plant each known bug and search for a history that exposes it; exit status 1 if a bug is missed."""
-    if is_compiled():
-        raise typer.BadParameter("bugs cannot be planted in the compiled build; use the plain build")
     console = Console(emoji=False, highlight=False, soft_wrap=True, markup=False)
     chosen = [
         (layer, name)

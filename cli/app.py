@@ -16,7 +16,8 @@ from cli.frame.help import HelpedCommand, WrappingCommand
 from cli.frame.root import RootGroup
 from cli.takeover.commands import takeover_commands
 from cli.terminal.streams import current_terminal
-from kraft.version import __version__, is_compiled
+from kraft import compiled
+from kraft.version import __version__
 
 app = typer.Typer(
     name="kraft-node",
@@ -32,7 +33,7 @@ def _show_version(asked: bool) -> None:
         from kafkawire.kernels import IS_COMPILED
 
         terminal = current_terminal()
-        terminal.show([f"{__version__} (compiled)" if is_compiled() else __version__])
+        terminal.show([f"{__version__} (compiled)" if compiled.libraries() else __version__])
         # Scripts read the version from stdout, so this line goes to stderr.
         remedy = "Install a C compiler and Python's header files, and then reinstall kraft-node."
         terminal.note("Record kernels: " + ("compiled." if IS_COMPILED else f"not compiled. {remedy}"))

@@ -12,6 +12,7 @@ import os
 import sys
 from pathlib import Path
 
+from kraft import compiled
 from kraft.system import CAN_FORK
 from kraft.system.signals import exit_on_sigterm_as_pid_1, exit_on_stop_signals
 from kraft.system.terminals import set_up_streams
@@ -31,6 +32,7 @@ def main() -> None:
     """The console scripts `kraft-node` and `kraft`, and `python -m kraft`."""
     if sys.argv[1:2] in (["run"], ["dev"]):
         exit_on_stop_signals(is_failure="--" in sys.argv)  # the command of `dev` has not run
+        compiled.load()
     else:
         exit_on_sigterm_as_pid_1()
     find_server()

@@ -15,6 +15,7 @@ import socket
 import sys
 from collections.abc import Callable
 
+from kraft import compiled
 from kraft.__main__ import find_server, main
 from kraft.system import posix
 from kraft.system.huge_pages import refuse_huge_pages
@@ -25,6 +26,7 @@ from kraft.system.posix import os, signal
 def _load_node() -> None:
     refuse_huge_pages()  # each node would copy the shared heap into its own huge pages
     find_server()
+    compiled.load()
     import cli.run  # noqa: F401
     from cli.node_import import import_node
 

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import ast
+import os
 import re
+import subprocess
+import sys
 import tomllib
 from collections import Counter
 from collections.abc import Iterator
+from importlib.machinery import EXTENSION_SUFFIXES
 from pathlib import Path
 
 import pytest
@@ -17,9 +21,21 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 HOOK = PROJECT["tool"]["hatch"]["build"]["targets"]["wheel"]["hooks"]["custom"]
 
 
+CONSUMERS = {"all", "any", "dict", "extend", "frozenset", "join", "list", "max", "min", "next", "set"}
+CONSUMERS |= {"sorted", "sum", "tuple", "update"}
+"""The functions for whose argument mypyc compiles a generator expression to a loop."""
+
+
 def breaches(source: str) -> Iterator[str]:
-    for node in ast.walk(ast.parse(source)):
+    nodes = list(ast.walk(ast.parse(source)))
+    calls = [node for node in nodes if isinstance(node, ast.Call) and node.args]
+    consumed = {call.args[0] for call in calls if ast.unparse(call.func).split(".")[-1] in CONSUMERS}
+    for node in nodes:
         match node:
+            case ast.GeneratorExp() if node not in consumed:
+                yield f"line {node.lineno} has a lazy generator expression"
+            case ast.BinOp(ast.Call(ast.Attribute(attr="keys")), _, ast.Call(ast.Attribute(attr="keys"))):
+                pass  # two views give a set, as their types say
             case ast.Attribute(attr="held" | "descriptor" | "pinned"):
                 yield f"line {node.lineno} holds a descriptor"
             case ast.Attribute(ast.Name("msgspec"), "field"):
@@ -61,11 +77,32 @@ def test_a_compiled_module_keeps_the_rules(module: str) -> None:
         ("a: list[int] = msgspec.field(default_factory=list)", "line 1 uses msgspec.field"),
         ("def f(a):\n if a.b is None:\n  a.fill()\n  return a.b is None", "f tests a.b twice"),
         ("a = frozenset() & b.keys()", "line 1 combines a set with a view"),
+        ("a = (each for each in b)", "line 1 has a lazy generator expression"),
         ("def f(a):\n with a:\n  yield", "f cleans up after a yield"),
     ],
 )
 def test_a_breach_is_recognised(source: str, breach: str) -> None:
     assert list(breaches(source)) == [breach]
+
+
+@pytest.mark.cluster
+@pytest.mark.parametrize(
+    ("program", "variables", "expected"),
+    [
+        ("pass", {}, "source"),
+        ("compiled.load()", {}, "compiled"),
+        ("compiled.load()", {"KAFKAWIRE_UNCOMPILED": "1"}, "source"),
+        ("import kafkawire.frames; compiled.load()", {}, "source"),
+    ],
+)
+def test_only_a_process_that_asks_first_finds_compiled_modules(tmp_path, program, variables, expected):
+    for name in ("logstore.log", "kafkawire.frames"):
+        (tmp_path / f"{name}{EXTENSION_SUFFIXES[0]}").touch()
+    before = f"from kraft import compiled; compiled.FOLDER = {str(tmp_path)!r}"
+    after = "from importlib.util import find_spec; print(find_spec('logstore.log').origin)"
+    command = [sys.executable, "-c", f"{before}; {program}; {after}"]
+    origin = Path(subprocess.check_output(command, env=os.environ | variables, text=True).strip())
+    assert origin.parent == (tmp_path if expected == "compiled" else ROOT / "logstore")
 
 
 def test_users_compile_with_the_versions_that_are_tested() -> None:
