@@ -21,7 +21,12 @@ ROWS = [Row(**row) for row in _TABLES["releases"]]
 RELEASES = {row.version: row for row in ROWS if row.commit}
 """The released versions, oldest first."""
 OLDEST, *_, LATEST = RELEASES
-FORMATS = [int(each) for each in _TABLES["formats"]]
+ADDED_SETTINGS = {
+    int(each): table["settings"] for each, table in _TABLES["formats"].items() if table.keys() == {"settings"}
+}
+"""The config keys of each level that adds nothing else. The sample before such a level stands for it."""
+FORMATS = [int(each) for each in _TABLES["formats"] if int(each) not in ADDED_SETTINGS]
+"""The formats that need a sample."""
 
 
 def number(version: str) -> list[int]:
