@@ -16,11 +16,11 @@ from kraft.server.broker.broker import BrokerServer
 from kraft.server.config import NodeConfig
 from kraft.server.config.model import Service
 from kraft.server.controller.quorum_member import QuorumMember
+from kraft.server.late import Late
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditLog
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.security.tls.node_tls import NodeTls
-from kraft.server.stepping.late import Late
 from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.server.routes import PROBES, RoutePermission, Routes
 from kraft.version import __version__

@@ -10,7 +10,7 @@ from aiohttp.typedefs import Handler
 
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.http_api import FINISH_CALL, RELAY_CHANNEL
-from kraft.server.stepping.late import Late
+from kraft.server.late import Late
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.channel import ChannelReceiver, ServedChannel
 from kraft.server.transport.server.link import Link

@@ -10,7 +10,7 @@ from aiohttp.typedefs import Handler
 
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.config import NodeConfig
-from kraft.server.stepping.late import Late
+from kraft.server.late import Late
 from kraft.server.transport.server.routes import OWN_LOGIN
 from kraft.server.transport.server.server import NodeServer
 

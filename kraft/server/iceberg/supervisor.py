@@ -18,6 +18,7 @@ from kafkawire.access.authorizer import TABLE_WRITER
 from kafkawire.errors import KafkaError
 from kafkawire.private.iceberg import NO_EXTRA
 from kraft.process.events import Events, LogFormat
+from kraft.server.backoff import Backoff
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.broker.iceberg.service import IcebergService
 from kraft.server.broker.part import Stage
@@ -26,7 +27,6 @@ from kraft.server.http_api.relay.serving import RelayedCaller
 from kraft.server.iceberg import messages
 from kraft.server.iceberg.bridge import bridge
 from kraft.server.iceberg.messages import Assign, MessageLink, UseBucket
-from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.system import children
 from kraft.system.child_exit import watch_exit

@@ -25,11 +25,11 @@ from kraft.process.clock import SystemClock
 from kraft.process.events import Events
 from kraft.sdk.schemas.api import RegistryApi
 from kraft.sdk.schemas.cluster_transport import ask_registry
+from kraft.server.backoff import Backoff
 from kraft.server.iceberg import messages
 from kraft.server.iceberg.messages import Assign, MessageLink
 from kraft.server.object_store.store import ObjectStore
 from kraft.server.object_store.table_folder import ChecksumCache, TableFolder
-from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
 from metadata.controller.commands.bucket_commands import CommitIcebergTable
 from metadata.records import IcebergGap, IcebergTableRecord

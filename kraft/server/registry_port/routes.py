@@ -10,7 +10,7 @@ from aiohttp.typedefs import Handler
 
 from kraft.server.broker.network.memory_budget import MemoryAccount
 from kraft.server.broker.registry.registry import Registry
-from kraft.server.stepping.late import Late
+from kraft.server.late import Late
 from kraft.server.transport.server.routes import OWN_LOGIN, Routes
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.stepping.backoff import Backoff
+from kraft.server.backoff import Backoff
 from kraft.server.stepping.turns import Turns
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError, PeerTimeout, PeerUnavailable

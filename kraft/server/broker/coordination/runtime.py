@@ -40,10 +40,10 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.steps import take_while
 from kraft.process.clock import Clock
 from kraft.process.events import Events
+from kraft.server.backoff import Backoff
 from kraft.server.broker.coordination.checkpointing import CheckpointPolicy, write_checkpoint
 from kraft.server.broker.coordination.host import OnReply, ShardHost, as_coordinator, leads_in, room_in
 from kraft.server.broker.coordination.replaying import LoadPolicy, Replay
-from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.later import resolve
 from kraft.server.stepping.log_waits import until_ready

@@ -15,10 +15,10 @@ from kafkawire.errors import ErrorCode
 from kafkawire.private.mirrors import MirrorProblem, MirrorState, ProblemKind
 from kraft.client.cluster import Leader
 from kraft.process.events import Events
+from kraft.server.backoff import Backoff
 from kraft.server.broker.mirrors.context import MirrorContext
 from kraft.server.broker.mirrors.source import SourceCluster, SourceError, check
 from kraft.server.broker.mirrors.source_fetcher import CopiedBytes, SourceFetcher
-from kraft.server.stepping.backoff import Backoff
 from metadata.records import MirrorRecord
 from replication.mirrors.partition_copy import PartitionCopy
 from replication.partition import LocalReplica

@@ -10,10 +10,10 @@ from uuid import UUID
 from kafkawire.errors import KafkaError
 from kafkawire.private.mirrors import MirrorProblem, MirrorState, ProblemKind
 from kafkawire.steps import Steps
+from kraft.server.backoff import Backoff
 from kraft.server.broker.metadata.barrier import MetadataBarrier
 from kraft.server.broker.mirrors.context import MirrorContext
 from kraft.server.broker.mirrors.copies import Copies
-from kraft.server.stepping.backoff import Backoff
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import QueuedAppend
 from metadata.controller.commands.mirror_commands import PartitionReport, ReportMirrorPartitions

@@ -16,6 +16,7 @@ from coordinator.schemas.shard import RegistryShard
 from coordinator.schemas.values import Source
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.registry import RegistryRequest, RegistryResponse
+from kraft.server.backoff import Backoff
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime
 from kraft.server.broker.registry.adopting import Adoption
 from kraft.server.broker.registry.commands import Ask, Command, Find, FoundSchema
@@ -25,7 +26,6 @@ from kraft.server.broker.registry.rest.api import RestApi, answer_without_state,
 from kraft.server.broker.registry.visit import FirstWriteError, Visit
 from kraft.server.broker.registry.workers import WALL_SECONDS, Workers
 from kraft.server.security.audit import AuditedCaller
-from kraft.server.stepping.backoff import Backoff
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
 from metadata.image import SCHEMAS

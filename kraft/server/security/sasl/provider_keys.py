@@ -20,10 +20,10 @@ from kraft.client.security.proxies import Proxy, proxy_for
 from kraft.client.security.redirects import MAX_REDIRECTS, REDIRECTS, redirected
 from kraft.client.security.tls import client_context, read_trust_store
 from kraft.process.events import Events
+from kraft.server.backoff import Backoff
 from kraft.server.config.sasl_model import KeySource, OAuthConfig
 from kraft.server.security.sasl.signed_tokens import PublicKey, lacks_key, parse_key_set, verify
 from kraft.server.security.sasl.steps import LoginIdentity, LoginRefused
-from kraft.server.stepping.backoff import Backoff
 from kraft.system.files import path_in_url
 
 MAX_BYTES: Final = 1024 * 1024

@@ -15,7 +15,7 @@ import msgspec
 from yarl import URL
 
 from kraft.process.events import Events
-from kraft.server.stepping.backoff import Backoff
+from kraft.server.backoff import Backoff
 from kraft.server.system.sending import CAN_PROBE
 from kraft.server.transport import before_0_5, handshake
 from kraft.server.transport.bug_log import BugLog

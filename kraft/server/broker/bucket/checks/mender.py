@@ -22,6 +22,7 @@ from msgspec.structs import replace
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import KafkaError
 from kraft.process.events import Events
+from kraft.server.backoff import Backoff
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.checks.scanning import (
     check_catalogs,
@@ -32,7 +33,6 @@ from kraft.server.broker.bucket.checks.scanning import (
 from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.part import Part, Stage
 from kraft.server.object_store.verification import Fault
-from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError, UnreadableObjectError
 from logstore.remote.remote_log import RemoteLog
 from metadata import bucket_damage

@@ -14,11 +14,11 @@ from contextlib import aclosing
 from typing import Final
 
 from kafkawire.errors import KafkaError
+from kraft.server.backoff import Backoff
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.checks.scanning import check_catalogs, scan_objects
 from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.part import Part, Stage
-from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import VERIFY_BYTES, VERIFY_INTERVAL
 from metadata.image import MetadataImage

@@ -14,12 +14,12 @@ from uuid import UUID
 
 from kafkawire.aliases import TopicIdPartition
 from kraft.process.events import Events
+from kraft.server.backoff import Backoff
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.restore.hand_over import hand_over
 from kraft.server.broker.bucket.restore.log_build import LogBuild
 from kraft.server.broker.bucket.restore.source import RestoreSource
 from kraft.server.broker.part import Part, Stage
-from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError

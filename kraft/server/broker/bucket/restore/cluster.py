@@ -14,11 +14,11 @@ from msgspec.structs import replace
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.backups import NewerData
 from kraft.process.events import Events
+from kraft.server.backoff import Backoff
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.object_store.reading import list_catalogs
 from kraft.server.object_store.restore_point import OpenedPoint, open_point
 from kraft.server.object_store.table_checks import url_of_files
-from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError
 from metadata.configs.restore_keys import RESTORE_BROKERS, RESTORE_POINT, RESTORE_URL, WITHOUT_SECRETS
 from metadata.configs.topic_keys import BACKUP_ENABLE

@@ -8,11 +8,11 @@ from typing import Final
 
 from kafkawire.errors import KafkaError
 from kraft.process.events import Events
+from kraft.server.backoff import Backoff
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.part import Part, Stage
 from kraft.server.object_store.reading import read_catalog
-from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import STORE_URL
 from metadata.controller.bucket.urls import check_move, dependent_topic, move_target, wanted_url

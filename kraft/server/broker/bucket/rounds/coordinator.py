@@ -12,6 +12,7 @@ from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.backups import CreatedBackup
+from kraft.server.backoff import Backoff
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import CREATE, REPORT, Calls, Outcome, serving_brokers
 from kraft.server.broker.bucket.rounds.round import Result, RoundRunner
@@ -19,7 +20,6 @@ from kraft.server.broker.bucket.rounds.status import STATUS_TIMEOUT, restore_poi
 from kraft.server.broker.bucket.upkeep.deletion_guard import DeletionGuard
 from kraft.server.broker.bucket.upkeep.repacking import Repacking
 from kraft.server.broker.part import Part, Stage
-from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import BACKUP_INTERVAL
 from metadata.delta import MetadataDelta

@@ -8,10 +8,10 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from kafkawire.aliases import TopicIdPartition
+from kraft.server.backoff import Backoff
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.store.stores import OpenStores
 from kraft.server.object_store.reading import read_catalog
-from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.pace import apply_in_turns
 from logstore.remote.extents import BucketError
 from logstore.remote.remote_log import RemoteLog

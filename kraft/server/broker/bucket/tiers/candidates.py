@@ -8,11 +8,11 @@ from uuid import UUID
 
 from kafkawire.errors import KafkaError
 from kraft.process.events import Events
+from kraft.server.backoff import Backoff
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.bucket.rounds.takeover import adopt_newer_catalog
 from kraft.server.broker.part import Part
-from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.log_waits import until_ready
 from kraft.server.stepping.pace import in_turns
 from logstore.disk.storage import StorageError, StorageFullError

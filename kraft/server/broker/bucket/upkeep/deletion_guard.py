@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from typing import Final
 
+from kraft.server.backoff import Backoff
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.store.listings import (
     IncompleteListingError,
@@ -13,7 +14,6 @@ from kraft.server.broker.bucket.store.listings import (
 )
 from kraft.server.broker.part import Part, Stage
 from kraft.server.object_store.store import ObjectStore
-from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError, StoreFullError
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION
 from metadata.levels import Level, allows

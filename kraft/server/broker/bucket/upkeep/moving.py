@@ -19,13 +19,13 @@ from typing import Final
 
 from kafkawire.errors import KafkaError
 from kraft.process.events import Events
+from kraft.server.backoff import Backoff
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import TRY_STORE, Calls, TryStore, serving_brokers
 from kraft.server.broker.part import Part, Stage
 from kraft.server.object_store.copying import CopyProgress, ObjectCopy
 from kraft.server.object_store.reading import read_catalog
 from kraft.server.object_store.verification import BAD_OBJECT
-from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import COPY_RATE
 from metadata.controller.bucket.urls import check_move, move_target, wanted_url

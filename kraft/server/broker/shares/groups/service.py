@@ -32,12 +32,12 @@ from coordinator.share_state.values import UNSET, ShareKey
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
+from kraft.server.backoff import Backoff
 from kraft.server.broker.monitoring.high_watermarks import HighWatermarks, OffsetRange
 from kraft.server.broker.shares.context import ShareContext
 from kraft.server.broker.shares.groups.queue_states import QueueStates
 from kraft.server.broker.shares.state.coordinator import COMMANDS_PER_CALL
 from kraft.server.broker.shares.state.persister import StatePersister
-from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult

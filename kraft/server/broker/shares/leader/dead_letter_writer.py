@@ -16,11 +16,11 @@ from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, build_batch
 from kraft.process.events import Events
+from kraft.server.backoff import Backoff
 from kraft.server.broker.shares.leader.context import LeaderContext
 from kraft.server.broker.shares.leader.dead_letter_appends import NO_ROOM, send_dead_letters
 from kraft.server.broker.shares.leader.dead_letter_rights import DeadLetterRights
 from kraft.server.broker.shares.leader.dead_letters import DeadLetter, DeadLetterReader, grouped
-from kraft.server.stepping.backoff import Backoff
 from logstore.disk.storage import StorageError
 from logstore.steps import guarded, in_thread
 from metadata.configs.keys import TOPIC_KEYS, value_of

@@ -36,13 +36,13 @@ from coordinator.share_state.values import UNSET, ShareKey, StoredState
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
+from kraft.server.backoff import Backoff
 from kraft.server.broker.shares.leader.context import LeaderContext
 from kraft.server.broker.shares.leader.dead_letter_writer import DeadLetterWriter
 from kraft.server.broker.shares.leader.driver_states import Event, State, next_state
 from kraft.server.broker.shares.leader.oldest import NO_TIMESTAMP, timestamp_at
 from kraft.server.broker.shares.leader.roll_call import RollCall
 from kraft.server.broker.shares.leader.stored_batches import Payload, StoredBatches
-from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.loading import start_load
 from logstore.disk.storage import StorageError
 from logstore.segments.loads import Load

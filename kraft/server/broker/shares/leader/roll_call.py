@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from typing import Final
 
-from kraft.server.stepping.backoff import Backoff
+from kraft.server.backoff import Backoff
 
 FIRST_PAUSE: Final = 0.05
 LONGEST_PAUSE: Final = 0.5

@@ -38,6 +38,7 @@ from coordinator.share_state.dead_errors import pack_errors, unpack_errors
 from coordinator.share_state.formats import key_of, name_of, placement_key
 from coordinator.share_state.values import UNSET, ShareKey, StateWrite, StoredState
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.backoff import Backoff
 from kraft.server.broker.shares.context import ShareContext
 from kraft.server.broker.shares.state.coordinator import (
     APPLY,
@@ -45,7 +46,6 @@ from kraft.server.broker.shares.state.coordinator import (
     ShareCoordinator,
     outcome_of,
 )
-from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.later import resolve
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.transport.errors import PeerError
