@@ -15,7 +15,7 @@ from kraft.admin.operations.target import Target
 from kraft.sdk.flows.replay import sending
 from tests.admin.queues.test_queue_commands import dead_letter as letter_of_queue
 from tests.admin.records.stored import dead_letter, fill, fill_with_dead_letters, stored
-from tests.admin.support import CommandRunner
+from tests.admin.support import CommandRunner, only_apache, only_kraft
 from tests.waiting import until
 
 
@@ -23,6 +23,7 @@ async def numbers(target: Target, topic: str) -> list[int]:
     return [int(each.value) for records in await stored(target, topic) for each in records]
 
 
+@only_kraft
 async def test_dead_letters_return_to_their_own_topics_and_partitions(cli, target, name):
     failed, other = f"{name}.failed", f"{name}-2"
     await fill(target, name, partitions=3)
@@ -34,6 +35,21 @@ async def test_dead_letters_return_to_their_own_topics_and_partitions(cli, targe
     assert others == [[], []]
     assert [each[2:] for each in returned] == [(b"k%d" % n, b"%d" % n, [("trace", b"t")]) for n in (0, 2)]
     assert (await numbers(target, other), await numbers(target, failed)) == ([1], [0, 1, 2])
+
+
+@only_apache
+async def test_with_acls_dead_letters_return_only_to_an_evident_origin(cli, target, name):
+    """The tests' Apache Kafka has an authorizer."""
+    failed, other = f"{name}.failed", f"{name}-2"
+    await fill(target, name, partitions=3)
+    await fill(target, other)
+    await fill(target, failed, [dead_letter(name, 0, 2), dead_letter(name, 1, 2)])
+    await cli.run(f"replay {failed} --execute")
+    assert [len(records) for records in await stored(target, name)] == [0, 0, 2]
+
+    await produce_records(target, failed, [dead_letter(other, 2)])
+    refused = await cli.run(f"replay {failed} --execute", status=2)
+    assert ("may have forged" in refused.stderr, await numbers(target, other)) == (True, [])
 
 
 async def test_each_way_leaves_out_what_another_way_has_replayed(cli, target, name):
