@@ -247,7 +247,8 @@ test-compiled: $(WITH)test compiled
 	export PYTHONPATH=$(CURDIR)/tests/compiled_site:$$site:$$site/kraft/_bundled:$(CURDIR) HYPOTHESIS_PROFILE=quick; \
 	$(COMPILED)/bin/python -P -c 'import logstore.log as log; assert not log.__file__.endswith(".py")' && \
 	$(COMPILED)/bin/python -P -m pytest -p no:randomly --target=test --target=test-rest -n auto --dist=loadfile \
-		-k 'not hypothesis and not _model.py' $(or $(ARGS),$(COMPILED_TESTS)) && \
+		-W ignore::pytest.PytestAssertRewriteWarning -k 'not hypothesis and not _model.py' \
+		$(or $(ARGS),$(COMPILED_TESTS)) && \
 	$(COMPILED)/bin/kraft chaos sim --histories 10 --jobs 2
 	$(COMPILED)/bin/python -P .ci/installed/compiled.py
 	$(COMPILED)/bin/kraft chaos demo

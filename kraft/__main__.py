@@ -32,12 +32,12 @@ def main() -> None:
     """The console scripts `kraft-node` and `kraft`, and `python -m kraft`."""
     if sys.argv[1:2] in (["run"], ["dev"]):
         exit_on_stop_signals(is_failure="--" in sys.argv)  # the command of `dev` has not run
-        compiled.load()
     else:
         exit_on_sigterm_as_pid_1()
     find_server()
     set_up_streams()
     if sys.argv[1:2] == ["run"]:
+        compiled.load()
         from cli.plain_arguments import read_arguments
 
         options = read_arguments(sys.argv[2:])

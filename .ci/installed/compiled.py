@@ -18,14 +18,12 @@ import kraft.sdk.client
 def has_library(pid):
     return {LIBRARY!r} in pathlib.Path(f"/proc/{{pid}}/maps").read_text()
 
-def descendants(pid):
-    for thread in pathlib.Path(f"/proc/{{pid}}/task").iterdir():
-        for child in map(int, (thread / "children").read_text().split()):
-            yield child
-            yield from descendants(child)
+def is_node(pid):
+    return "run" in pathlib.Path(f"/proc/{{pid}}/cmdline").read_text().split(chr(0))
 
-nodes = set(descendants(os.getppid())) - {{os.getpid()}} or {{os.getppid()}}
-print(has_library("self"), all(map(has_library, nodes)))
+threads = pathlib.Path(f"/proc/{{os.getppid()}}/task").iterdir()
+nodes = list(filter(is_node, (pid for each in threads for pid in (each / "children").read_text().split())))
+print(has_library("self"), bool(nodes) and all(map(has_library, nodes)))
 """
 
 
@@ -33,7 +31,7 @@ def main() -> None:
     """Ask a client under `kraft-node dev` which processes have loaded the library."""
     with tempfile.TemporaryDirectory() as folder:
         program = str(Path(sys.executable).with_name("kraft-node"))
-        command = [program, "dev", "--", sys.executable, "-P", "-c", IN_THE_CLUSTER]
+        command = [program, "dev", "--port", "0", "--", sys.executable, "-P", "-c", IN_THE_CLUSTER]
         client, nodes = subprocess.check_output(command, cwd=folder, text=True, timeout=300).split()[-2:]
     if (client, nodes) != ("False", "True"):
         sys.exit(f"error: the library is loaded by the client: {client}; by all nodes: {nodes}")

@@ -19,9 +19,11 @@ from kafkawire.records import (
 )
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, LogAppendInfo, Origin
+from logstore.producers import producers as producers_module
 from logstore.producers.expiry import ProducerExpiry
 from logstore.producers.producers import ProducerState, ProducerStates
 from logstore.steps import run
+from tests.builds import needs_source_of
 
 OpenLog = Callable[..., Log]
 NOW_MS = 1_700_000_000_000
@@ -367,6 +369,7 @@ def test_every_replica_names_the_timestamp_of_a_producers_last_batch(
     assert log.last_timestamp_of(state) == NOW_MS - 700
 
 
+@needs_source_of(producers_module)
 def test_a_check_for_expiry_costs_no_more_with_more_idle_producers() -> None:
     class Counted(ProducerState):
         looks = 0
