@@ -124,7 +124,8 @@ def fetch_compiler(copy: Path) -> bool:
     The installer follows the user's configuration files and variables. A build never sees the options on the
     user's command line.
     """
-    if uv := os.environ.get("UV"):  # uv tells its children where it is
+    # uv tells its children where it is. A pip that is one of them, as under `uv run`, has its own settings.
+    if (uv := os.environ.get("UV")) and "PIP_BUILD_TRACKER" not in os.environ:
         install = [uv, "pip", "install", "--python", sys.executable]
         constraints = os.environ.get("UV_BUILD_CONSTRAINT", "").split()
     else:  # an isolated build hides the user's pip
