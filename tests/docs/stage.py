@@ -30,6 +30,7 @@ from kraft.sdk.schemas.api import StoredSchema
 from tests.admin.commands.clients.scenes import fill_topic, join_classic, open_transaction
 from tests.admin.queues.scenes import fail_one_task, schedule
 from tests.admin.records.registry import SubjectRegistry, avro_record, serving_registry
+from tests.admin.records.stored import fill_with_dead_letters
 from tests.admin.support import settled
 from tests.bucket.admin.scenes import turn_on
 from tests.joining.nodes import Machine
@@ -96,7 +97,7 @@ class Stage:
         await commit_offsets(self._target, "billing", {("orders", index): 1 for index in range(3)})
 
     async def add_dead_letters(self) -> None:
-        await fill_topic(self._target, "orders.dead-letters", partitions=1)
+        await fill_with_dead_letters(self._target, "orders", 2)
 
     async def add_failed_task(self) -> None:
         await fail_one_task(self._target, "resize", "orders")

@@ -43,6 +43,12 @@ COMMANDS = all_commands()
 ADDRESS = re.compile(r"[A-Za-z0-9][\w.-]*:\d{4,5}\b|\w+://\S+|/mnt/disk\d")
 KRAFT = (sys.executable, "-m", "kraft")
 FILES = {"secret": "0" * 32, "server.properties": "node.id=1\n", "orders.properties": "retention.ms=1000\n"}
+COMPOSE_FILE = """\
+services:
+  kafka:
+    image: apache/kafka:4.1.0
+    ports: ["127.0.0.1:{port}:9092"]
+"""
 SMALL_CHAOS = {
     "sim": "--histories 1",
     "search": "--for 1s --seed 0",
@@ -112,7 +118,11 @@ def kraft(arguments: list[str], terminal: Terminal) -> int:
             return run(arguments, terminal)
         case ["dev", *words] if "--" in words:  # the pages' commands need other languages' tools
             flags = words[: words.index("--")]
-            command = [*KRAFT, "dev", *flags, "--port=0", "--", *KRAFT, "--version"]
+            if "--compose" in flags:
+                Path(flags[flags.index("--compose") + 1]).write_text(COMPOSE_FILE.format(port=reserve_port()))
+            else:
+                flags.append("--port=0")
+            command = [*KRAFT, "dev", *flags, "--", *KRAFT, "--version"]
             return subprocess.run(command, stdout=terminal.out, stderr=terminal.err, check=False).returncode
         case ["dev", *flags]:
             flags += [f"--registry-port={reserve_port()}"] if "--registry-port" in flags else []
