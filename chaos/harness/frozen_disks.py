@@ -49,7 +49,7 @@ async def freeze(root: Path, seconds: float) -> None:
 
 
 def _freeze(root: Path, seconds: float) -> None:
-    if not root.is_mount():  # `fsfreeze` would freeze the file system around the directory
+    if not os.path.ismount(root):  # `fsfreeze` would freeze the file system around the directory
         raise OSError(f"{root} is not a file system of its own")
     script = 'fsfreeze --freeze "$1" && sleep "$2" && fsfreeze --unfreeze "$1"'
     _run("sh", "-c", script, "sh", str(root), str(seconds))

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
-from io import BytesIO
+from io import BufferedIOBase, BytesIO
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import Final
+from typing import Final, cast
 
 from cli.commands.records.csv_input import CsvDrafts, CsvOptions
 from cli.commands.records.input_records import DraftMaker, InputFormat, array_elements
@@ -69,7 +69,7 @@ async def _as_file(session: Invocation, pipe: InputStream) -> InputStream:
     while chunk := await pipe.read():
         file.write(chunk)
     file.seek(0)
-    return InputStream(file)
+    return InputStream(cast("BufferedIOBase", file))  # Windows has a wrapper with the same methods
 
 
 async def _elements(stream: InputStream) -> list[bytes]:
