@@ -7,7 +7,8 @@ import pytest
 from chaos.cluster.plan import Plan
 from chaos.cluster.simulation import ClusterHistory
 from chaos.simulation.scenario import Scenario
-from kraft.server.broker.disks.append_threads import SLOW_FOR, AppendThreads, must_use_threads
+from kraft.server.broker.disks.append_threads import AppendThreads, must_use_threads
+from kraft.server.broker.disks.stalls import SLOW_FOR
 from tests.chaos.children import in_a_child
 from tests.chaos.test_syncs_in_threads import BROKERS, Site
 from tests.chaos.watched_storage import WatchedStorage

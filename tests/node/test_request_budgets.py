@@ -28,7 +28,7 @@ from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import HOST, plan_cluster
 from kraft.server.broker.coordination import host
-from kraft.server.broker.disks import append_threads
+from kraft.server.broker.disks import stalls
 from kraft.server.broker.handlers.records import fetch, produce
 from kraft.server.stepping import scheduler
 from tests.builds import needs_source_of
@@ -143,7 +143,7 @@ async def connect(tmp_path, monkeypatch):
     for module, name in ((scheduler, "TURN"), (scheduler, "PASS_BUDGET"), (produce, "PASS_BUDGET")):
         monkeypatch.setattr(module, name, 3600)
     monkeypatch.setattr(host, "UNAWAITED_DELAY", 3600)
-    monkeypatch.setattr(append_threads, "SLOW_FOR", -math.inf)
+    monkeypatch.setattr(stalls, "SLOW_FOR", -math.inf)
     monkeypatch.setattr(fetch, "MAX_RESULT_AGE", math.inf)
     monkeypatch.setattr("kraft.server.system.loop_load.LoopLoad.is_busy", lambda _: False)
     settings = {

@@ -188,4 +188,14 @@ def test_a_late_check_is_a_sign_of_a_slow_disk_only_after_the_start(has_started:
     detector = StallDetector(THRESHOLD, COOLDOWN, pytest.fail, lambda: 0.0, has_started=lambda: has_started)
     detector.tick(100.0)
     detector.tick(102.0)
-    assert (detector.slow_at == 102.0) is has_started
+    assert (detector.slow_until > 102.0) is has_started
+
+
+@pytest.mark.parametrize(
+    ("waits", "slow_for"), [([0.125], 25), ([2.0], 400), ([60.0], 600), ([2.0, 0.125], 400)]
+)
+def test_a_disk_counts_as_slow_for_a_multiple_of_its_wait(waits: list[float], slow_for: float) -> None:
+    detector = StallDetector(THRESHOLD, COOLDOWN, lambda *_: None, lambda: 0.0)
+    for wait in waits:
+        detector.measured(100.0 - wait, 100.0)
+    assert detector.slow_until == 100.0 + slow_for

@@ -20,8 +20,6 @@ from kraft.server.stepping.disk_threads import in_disk_thread
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
-SLOW_FOR: Final = 600.0
-"""Seconds for which a disk counts as slow after the last sign of that."""
 LOGS_PER_TRIP: Final = 128
 """Logs whose appends share a trip. They are all counted and answered in one pass of the event loop."""
 STUCK_AFTER: Final = 0.05
@@ -65,7 +63,7 @@ class AppendThreads(Part):
         replica.log.queue_small_appends(self.are_used)
 
     def tick(self, now: float) -> None:
-        are_needed = self._is_required or now < self._stalls.slow_at + SLOW_FOR
+        are_needed = self._is_required or now < self._stalls.slow_until
         if are_needed != self.are_used:
             Events("broker").info("disk.writer_changed", writer="thread" if are_needed else "event loop")
             self._use(are_needed)

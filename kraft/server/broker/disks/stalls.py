@@ -18,6 +18,15 @@ SLOW_WRITE = 0.1
 """Seconds for which a write on the event loop must have waited, for its disk to count as slow."""
 SLOW_BETWEEN_CHECKS = 0.5
 """The same for a thread's operation, and for the event loop's waits between two checks."""
+SLOW_FOR_EACH_SECOND = 200
+"""A disk counts as slow for this multiple of a wait.
+
+Meanwhile threads write the small appends, at several times the CPU. Healthy disks and virtual machines pause
+now and then, so a short wait must have a short effect. If the disk is still slow, the event loop finds out
+with a further wait, and so loses about a two-hundredth of its time.
+"""
+SLOW_FOR = 600.0
+"""The most seconds for which a disk counts as slow after one wait."""
 
 
 class DiskWork:
@@ -80,8 +89,8 @@ class StallDetector(Part):
         self._in_flight: dict[DiskWork, None] = {}
         self._checked_at = float("-inf")
         self._computed = processor_time()
-        self.slow_at = float("-inf")
-        """The monotonic time of the last sign of a slow disk, which need not amount to a stall."""
+        self.slow_until = float("-inf")
+        """The monotonic time until which the disk counts as slow. Its waits need not amount to a stall."""
 
     def measured(self, began: float, ended: float) -> None:
         """Check a write on the event loop from `began` to `ended` (monotonic seconds), less its CPU time."""
@@ -89,7 +98,7 @@ class StallDetector(Part):
             # `tick` has not run since `began`, so this CPU time bounds the computation in between.
             waited = ended - began - (self._processor_time() - self._computed)
             if waited > SLOW_WRITE:
-                self.slow_at = ended
+                self._count_as_slow(waited, ended)
             if waited > self._threshold:
                 self._start_cooldown(waited, ended)
 
@@ -108,8 +117,9 @@ class StallDetector(Part):
         gap, computed = now - self._checked_at, self._processor_time()
         passed = min(gap, MAX_GAP)
         # The writes of followers and coordinators are not `measured`. A paused process looks the same.
-        if SLOW_BETWEEN_CHECKS < gap - (computed - self._computed) < inf and self._has_started():
-            self.slow_at = now
+        waited = gap - (computed - self._computed)
+        if SLOW_BETWEEN_CHECKS < waited < inf and self._has_started():
+            self._count_as_slow(waited, now)
         self._checked_at, self._computed = now, computed
         self._of_jobs = {job: self._of_jobs.get(job) or DiskWork() for job in self._jobs()}
         for job, work in self._of_jobs.items():
@@ -117,9 +127,12 @@ class StallDetector(Part):
         for work in (*self._in_flight, *self._of_jobs.values()):
             hanging = work.check(passed)
             if hanging > SLOW_BETWEEN_CHECKS:
-                self.slow_at = now
+                self._count_as_slow(hanging, now)
             if hanging > self._threshold:
                 self._start_cooldown(hanging, now, work.directory)
+
+    def _count_as_slow(self, waited: float, now: float) -> None:
+        self.slow_until = max(self.slow_until, now + min(waited * SLOW_FOR_EACH_SECOND, SLOW_FOR))
 
     def _start_cooldown(self, seconds: float, now: float, directory: str = "") -> None:
         fresh = now >= self._until
