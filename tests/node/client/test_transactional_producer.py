@@ -118,9 +118,8 @@ async def test_a_group_copies_exactly_once_over_aborts(
         for number in range(60):
             await producer.send(source, b"%d" % number, partition=number % 2)
         await producer.commit()
-    everything = [TopicPartition(source, index) for index in range(2)]
-    async with Consumer(cluster, ConsumerOptions(committed_only=True)) as consumer:
-        ends = await consumer.offsets(everything, LATEST)
+    # Thirty records and a marker. The broker writes the markers after it has answered the commit.
+    ends = {TopicPartition(source, index): 31 for index in range(2)}
     group = GroupOptions(f"copy-{level}", heartbeat_interval=0.05, reset=EARLIEST)
     for attempt in range(3):
         async with (
