@@ -30,7 +30,7 @@ TOOLS = ("build", "cibuildwheel>=4.4,<5")
 RESULT_PAGES = {
     "docs/compatibility.md": "make interop ARGS=--write-table",
     "docs/registry/clients.md": "make interop ARGS=--write-table",
-    "docs/clients.md": "make interop, and then edit the page",
+    "interop/README.md": "make interop, and then edit the page",
     "docs/security/clients.md": "python -m interop.security.clients",
     "docs/security/matrix.md": "python -m interop.security.matrix",
     "docs/benchmarks.md": "make bench ARGS=--write-page",
@@ -52,11 +52,16 @@ def _is_current(checkout: Path, page: str, version: str) -> bool:
         return False
 
 
+def versions_named(page: Path) -> set[str]:
+    """The versions of kraft-node whose results a page reports."""
+    return set(re.findall(r"kraft-node\s+(\d+\.\d+\.\d+)", page.read_text("utf-8")))
+
+
 def stale_results(checkout: Path) -> Iterator[str]:
     """A line for each page of results that names no version, or one whose results may no longer hold."""
     version = runpy.run_path(str(checkout / "kraft" / "version.py"))["__version__"]
     for page, remedy in RESULT_PAGES.items():
-        named = set(re.findall(r"kraft-node\s+(\d+\.\d+\.\d+)", (checkout / page).read_text("utf-8")))
+        named = versions_named(checkout / page)
         outdated = sorted(each for each in named - {version} if not _is_current(checkout, page, each))
         if outdated or not named:
             others = ", ".join(outdated) or "no named version"

@@ -44,6 +44,12 @@ def test_each_supported_python_gets_wheels():
     assert PYPROJECT["tool"]["cibuildwheel"]["build"] == [f"cp3{minor}-*" for minor in minors]
 
 
+@pytest.mark.parametrize("page", RELEASE["RESULT_PAGES"])
+def test_each_page_of_results_names_a_version(page):
+    """Otherwise the results have moved to another page, and no run can satisfy the release."""
+    assert RELEASE["versions_named"](ROOT / page)
+
+
 def test_results_of_this_version_pass(checkout):
     assert list(RELEASE["stale_results"](checkout)) == []
 
