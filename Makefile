@@ -34,7 +34,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: tools demo lint lint-console bench docs pictures interop bytecode kernels lock clean release manifest test-newest \
 	test test-without-lint test-rest test-full test-long test-simulations test-histories test-planted test-properties test-tools \
-	test-lowest test-pythons test-bytecode test-celery test-containers compiled test-compiled \
+	test-alone test-lowest test-pythons test-bytecode test-celery test-containers compiled test-compiled \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest test-takeover \
 	prepare-windows test-windows test-install lint-platforms release-check release-tools kerberos-tools search select-tests
 
@@ -141,6 +141,10 @@ test-long: $(WITH)test-long $(WITH)kerberos $(VENV)/duckdb-reader bytecode
 	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),random) $(BIN)/python -m pytest --durations=30 \
 		--target=test-long -n auto -o faulthandler_timeout=3000 $(ARGS)
 	$(if $(ARGS),,$(MAKE) test-properties)
+
+# The tests that saturate the machine themselves, one at a time.
+test-alone: $(WITH)test-long bytecode
+	$(PYTEST) --target=test-alone $(ARGS)
 
 test-properties: $(WITH)test-long
 	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),random) $(BIN)/python -m pytest -n auto \

@@ -5,8 +5,8 @@ Each stage is a target of the Makefile. A failure does not stop the other stages
 runs again only after such a change, or if it is named.
 
 The stages form two halves, which can run on different machines: `ARGS=tests` and `ARGS=simulations`. The
-tests often wait for processes, so several stages run at a time. The simulations follow one by one, because
-each uses all cores.
+tests often wait for processes, so several stages run at a time. `test-alone` needs an idle machine, and waits
+for them. The simulations follow one by one, because each uses all cores.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from subjects import BENCHMARKS, DEPLOYMENT, EXAMPLES, INTEGRATIONS, INTEROP, MA
 CHECKOUT = Path(__file__).resolve().parents[1]
 RESULTS = CHECKOUT / "build" / "release-check"
 KERBEROS = ("krb5-config", "krb5kdc", "kadmin.local")
-TEST_STAGES = {
+CONCURRENT_STAGES = {
     "test-long": ("curl", "javac", "jq", "kcat", "mvn", *KERBEROS, "libsasl2-modules-gssapi-mit"),
     "test-apache": ("javac", "mvn", "chromium-headless-shell", "curl", "jq"),
     "test-install": ("cc", *KERBEROS),
@@ -39,6 +39,7 @@ TEST_STAGES = {
     "test-takeover": ("javac", "mvn"),
     "test-newest": ("curl", "javac", "jq", "kcat", "mvn"),
 }
+TEST_STAGES = CONCURRENT_STAGES | {"test-alone": ()}
 SIMULATION_STAGES = {"test-planted": (), "test-histories": (), "search": ()}
 STAGES = TEST_STAGES | SIMULATION_STAGES
 """Each stage, with the programs that it needs."""
@@ -50,6 +51,7 @@ IGNORED = {
     "lint-platforms": _BESIDE_THE_CODE + EXAMPLES + ("tests/*",),
     "test-planted": _BESIDE_THE_CODE + EXAMPLES + INTEGRATIONS,
     "test-histories": _BESIDE_THE_CODE + EXAMPLES + INTEGRATIONS,
+    "test-alone": _BESIDE_THE_CODE + EXAMPLES + INTEGRATIONS,
     "test-pythons": _BESIDE_THE_CODE + EXAMPLES,
     "test-install": ("docs/*", *BENCHMARKS, *DEPLOYMENT),
     "test-compiled": MANUAL + DEPLOYMENT + EXAMPLES + INTEGRATIONS,
@@ -137,8 +139,8 @@ def main() -> None:
     if chosen:
         prepare(chosen)
     with ThreadPool(options.jobs) as pool:  # its threads are daemons, so Ctrl-C starts no further stage
-        passed = pool.map(run_stage, [stage for stage in chosen if stage in TEST_STAGES], chunksize=1)
-    passed += [run_stage(stage) for stage in chosen if stage in SIMULATION_STAGES]
+        passed = pool.map(run_stage, [stage for stage in chosen if stage in CONCURRENT_STAGES], chunksize=1)
+    passed += [run_stage(stage) for stage in chosen if stage not in CONCURRENT_STAGES]
     print()
     for stage in STAGES:
         print(f"{stage:<17}{describe(stage)}")

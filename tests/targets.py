@@ -25,6 +25,7 @@ TARGETS = {
     "tools": "test-tools",
     "planted": "test-planted",
     "histories": "test-histories",
+    "alone": "test-alone",
     "long": "test-long",
     "simulation": "test-simulations",
     "quick": "test",

@@ -90,8 +90,8 @@ def test_large_records_come_one_at_a_time_to_a_topic_that_takes_them(tmp_path: P
     ("nemesis", "nodes"),
     [
         ("big-topics", "1+1"),
-        ("overload", "3+3"),
-        ("overload-kill", "3+3"),
+        pytest.param("overload", "3+3", marks=pytest.mark.alone),
+        pytest.param("overload-kill", "3+3", marks=pytest.mark.alone),
         ("over-quota", "1+1"),
         ("slow-uploads", "1+1"),
         ("replaced-disk", "1+3"),

@@ -132,3 +132,5 @@ def test_the_release_check_runs_two_stages_at_a_time_after_it_has_installed_for_
 
     not_run = set(re.findall(r"^([a-z-]+) +not run", printed, re.MULTILINE))
     assert not_run == {"test-planted", "test-histories", "search"}
+    events = re.findall(r"^([a-z-]+): (running|passed)", printed, re.MULTILINE)
+    assert events[-2:] == [("test-alone", "running"), ("test-alone", "passed")]
