@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import math
+import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -11,6 +13,8 @@ from kafkawire.aliases import Buffer
 from kraft.launch.local_cluster import HOST, ClusterPlan, NodePlan
 from kraft.process.clock import SystemClock
 from kraft.process.readiness import NodeAddresses
+from kraft.server.broker.broker import TICK_INTERVAL
+from kraft.server.broker.disks.stalls import MAX_GAP
 from kraft.server.config import build_config
 from kraft.server.config.sources import from_assignments
 from kraft.server.node import Node
@@ -38,6 +42,7 @@ class StallingDisk(LocalStorage):
 
     def __init__(self, clock: ShiftedClock) -> None:
         self.clock = clock
+        self._loop, self._loop_thread = asyncio.get_running_loop(), threading.current_thread()
         self.stall = 0.0
         self.before_write: Callable[[str], None] = lambda _path: None
         """Called with the path, in the thread that writes. It may wait, or raise StorageError."""
@@ -45,6 +50,17 @@ class StallingDisk(LocalStorage):
     def open(self, path: str, *, create: bool = False) -> LocalFile:
         file = super().open(path, create=create)
         return _StallingFile(self, file)
+
+    def pass_stall(self) -> None:
+        """Let the stall's time pass. While a thread waits, the broker goes on with its checks."""
+        stall = self.stall
+        if threading.current_thread() is self._loop_thread:
+            self.clock.ahead += stall
+            return
+        steps = math.ceil(stall / MAX_GAP)
+        for _ in range(steps):
+            self.clock.ahead += stall / steps
+            asyncio.run_coroutine_threadsafe(asyncio.sleep(TICK_INTERVAL), self._loop).result()
 
 
 class _StallingFile(LocalFile):
@@ -56,7 +72,7 @@ class _StallingFile(LocalFile):
         self._disk.before_write(self.path)
         super().write_at(position, data)
         if self.path.endswith(".log"):
-            self._disk.clock.ahead += self._disk.stall
+            self._disk.pass_stall()
 
 
 class OwnNodes:

@@ -17,8 +17,10 @@ async def start_nodes(tmp_path: Path) -> AsyncIterator[Callable[..., Awaitable[O
     """Starts the given numbers of controllers and brokers, except the last `later` nodes."""
     async with AsyncExitStack() as stack:
 
-        async def start(controllers: int, brokers: int, *, later: int = 0) -> OwnNodes:
-            nodes = OwnNodes(plan_cluster(controllers, brokers, tmp_path), stack, tmp_path)
+        async def start(
+            controllers: int, brokers: int, *, later: int = 0, settings: dict[str, str] | None = None
+        ) -> OwnNodes:
+            nodes = OwnNodes(plan_cluster(controllers, brokers, tmp_path), stack, tmp_path, settings)
             await nodes.start(nodes.plan.nodes[: len(nodes.plan.nodes) - later])
             return nodes
 

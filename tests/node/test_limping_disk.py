@@ -6,7 +6,8 @@ The broker itself must give up leadership wherever another broker can take over.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Any
+
+import pytest
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
@@ -16,13 +17,18 @@ from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.server.broker.broker import STALL_COOLDOWN, STALL_THRESHOLD
 from tests.applied_metadata import applied_everywhere
+from tests.own_nodes import OwnNodes
 from tests.waiting import PatientObserver, until
 
 TOPIC = "limping"
 STALL = STALL_THRESHOLD + 2.0
 """Seconds. The broker subtracts its thread's CPU time, which includes this process's garbage collections."""
 
-Start = Callable[[int, int], Awaitable[Any]]
+Start = Callable[..., Awaitable[OwnNodes]]
+
+pytestmark = pytest.mark.parametrize(
+    "settings", [{}, {"log.append.thread": "always"}], ids=["on the event loop", "in a thread"]
+)
 
 
 async def produce(client: ClusterClient, broker: int) -> ErrorCode:
@@ -32,8 +38,10 @@ async def produce(client: ClusterClient, broker: int) -> ErrorCode:
     return ErrorCode(result.error_code)
 
 
-async def test_a_leader_on_a_stalled_disk_gives_way_and_returns(start_nodes: Start) -> None:
-    nodes = await start_nodes(1, 2)
+async def test_a_leader_on_a_stalled_disk_gives_way_and_returns(
+    start_nodes: Start, settings: dict[str, str]
+) -> None:
+    nodes = await start_nodes(1, 2, settings=settings)
     async with ClusterClient(nodes.plan.bootstrap) as client:
         admin = Admin(client)
         await admin.create_topic(TOPIC, partitions=1, replication_factor=2)
@@ -61,8 +69,8 @@ async def test_a_leader_on_a_stalled_disk_gives_way_and_returns(start_nodes: Sta
         assert await produce(client, first) is ErrorCode.NONE
 
 
-async def test_a_broker_that_is_alone_goes_on(start_nodes: Start) -> None:
-    nodes = await start_nodes(1, 1)
+async def test_a_broker_that_is_alone_goes_on(start_nodes: Start, settings: dict[str, str]) -> None:
+    nodes = await start_nodes(1, 1, settings=settings)
     async with ClusterClient(nodes.plan.bootstrap) as client:
         admin = Admin(client)
         await admin.create_topic(TOPIC, partitions=1, replication_factor=1)
