@@ -199,3 +199,12 @@ def test_a_disk_counts_as_slow_for_a_multiple_of_its_wait(waits: list[float], sl
     for wait in waits:
         detector.measured(100.0 - wait, 100.0)
     assert detector.slow_until == 100.0 + slow_for
+
+
+@pytest.mark.parametrize(("seconds", "is_slow"), [(THRESHOLD / 2, False), (THRESHOLD + 3 * TICK, True)])
+def test_a_wait_in_a_thread_makes_a_disk_slow_only_if_it_is_a_stall(seconds: float, is_slow: bool) -> None:
+    watched = Watched()
+    work = watched.detector.begin()
+    watched.wait(seconds)
+    watched.detector.end(work)
+    assert (watched.detector.slow_until > watched.now) is is_slow

@@ -17,13 +17,16 @@ MAX_GAP = 1.0
 SLOW_WRITE = 0.1
 """Seconds for which a write on the event loop must have waited, for its disk to count as slow."""
 SLOW_BETWEEN_CHECKS = 0.5
-"""The same for a thread's operation, and for the event loop's waits between two checks."""
+"""The same for all waits of the event loop between two checks."""
 SLOW_FOR_EACH_SECOND = 200
 """A disk counts as slow for this multiple of a wait.
 
 Meanwhile threads write the small appends, at several times the CPU. Healthy disks and virtual machines pause
 now and then, so a short wait must have a short effect. If the disk is still slow, the event loop finds out
 with a further wait, and so loses about a two-hundredth of its time.
+
+A thread's wait counts only if it is a stall. Under a heavy producer, a sync of a healthy disk takes a second,
+while the appends to the page cache do not wait at all.
 """
 SLOW_FOR = 600.0
 """The most seconds for which a disk counts as slow after one wait."""
@@ -126,9 +129,8 @@ class StallDetector(Part):
             work.reached(job.progress())
         for work in (*self._in_flight, *self._of_jobs.values()):
             hanging = work.check(passed)
-            if hanging > SLOW_BETWEEN_CHECKS:
-                self._count_as_slow(hanging, now)
             if hanging > self._threshold:
+                self._count_as_slow(hanging, now)
                 self._start_cooldown(hanging, now, work.directory)
 
     def _count_as_slow(self, waited: float, now: float) -> None:
