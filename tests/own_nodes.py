@@ -13,14 +13,13 @@ from kafkawire.aliases import Buffer
 from kraft.launch.local_cluster import HOST, ClusterPlan, NodePlan
 from kraft.process.clock import SystemClock
 from kraft.process.readiness import NodeAddresses
-from kraft.server.broker.broker import TICK_INTERVAL
 from kraft.server.broker.disks.stalls import MAX_GAP
 from kraft.server.config import build_config
 from kraft.server.config.sources import from_assignments
 from kraft.server.node import Node
 from logstore.disk.storage import LocalFile, LocalStorage
 from tests.applied_metadata import applied_everywhere
-from tests.waiting import PATIENCE
+from tests.waiting import PATIENCE, until
 
 
 class ShiftedClock(SystemClock):
@@ -44,6 +43,8 @@ class StallingDisk(LocalStorage):
         self.clock = clock
         self._loop, self._loop_thread = asyncio.get_running_loop(), threading.current_thread()
         self.stall = 0.0
+        self.next_check: Callable[[], float] = lambda: 0.0
+        """The time at which the broker's next check of its disks is due."""
         self.before_write: Callable[[str], None] = lambda _path: None
         """Called with the path, in the thread that writes. It may wait, or raise StorageError."""
 
@@ -60,7 +61,11 @@ class StallingDisk(LocalStorage):
         steps = math.ceil(stall / MAX_GAP)
         for _ in range(steps):
             self.clock.ahead += stall / steps
-            asyncio.run_coroutine_threadsafe(asyncio.sleep(TICK_INTERVAL), self._loop).result()
+            asyncio.run_coroutine_threadsafe(self._until_checked(), self._loop).result()
+
+    async def _until_checked(self) -> None:
+        due = self.next_check()
+        await until(lambda: self.next_check() != due or not self.stall)
 
 
 class _StallingFile(LocalFile):
@@ -124,6 +129,7 @@ class OwnNodes:
         disk = self.disks[plan.node_id] = StallingDisk(clock)
         ready: asyncio.Future[NodeAddresses] = asyncio.get_running_loop().create_future()
         node = Node(config, ready.set_result, clock, disk)
+        disk.next_check = lambda: node._roles[1].loop_watch._due
         running = asyncio.create_task(node.run())
 
         async def stop() -> None:
