@@ -30,9 +30,8 @@ class Result:
         """The newer result, and the figures that it lacks if they are of the same machine and version."""
         if _without_load(self.machine) != _without_load(newer.machine):
             return newer
-        renewed = {figure.name for figure in newer.figures}
-        kept = [figure for figure in self.figures if figure.name not in renewed]
-        return Result(newer.machine, [*kept, *newer.figures])
+        in_page_order = {figure.name: figure for figure in (*self.figures, *newer.figures)}
+        return Result(newer.machine, list(in_page_order.values()))
 
 
 def _without_load(machine: str) -> str:
