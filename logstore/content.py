@@ -113,8 +113,8 @@ class LogContent:
         """The size from which an append is worth a thread of its own."""
         self.queued_append_bytes = NEVER_LARGE
         """The size from which a thread writes an append."""
-        self.idle_waiters: weakref.ref[set[None]] | None = None
-        """A token that all callers of `until_idle` hold. It also ends when their steps are abandoned."""
+        self.idle_waiters: weakref.ref[set[object]] | None = None
+        """The callers of `until_idle`. Only they hold the set, so it ends when their steps are abandoned."""
         self.roll_failure: StorageError | None = None
         """The error of a queued roll, until a caller of `roll` gets that error."""
         self.snapshots = SnapshotFiles(storage, directory, self.changes.sync_soon)
@@ -233,15 +233,14 @@ class LogContent:
 
     def until_idle(self) -> LogSteps[None]:
         """Wait until no change is queued, as long work must before it replaces files."""
-        token = self._waiters_token()
-        if token is None:
-            token = set()
-            self.idle_waiters = weakref.ref(token)
+        waiters, waiter = self._waiters() or set(), object()
+        waiters.add(waiter)
+        self.idle_waiters = weakref.ref(waiters)
         while (busy := self.changes.busy()) is not None:
             yield busy
-        del token
+        waiters.remove(waiter)
 
-    def _waiters_token(self) -> set[None] | None:
+    def _waiters(self) -> set[object] | None:
         return None if self.idle_waiters is None else self.idle_waiters()
 
     def queues_append(self, size: int) -> bool:
@@ -252,7 +251,7 @@ class LogContent:
         """
         if size < self.queued_append_bytes:
             return False
-        return self._waiters_token() is None or self.changes.busy() is not None
+        return not self._waiters() or self.changes.busy() is not None
 
     @contextlib.contextmanager
     def all_or_failed(self) -> Iterator[None]:

@@ -311,5 +311,5 @@ def test_steady_appends_leave_a_moment_to_work_that_needs_an_idle_log(queueing: 
     assert next(waiting) is queueing.busy()
     finish_changes(queueing)
     queueing.append_as_leader(batch(10), 0, 1)  # comes before the waiter's next step
-    assert list(waiting) == []
+    assert next(waiting, None) is None
     assert isinstance(queueing.append_as_leader(batch(10), 0, 1), QueuedAppend)

@@ -49,6 +49,8 @@ def breaches(source: str) -> Iterator[str]:
                 is_context = any("contextmanager" in ast.unparse(each) for each in node.decorator_list)
                 if not is_context and any(map(yields_before_cleaning_up, ast.walk(node))):
                     yield f"{node.name} cleans up after a yield"
+                for name in deleted_variables(node):
+                    yield f"{node.name} keeps {name} alive until its del"
 
 
 def narrowed_attributes(function: ast.AST) -> Iterator[str]:
@@ -58,6 +60,13 @@ def narrowed_attributes(function: ast.AST) -> Iterator[str]:
                 yield ast.unparse(tested)
             case ast.Call(ast.Name("isinstance"), [ast.Attribute() as tested, _]):
                 yield ast.unparse(tested)
+
+
+def deleted_variables(function: ast.AST) -> list[str]:
+    """The local variables that a function deletes. The `del` of an unused parameter keeps nothing alive."""
+    names = [node for node in ast.walk(function) if isinstance(node, ast.Name)]
+    assigned = {name.id for name in names if isinstance(name.ctx, ast.Store)}
+    return [name.id for name in names if isinstance(name.ctx, ast.Del) and name.id in assigned]
 
 
 def yields_before_cleaning_up(node: ast.AST) -> bool:
@@ -79,6 +88,7 @@ def test_a_compiled_module_keeps_the_rules(module: str) -> None:
         ("a = frozenset() & b.keys()", "line 1 combines a set with a view"),
         ("a = (each for each in b)", "line 1 has a lazy generator expression"),
         ("def f(a):\n with a:\n  yield", "f cleans up after a yield"),
+        ("def f(a):\n del a\n b = set()\n yield\n del b", "f keeps b alive until its del"),
     ],
 )
 def test_a_breach_is_recognised(source: str, breach: str) -> None:
