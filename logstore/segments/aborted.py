@@ -99,10 +99,11 @@ class AbortedTransactions:
         data = read_whole(storage, path_of(directory, base_offset, ABORTED_INDEX)) or b""
         index = cls.decode(base_offset, data)
         checksum_path = path_of(directory, base_offset, ABORTED_CHECKSUM)
-        stored = read_whole(storage, checksum_path) or b""
-        if len(stored) >= _CHECKSUM.size and stored != _CHECKSUM.pack(crc32c(data)):
-            raise CorruptIndexError("the checksum is wrong")
-        if data and len(stored) < _CHECKSUM.size:
+        stored = read_whole(storage, checksum_path)
+        if stored is not None and len(stored) >= _CHECKSUM.size:
+            if stored != _CHECKSUM.pack(crc32c(data)):
+                raise CorruptIndexError("the checksum is wrong")
+        elif data or stored is not None:  # even the remains of a checksum show that there was an index
             if not is_new:
                 raise CorruptIndexError("the checksum is missing")
             _save_checksum(storage, checksum_path, data)

@@ -234,12 +234,17 @@ def test_a_transaction_index_without_its_checksum_is_rebuilt(
     assert log.aborted_transactions(0, 8) == [(7, start) for start in range(0, 8, 2)]
 
 
-def test_a_missing_transaction_index_is_rebuilt(memory: MemoryStorage, open_log: OpenLog) -> None:
+@pytest.mark.parametrize("checksum_bytes", [4, 2, 0])
+def test_a_missing_transaction_index_is_rebuilt(
+    memory: MemoryStorage, open_log: OpenLog, checksum_bytes: int
+) -> None:
     log = open_log(segment_bytes=300)
     for number in range(4):
         write(log, 7, number)
         end_transaction(log, 7, ControlType.ABORT)
     log.close()
-    memory.remove(next(f"/data/t-0/{name}" for name in memory.list("/data/t-0") if ".txnindex" in name))
+    index = next(f"/data/t-0/{name}" for name in memory.list("/data/t-0") if ".txnindex" in name)
+    memory.remove(index)
+    memory.open(index.replace(".txnindex", ".txncrc")).truncate(checksum_bytes)
     log = open_log(segment_bytes=300, clean=True)
     assert log.aborted_transactions(0, 8) == [(7, start) for start in range(0, 8, 2)]
