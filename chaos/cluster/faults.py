@@ -342,10 +342,15 @@ class Faults:
 
         def heal() -> None:
             for sender, receiver in directions:
-                self._streams.heal(sender, receiver)
+                self._heal_link(sender, receiver)
 
         self._lasting(heal)
         return str(list(directions))
+
+    def _heal_link(self, sender: int, receiver: int) -> None:
+        """End a disconnect, unless `heal` has ended it: the link may since belong to a trial's disconnect."""
+        if not self._healed:
+            self._streams.heal(sender, receiver)
 
     def _disconnect(self) -> str:
         one, other = self._rng.sample(self._everybody(), 2)
@@ -390,7 +395,7 @@ class Faults:
         seconds = self._shape.lag + self._rng.uniform(0.5, 1.5)
         for direction in ((leader, follower), (follower, leader)):
             self._streams.disconnect(*direction)
-            self._after(seconds, self._streams.heal, *direction)
+            self._after(seconds, self._heal_link, *direction)
         return f"{follower} from {leader} {seconds:.1f}"
 
     def _lose_isr_answer(self) -> str:
@@ -413,7 +418,7 @@ class Faults:
                     link = controller.node_id, partition.leader
                     self._streams.disconnect(*link)
                     self._after(SHORT_DELAY / 4, self._streams.reset, *link)
-                    self._after(SHORT_DELAY / 2, self._streams.heal, *link)
+                    self._after(SHORT_DELAY / 2, self._heal_link, *link)
                 return
 
     def _isolate(self) -> str:

@@ -15,10 +15,13 @@ FOUND = [
     ("bucket", 613197844),  # followers took the leadership from each other, to mend a range without records
     ("cluster", 136),  # the check demanded erased records, in a batch that the log start offset divides
     ("mirrors", 44),  # the same, in a copy of such a batch
+    ("cluster", 3227652840),  # the timer of an earlier fault healed a part of the trial's disconnect
+    ("damage", 3227653673),  # a missing transaction index went unnoticed beside a shortened checksum
     ("damage", 613198196),  # a voter was removed, although another had come back without its log
     ("damage", 731074382),  # recovery guessed the start of an unsynced epoch within corrupt bytes
     ("operations", 3074669547),  # slow brokers were fenced while they opened a large topic's logs
     ("operations", 4185925511),  # each move of the autopilot reconfigured all replicas of its topic
+    ("replication", 3227654727),  # the check took a corrupt batch of a diverged log for a committed one
     ("soak", 61203213),  # the share coordinator remembered the keys of deleted queues
     ("soak", 1427047301),  # both ends of a stream kept an old fetch, with all its partitions
     ("soak", 846579681),  # caches and the broker's start kept outdated metadata images

@@ -179,7 +179,7 @@ class ReplicationInvariants:
             found = self._peek(partition, seen, end)
             if found and (seen < truth.pruned_to or (self.cleaner_runs and log.config.compacts)):
                 found = list(truth.before_compaction(found, seen))
-            for batch in self._damaged(key, seen) if found is None else found:
+            for batch in self._damaged(key, shadow) if found is None else found:
                 before = (shadow.batches[-1].base, shadow.batches[-1].epoch) if shadow.batches else (-1, -1)
                 identity = (batch.crc, *before)
                 known = self._lineage.setdefault((key, batch.base, batch.epoch), identity)
@@ -206,11 +206,15 @@ class ReplicationInvariants:
         del key
         return self._view.lost_power(broker_id, self._view.image.brokers[broker_id].incarnation)
 
-    def _damaged(self, key: TopicIdPartition, offset: int) -> list[KnownBatch]:
-        """The committed batch, if any, that belongs at an unreadable offset. Other replicas have it."""
+    def _damaged(self, key: TopicIdPartition, shadow: Shadow) -> list[KnownBatch]:
+        """The committed batch, if any, that belongs at the unreadable end of `shadow`.
+
+        Other replicas have that batch. No committed batch belongs behind a batch that was never committed.
+        """
         truth = self._truth(key)
-        number = truth.holding(offset)
-        return truth.batches[number : number + 1]
+        number = truth.holding(shadow.end)
+        has_diverged = 0 < number <= len(truth.batches) and not shadow.has(truth.batches[number - 1])
+        return [] if has_diverged else truth.batches[number : number + 1]
 
     def _commit(self, partition: LocalReplica, shadow: Shadow, truth: Truth) -> None:
         replica = partition.topic, partition.index, partition.local_id
