@@ -213,7 +213,7 @@ class ReplicationInvariants:
         """
         truth = self._truth(key)
         number = truth.holding(shadow.end)
-        has_diverged = 0 < number <= len(truth.batches) and not shadow.has(truth.batches[number - 1])
+        has_diverged = number > 0 and not shadow.has(truth.batches[number - 1])
         return [] if has_diverged else truth.batches[number : number + 1]
 
     def _commit(self, partition: LocalReplica, shadow: Shadow, truth: Truth) -> None:
