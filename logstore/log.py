@@ -532,11 +532,13 @@ class Log:
 
     # Truncation and retention.
 
-    def truncate_to(self, offset: int) -> Busy | None:
+    def truncate_to(self, offset: int, *, keeps_holes: bool = True) -> Busy | None:
         """Truncate the log, epochs and producer state from `offset` on.
 
         `end_offset` is then at most the start of that offset's batch. An offset in the remote head empties
-        the log at its start, since the producers' state there is unknown. Raises StorageError, KafkaError.
+        the log at its start, since the producers' state there is unknown. Without `keeps_holes`, corrupt or
+        missing batches just before `offset` go too (see `damaged_truncation`).
+        Raises StorageError, KafkaError.
         """
         content = self._content
         if self.has_remote_head and offset < self.local_start_offset:
@@ -549,7 +551,7 @@ class Log:
         content.check_usable()
         gap_before = self.producers.gap
         with content.segments.files.insisting_on_reads():
-            busy = truncation.truncate(content, offset)
+            busy = truncation.truncate(content, offset, keeps_holes=keeps_holes)
         self.integrity.forget_truncated()
         if self.producers.gap not in (None, gap_before):
             self.integrity.mark_all_unverified()  # the next verification locates the damage

@@ -24,10 +24,11 @@ from logstore.manifest import Listing
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import restore_producers
 from logstore.remote.remote_log import RemoteLog
+from logstore.segments.segment import Segment
 from logstore.segments.segment_files import FileSync
 
 
-def truncate(content: LogContent, offset: int) -> Busy | None:
+def truncate(content: LogContent, offset: int, *, keeps_holes: bool) -> Busy | None:
     """Remove the batch that contains `offset`, all later batches, and the state derived from them.
 
     `offset` must not precede the first segment. The manifest must stop listing a segment before that segment
@@ -47,15 +48,16 @@ def truncate(content: LogContent, offset: int) -> Busy | None:
         if (busy := content.changes.submit(recording, ChangeKind.BARRIER)) is not None:
             return busy
     with content.all_or_failed():
-        _drop_batches(content, offset)
+        _drop_batches(content, offset, keeps_holes)
     return None
 
 
-def _drop_batches(content: LogContent, offset: int) -> None:
+def _drop_batches(content: LogContent, offset: int, keeps_holes: bool) -> None:
     content.note_truncation(offset)
-    drops_segments = offset < content.segments.active.base_offset
-    content.segments.truncate(offset)
-    end = content.end_offset = content.segments.active.next_offset
+    active = content.segments.active
+    content.segments.truncate(offset, keeps_holes=keeps_holes)
+    truncated = content.segments.active
+    end = content.end_offset = truncated.next_offset
     content.durability.lower(end)
     content.cleaned_to = min(content.cleaned_to, end)
     content.local_start = min(content.local_start, end)
@@ -65,20 +67,34 @@ def _drop_batches(content: LogContent, offset: int) -> None:
     if content.producers.depends_on(end):
         segments, expiry = content.segments.all, content.producer_expiry
         content.producers = restore_producers(content.snapshots, segments, end, expiry)
+    if truncated.hole is not None:
+        _roll_behind_hole(content)
     # The removal of snapshots can wait for the next sync. After a power loss, recovery detects stale files.
     content.durability.names_changed = True
     drops_epochs = content.epochs.truncate_end(end)
-    content.changes.submit(_truncating_files(content, drops_segments, drops_epochs), ChangeKind.BARRIER)
+    has_new_active = content.segments.active is not active
+    change = _truncating_files(content, truncated, has_new_active, drops_epochs)
+    content.changes.submit(change, ChangeKind.BARRIER)
 
 
-def _truncating_files(content: LogContent, has_dropped_segments: bool, has_dropped_epochs: bool) -> Change:
-    if has_dropped_segments:  # if a power loss restored those segments, the log would have a hole
+def _roll_behind_hole(content: LogContent) -> None:
+    """Begin a segment at the log's end. Only its name can tell the next start where the hole ends."""
+    segments, end = content.segments, content.end_offset
+    content.durability.unsynced += [content.snapshots.save(end, content.producers), *segments.active.save()]
+    segments.roll(end, content.config, content.now_ms)
+    content.update_manifest()
+
+
+def _truncating_files(
+    content: LogContent, truncated: Segment, has_new_active: bool, has_dropped_epochs: bool
+) -> Change:
+    if has_new_active:  # a power loss must neither restore a dropped segment, nor drop a new one
         yield DirectoryNames(content.storage, content.directory)
-    active = content.segments.active
-    yield from content.changes.in_thread(active.file.truncating(active.size))
-    active.file.note_truncated()
-    active.file.edits += 1  # a load that has begun meanwhile may have read the dropped bytes
-    yield active.file.for_write_back()  # so that no power loss mixes old and new bytes
+    file = truncated.file
+    yield from content.changes.in_thread(file.truncating(truncated.size))
+    file.note_truncated()
+    file.edits += 1  # a load that has begun meanwhile may have read the dropped bytes
+    yield file.for_write_back()  # so that no power loss mixes old and new bytes
     if has_dropped_epochs:  # not earlier: batches that a power loss restores would contradict the checkpoint
         yield from content.saving_epochs()
 

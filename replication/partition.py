@@ -180,6 +180,7 @@ class LocalReplica:
         """Take the role that the metadata gives this replica. A stale image changes nothing."""
         if image.partition_epoch < self.partition_epoch or image.leader_epoch < self.role.epoch:
             return
+        self.is_electable = self.local_id in image.isr or self.local_id in image.elr  # a hold may truncate
         # While the role waits, the replica is usually offline in the new epoch: it neither leads nor fetches.
         is_held = not self.holds.prepare_role(self, image)
         waits = is_held or self._must_wait_to_lead(image)
@@ -193,7 +194,6 @@ class LocalReplica:
         else:
             self._step_down(FollowerRole(image.leader, image.leader_epoch))
         self.partition_epoch = image.partition_epoch
-        self.is_electable = self.local_id in image.isr or self.local_id in image.elr
         was_in_isr = self.is_in_isr
         self.is_in_isr = self.local_id in image.isr
         is_new_partition = image.leader_epoch == 0 and self.log.end_offset == 0
@@ -861,7 +861,7 @@ class LocalReplica:
         return log.busy()
 
     def _truncate(self, offset: int) -> Busy | None:
-        busy = self.log.truncate_to(offset)
+        busy = self.log.truncate_to(offset, keeps_holes=self.is_electable)
         if busy is None:
             self._after_truncation()
         return busy

@@ -13,8 +13,10 @@ from kraft.server.system.expiry_clock import ExpiryClock
 from logstore.compaction.compaction import _Cleaning
 from logstore.log import LogSlice
 from logstore.recovery.absence import Expected
+from logstore.recovery.damaged_truncation import truncate_segment
 from logstore.recovery.integrity import Integrity
 from logstore.recovery.recovery import LogLoader
+from logstore.segments import segments
 from logstore.segments.segment import Segment
 from metadata.controller.clocks import MachineClocks
 from metadata.controller.partitions import best_copy
@@ -43,6 +45,11 @@ def _needs_end_unless_compacted(self: Integrity, segment: Segment) -> bool:
 def _look_unless_compacted(self: LogLoader, number: int) -> None:
     if not self._config.compacts:
         _look_for_hole(self, number)
+
+
+def _truncate_before_hole(segment: Segment, offset: int, *, keeps_holes: bool) -> None:
+    del keeps_holes
+    truncate_segment(segment, offset, keeps_holes=False)
 
 
 def _first_in_rank(_: object, logs: Mapping[int, LogEnd]) -> int:
@@ -74,6 +81,11 @@ MUTANTS: Mapping[str, Mutant] = {
         "a running broker serves a batch that has changed since its first verification",
         ((Integrity, "confirm", _confirm_once),),
         scenarios.RUNNING_ROT,
+    ),
+    "truncation-ends-before-damage": Mutant(
+        "an electable follower that truncates a damaged segment also drops committed offsets",
+        ((segments, "truncate_segment", _truncate_before_hole),),
+        scenarios.DIVERGING_DAMAGED_LOGS,
     ),
     "last-leader-wins": Mutant(
         "after unclean stops the last leader is elected, whatever its log holds",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from chaos.cluster.scenarios import small_cluster
-from chaos.damage.files import FLIP, REMOVE
+from chaos.damage.files import FLIP, REMOVE, SHORTEN
 from chaos.simulation.scenario import Scenario
 from logstore.checkpoints import LEADER_EPOCHS
 from logstore.disk.files import LOG
@@ -24,6 +24,9 @@ _COMPACTED_QUEUE = ("key-writers", "queues", "compacted-queues")
 LOST_SEGMENTS = _small({"damage-stopped": 1.5}, REMOVE)
 LOST_COMPACTED_SEGMENTS = _small({"damage-stopped": 1.5}, REMOVE, producers=0, rare_clients=("key-writers",))
 RUNNING_ROT = _small({"damage-running": 2.0}, FLIP)
+DIVERGING_DAMAGED_LOGS = _small(
+    {"damage-running": 0.3, "isolate": 1.0, "elect": 0.5}, SHORTEN, FLIP, min_isr=3, producers=3
+)
 FAILING_REPAIRS = _small({"damage-stopped": 1.5}, REMOVE, FLIP, repairs_fail=True)
 REVERTS = _small({"revert": 1.0})
 CLONES = _small({"clone": 2.0}, brokers=4, further_brokers=1)

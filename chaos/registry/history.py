@@ -75,7 +75,7 @@ class RegistryFaults(AllFaults):
             return None
         self._streams.reset(victim.node_id, FIRST_CONTROLLER)
         self._streams.disconnect(FIRST_CONTROLLER, victim.node_id)
-        self._lasting(lambda: self._streams.heal(FIRST_CONTROLLER, victim.node_id))
+        self._lasting(lambda: self._heal_link(FIRST_CONTROLLER, victim.node_id))
         return str(victim.node_id)
 
 

@@ -111,7 +111,9 @@ def replay_segment(
 ) -> LogSteps[AbortedTransactions]:
     """Apply a segment's batches in [start, end) to `states`; return the transactions that they abort.
 
-    Batches that are appended between the steps count too. Raises StorageError.
+    No checksum covers a base offset, so each offset must fit between its neighbours. The scan therefore
+    includes one batch on either side of the range. Batches that are appended between the steps count too.
+    Raises StorageError.
     """
     aborted = AbortedTransactions()
 
@@ -119,8 +121,9 @@ def replay_segment(
         states.note_gap(max(start, segment.base_offset), int(min(end, segment.next_offset)))
 
     try:
-        resume_at = yield from segment.at_hand(partial(segment.locate, start))
-        replayed = 0
+        resume_at, reached, replayed = 0, segment.base_offset, 0
+        if start > segment.base_offset:
+            resume_at = yield from segment.at_hand(partial(segment.locate, start - 1))
         yield None
         while resume_at < segment.size:
             batches = yield from segment.next_headers(resume_at)
@@ -128,8 +131,14 @@ def replay_segment(
                 note_gap()
                 break
             for position, header in batches:
-                if header.base_offset >= end:
+                if header.base_offset < reached or header.next_offset > segment.next_offset:
+                    note_gap()
                     return aborted
+                if reached >= end:
+                    return aborted
+                resume_at, reached = position + header.size, header.next_offset
+                if reached <= start or header.base_offset >= end:
+                    continue
                 note = partial(_note_unverified, states, segment, position, header, expiry)
                 try:
                     # Only a transactional batch may need more of the file than its header.
@@ -138,7 +147,6 @@ def replay_segment(
                         aborted.append(transaction)
                 except KafkaError:
                     note_gap()
-                resume_at = position + header.size
                 replayed += 1
                 if replayed % _BATCHES_PER_STEP == 0:
                     yield None

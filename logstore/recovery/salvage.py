@@ -1,4 +1,4 @@
-"""Searches and truncates a segment with a corrupt batch, whose length field cannot be trusted."""
+"""Searches a segment with a corrupt batch, whose length field cannot be trusted."""
 
 from __future__ import annotations
 
@@ -118,18 +118,3 @@ def _may_be_batch(data: bytes, position: int, after: int, limit: int) -> bool:
     except KafkaError:
         return False
     return after <= header.base_offset <= header.last_offset < limit
-
-
-def truncate_before_damage(segment: Segment, offset: int) -> None:
-    """As `Segment.truncate`, but the segment ends before an earlier corrupt batch.
-
-    The replica fetches the rest from its leader. Raises StorageError.
-    """
-    size, aborted = segment.size, segment.aborted
-    segment.clear()
-    for _, header in scan_valid(segment.file, 0, size):
-        if header.next_offset > offset or header.base_offset < segment.next_offset:
-            break
-        segment.note(header.size, header.next_offset, header.largest_timestamp)
-    aborted.truncate(segment.next_offset)
-    segment.aborted = aborted

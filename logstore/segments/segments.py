@@ -7,10 +7,9 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 from zlib import crc32
 
-from kafkawire.errors import KafkaError
 from logstore.config import LogConfig
 from logstore.disk.files import LOG, SyncSoon
-from logstore.recovery.salvage import truncate_before_damage
+from logstore.recovery.damaged_truncation import truncate_segment
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.deletion import DeletedSegments
 from logstore.segments.scan import MAX_SPAN
@@ -174,10 +173,10 @@ class Segments:
         self._bases[number : number + len(old)] = [new.base_offset]
         self._warm = [segment for segment in self._warm if segment not in old]
 
-    def truncate(self, offset: int) -> None:
-        """Remove the batch that contains `offset` and all later batches; raises StorageError, KafkaError.
+    def truncate(self, offset: int, *, keeps_holes: bool) -> None:
+        """Remove the batch that contains `offset` and all later batches; raises StorageError.
 
-        The first segment starts at or before `offset`. The caller truncates the active segment's file.
+        The first segment starts at or before `offset`. See `truncate_segment` for the caller's part.
         """
         while self._bases[-1] > offset:
             self._delete(self.all[-1])
@@ -186,10 +185,7 @@ class Segments:
         self.files.activate(self.active.file)
         self.active.file.edits += 1  # outdates the running loads and copies
         self._warm = [segment for segment in self._warm if segment is not self.active]
-        try:
-            self.active.truncate(offset)
-        except KafkaError:
-            truncate_before_damage(self.active, offset)
+        truncate_segment(self.active, offset, keeps_holes=keeps_holes)
 
     def reset(self, offset: int, config: LogConfig, now_ms: int) -> None:
         """Delete every segment and begin an empty segment at `offset`; raises StorageError."""

@@ -21,6 +21,7 @@ FOUND = [
     ("damage", 731074382),  # recovery guessed the start of an unsynced epoch within corrupt bytes
     ("operations", 3074669547),  # slow brokers were fenced while they opened a large topic's logs
     ("operations", 4185925511),  # each move of the autopilot reconfigured all replicas of its topic
+    ("replication", 3227653290),  # a truncation ended before a corrupt batch, in an electable follower
     ("replication", 3227654727),  # the check took a corrupt batch of a diverged log for a committed one
     ("soak", 61203213),  # the share coordinator remembered the keys of deleted queues
     ("soak", 1427047301),  # both ends of a stream kept an old fetch, with all its partitions

@@ -9,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
+from logstore.log import EpochEnd
 from logstore.steps import run
 from metadata.levels import CLUSTER_VERSION, Level
 from metadata.records import FeatureLevelRecord
@@ -172,6 +173,20 @@ def test_a_follower_that_the_writes_need_is_not_emptied(make_bench: MakeBench) -
     rot(bench, 2, 1)
     settle(bench, {2: ReplicaHealth.BEYOND_REPAIR})
     assert (bench.state().isr, is_emptied(bench, 2)) == ((1, 2), False)
+
+
+@pytest.mark.parametrize("lost_from", [1, 3])
+def test_a_follower_in_sync_keeps_its_committed_offsets_when_it_truncates(
+    make_bench: MakeBench, lost_from: int
+) -> None:
+    bench = filled(make_bench, 3, 3)
+    bench.produce(1)
+    bench.fetch(2, 1)
+    follower = bench.partition(2)
+    found = follower.log.read(lost_from, 1, up_to=5)
+    found.file.truncate(found.position)
+    follower.truncate_to_agreement(EpochEnd(0, len(WHOLE)))
+    assert follower.log.end_offset == follower.high_watermark == len(WHOLE)
 
 
 def test_an_emptied_follower_does_not_join_by_its_old_log_end(make_bench: MakeBench) -> None:

@@ -134,23 +134,6 @@ def test_a_follower_keeps_whole_batches_when_the_disk_is_full(
     assert all(log.read(offset, 1, up_to=6).next_offset == offset + 1 for offset in range(6))
 
 
-@pytest.mark.parametrize("damaged", [0, 1])
-def test_a_truncation_that_meets_damage_ends_before_it(
-    memory: MemoryStorage, open_log: OpenLog, damaged: int
-) -> None:
-    """The leader has the additionally truncated records."""
-    log = open_log()
-    for _ in range(3):
-        log.append_as_leader(batch(), 1, NOW_MS)
-    sync(log)
-    memory.flip_bit(f"{DIRECTORY}/{0:020d}.log", 8 * (damaged * log.size // 3 + 16))  # the batch's magic byte
-    log.truncate_to(2)
-    assert log.end_offset == damaged
-    log.append_as_follower(build_batch([(NOW_MS, None, b"x")], base_offset=damaged, leader_epoch=2))
-    log.close()
-    assert open_log(clean=True).end_offset == damaged + 1
-
-
 def test_a_failed_truncation_fails_the_log(memory: MemoryStorage, open_log: OpenLog) -> None:
     log = open_log()
     for _ in range(3):

@@ -5,11 +5,13 @@ A create, rename or unlink is durable only after a sync of its directory, not of
 
 from __future__ import annotations
 
+import contextlib
 import random
 
 import pytest
 
 from chaos.simulation.disk import PowerLossError, PowerLossStorage
+from kafkawire.errors import KafkaError
 from kafkawire.records import build_batch, headers
 from logstore.config import LogConfig
 from logstore.log import Log
@@ -111,6 +113,34 @@ def test_a_truncation_over_several_segments_leaves_no_hole() -> None:
         assert offsets(log) == list(range(log.end_offset))
         if has_finished:
             assert log.end_offset == 1
+            return
+    pytest.fail("the truncation never finished")
+
+
+@pytest.mark.parametrize("keeps_names", [False, True])
+def test_a_power_loss_in_a_truncation_behind_a_corrupt_batch_hides_no_offset(keeps_names: bool) -> None:
+    for operations in range(100):
+        storage = LateNames()
+        log = Log.open(storage, DIRECTORY, LogConfig(segment_bytes=700), now_ms=NOW_MS)
+        append(log, 1, 14)
+        found = log.read(2, 1, up_to=3)
+        found.file.write_at(found.position, bytes(found.size))
+        sync(log)
+        storage.lose_power_after(operations)
+        has_finished = False
+        with contextlib.suppress(PowerLossError):
+            log.truncate_to(3)
+            has_finished = True
+        if keeps_names:
+            storage._durable = dict(storage._files)
+        storage.crash()
+        log = open_log(storage, recovery_point=3 if has_finished else 14)
+        assert log.end_offset >= 3
+        assert log.read(1, 1, up_to=3).next_offset == 2
+        with pytest.raises(KafkaError):
+            log.read(2, 1, up_to=log.end_offset)
+        if has_finished:
+            assert log.end_offset == 3
             return
     pytest.fail("the truncation never finished")
 

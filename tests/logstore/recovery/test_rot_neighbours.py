@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from logstore.config import LogConfig
-from tests.rotten_logs import NOW_MS, Replica, append, batches_of
+from tests.rotten_logs import NOW_MS, Replica, append
 
 LENGTH_AT = 9
 
@@ -28,8 +28,9 @@ def test_records_appended_after_a_truncation_survive_a_kill() -> None:
     replica = with_rotten_length(5, 1, recovery_point=5)
     replica.log.truncate_to(3)
     append(replica.log, 0, 1)
+    appended = replica.log.read(3, 1, up_to=4).bytes()
     log = replica.open(recovery_point=replica.log.recovery_point)
-    assert len(batches_of(log)) == replica.log.end_offset
+    assert (log.end_offset, log.integrity.salvage(3).bytes()) == (4, appended)
 
 
 def test_a_segment_without_a_readable_batch_expires() -> None:

@@ -215,6 +215,21 @@ def test_a_truncation_trusts_no_corrupt_batch_of_a_transaction(do_all: DoAll, of
     assert replica.log.last_stable_offset(4) == 4
 
 
+@pytest.mark.parametrize("wrong", [0, 1, 3, 4, 99])
+@pytest.mark.parametrize("has_snapshot", [False, True])
+def test_a_replay_trusts_no_base_offset(do_all: DoAll, wrong: int, has_snapshot: bool) -> None:
+    healthy, replica = written("pptpppp", 2000).log, written("pp", 2000)
+    if has_snapshot:
+        restart(replica)
+    append(replica, "tpppp")
+    found = replica.log.read(2, 1, up_to=7)
+    found.file.write_at(found.position, wrong.to_bytes(8))
+    replica.log.truncate_to(6)
+    verify_all(replica.log, do_all)
+    repair(replica.log, healthy, do_all)
+    assert replica.log.last_stable_offset(6) == 2
+
+
 def recovered(history: str, rotten: int) -> Replica:
     """A log whose recovery has skipped the batch at offset `rotten`."""
     replica = written(history)
