@@ -60,6 +60,7 @@ async def await_equal_ends(partitions: list[PartitionName], cluster: ClusterClie
         is_sound = calls.GroupState.BEHIND not in groups and not any(share.problems for share in shares)
         if (
             is_sound
+            and calls.is_every_duty_done(shares)
             and {(progress.topic, progress.partition) for progress in found} >= set(partitions)
             and all(
                 progress.end == progress.source_end and progress.open_transaction is None

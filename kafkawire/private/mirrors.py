@@ -6,6 +6,7 @@ and its message names the next step. None stands for an unknown number. Times ar
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from enum import Enum
 from fnmatch import fnmatchcase
 from typing import Any, Final
@@ -18,6 +19,8 @@ from kafkawire.private.call import Nothing, PrivateCall
 MAX_TOPICS_PER_CALL: Final = 500
 MAX_DIFFERENCES: Final = 100
 """The partitions that are named for one group."""
+TOPIC_DUTY: Final = -1
+"""The copy of topics, configs, ACLs and quotas, which is the duty of the active broker with the lowest id."""
 
 
 class MirrorState(Enum):
@@ -331,6 +334,21 @@ class MirrorProgress(msgspec.Struct, frozen=True):
     """The offsets of each topic that the source had deleted before this broker could copy them."""
     schema_warnings: tuple[str, ...] = ()
     """Clauses on the copied schemas that this registry cannot parse, and on deletions that may not follow."""
+    left_to_others: tuple[int, ...] = ()
+    """The duties that this broker has not had throughout a query that `refreshes`.
+
+    A duty is a partition of `__consumer_offsets` with its groups, or TOPIC_DUTY.
+    """
+
+
+def is_every_duty_done(shares: Iterable[MirrorProgress]) -> bool:
+    """Whether some broker has done each duty of a refresh.
+
+    Each broker goes by its own metadata. After a failover, the new coordinator may not know its role yet, and
+    then no share has its groups. Without this check, those groups would pass for copied.
+    """
+    left = [set(share.left_to_others) for share in shares]
+    return not left or not set.intersection(*left)
 
 
 class MirrorTopics(msgspec.Struct, frozen=True):

@@ -15,6 +15,7 @@ FOUND = [
     ("bucket", 613197844),  # followers took the leadership from each other, to mend a range without records
     ("cluster", 136),  # the check demanded erased records, in a batch that the log start offset divides
     ("mirrors", 44),  # the same, in a copy of such a batch
+    ("mirrors", 2086849666),  # a promotion went ahead while a new coordinator did not know its role
     ("cluster", 3227652840),  # the timer of an earlier fault healed a part of the trial's disconnect
     ("damage", 3227653673),  # a missing transaction index went unnoticed beside a shortened checksum
     ("damage", 613198196),  # a voter was removed, although another had come back without its log

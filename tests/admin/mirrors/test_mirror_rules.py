@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from kafkawire.private.mirrors import (
+    TOPIC_DUTY,
     GroupProgress,
     GroupState,
     ListedMirror,
@@ -77,6 +78,22 @@ def test_an_obstacle_holds_up_only_its_own_topic(status, lag, words):
 def test_a_silent_broker_or_a_problem_of_the_mirror_holds_up_each_topic():
     status = status_of(COMPLETE, gaps=("silent",), problems=(MirrorProblem(ProblemKind.LOGIN, "refused"),))
     assert [obstacle.reason for obstacle in find_obstacles(status, ["b"])] == ["refused", "silent"]
+
+
+@pytest.mark.parametrize(
+    ("left", "is_held_up"),
+    [
+        ([(0, 1), (TOPIC_DUTY, 2)], False),
+        ([(0, 1), (TOPIC_DUTY, 1, 2)], True),
+        ([(TOPIC_DUTY, 0), (TOPIC_DUTY, 1)], True),
+    ],
+)
+def test_a_duty_that_each_broker_leaves_to_others_holds_up_the_promotion(left, is_held_up):
+    mirror = ListedMirror("old", MirrorSource("localhost:9092"), "id", MirrorSettings())
+    topic = ListedTopic("a", "old", MirrorState.MIRRORING, 1, ("id",), "")
+    shares = {n: MirrorProgress((COMPLETE,), left_to_others=duties) for n, duties in enumerate(left)}
+    obstacles = find_obstacles(merge_progress(mirror, [topic], shares))
+    assert ["a failover is under way" in obstacle.reason for obstacle in obstacles] == [True] * is_held_up
 
 
 def test_repeated_tasks_and_blind_spots_are_named_and_hold_up_nothing():

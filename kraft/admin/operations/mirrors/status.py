@@ -28,6 +28,7 @@ from kafkawire.private.mirrors import (
     MirrorState,
     PartitionProgress,
     ProgressQuery,
+    is_every_duty_done,
 )
 from kraft.admin.operations.errors import FailureKind, OperationError, not_found, suggestion
 from kraft.admin.operations.mirrors.calls import ask, ask_each
@@ -71,7 +72,7 @@ class MirroredTopic(msgspec.Struct, frozen=True):
 
 
 class MirrorStatus(msgspec.Struct, frozen=True):
-    """A mirror with its progress. `source` is an address, and `gaps` names the brokers without a reply."""
+    """A mirror with its progress. `source` is an address, and `gaps` says which reports are missing."""
 
     name: str
     state: Literal["mirroring", "paused", "stopped"]
@@ -186,7 +187,7 @@ async def with_late_changes(target: Target, status: MirrorStatus) -> MirrorStatu
     asked = await ask_each(
         target, DESCRIBE_MIRROR, ProgressQuery(status.name, refreshes=True), target.broker_timeout
     )
-    unknown = ("the source or a broker has not answered in time",) if asked.gaps else ()
+    unknown = ("the source or a broker has not answered in time",) if asked.gaps else _undone(asked.responses)
     late = _merge_late(asked.responses, unknown) or LateChanges(
         unknown=("the brokers are older than 0.11.0",)
     )
@@ -228,12 +229,18 @@ def merge_progress(
         problems=with_remedies(
             mirror.name, (problem for share in shares.values() for problem in share.problems)
         ),
-        gaps=gaps,
+        gaps=gaps or _undone(shares),
         schema_versions=max((count for count in counts if count is not None), default=None),
         blind_spots=_blind_spots(mirror.settings, shares),
         late=_merge_late(shares, ()),
         schema_warnings=tuple(clause for share in shares.values() for clause in share.schema_warnings),
     )
+
+
+def _undone(shares: Mapping[int, MirrorProgress]) -> tuple[str, ...]:
+    if is_every_duty_done(shares.values()):
+        return ()
+    return ("no broker has compared some of the groups or topics, because a failover is under way",)
 
 
 def _state_of(mirror: ListedMirror) -> Literal["mirroring", "paused", "stopped"]:

@@ -9,6 +9,7 @@ import msgspec
 
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.mirrors import TOPIC_DUTY
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.coordination.internal_topics import InternalTopics
 from kraft.server.broker.groups.coordinator import GroupCoordinator
@@ -75,8 +76,24 @@ class MirrorContext(msgspec.Struct, frozen=True):
 
     def coordinates(self, group_id: str) -> bool:
         """Whether this broker coordinates the group, or nobody does."""
-        partition = self.image.topics.partition(CONSUMER_OFFSETS, self.groups.partition_of(group_id))
+        return self._coordinates_partition(self.groups.partition_of(group_id))
+
+    def _coordinates_partition(self, index: int) -> bool:
+        partition = self.image.topics.partition(CONSUMER_OFFSETS, index)
         return partition is None or partition.leader in (-1, self.base.identity.node_id)
+
+    @property
+    def has_topic_duty(self) -> bool:
+        """See TOPIC_DUTY."""
+        first = next(iter(self.image.active_brokers()), None)
+        return first is not None and first.broker_id == self.base.identity.node_id
+
+    def duties_of_others(self) -> set[int]:
+        """See `MirrorProgress.left_to_others`."""
+        offsets = self.image.topics.get(CONSUMER_OFFSETS)
+        indexes = range(0 if offsets is None else len(offsets.partitions))
+        duties = {index for index in indexes if not self._coordinates_partition(index)}
+        return duties if self.has_topic_duty else duties | {TOPIC_DUTY}
 
     def led(self, topic: TopicImage) -> Iterator[LocalReplica]:
         """The topic's replicas that lead on this broker."""

@@ -121,9 +121,7 @@ class Mirror:
             topics = TopicSurvey(context, self.source, record)
             access = AccessSync(context, self.source, record)
             groups = GroupSurvey(context, self.source, record, self._known_groups, is_final=is_final)
-            first = next(iter(context.image.active_brokers()), None)
-            has_lowest_id = first is not None and first.broker_id == context.base.identity.node_id
-            if record.is_running and has_lowest_id:
+            if record.is_running and context.has_topic_duty:
                 with self._noted_in(topics.problems):
                     await topics.compare()
                     await topics.apply()
@@ -199,6 +197,7 @@ class Mirror:
 
     async def refresh(self) -> MirrorProgress:
         """See `ProgressQuery`."""
+        left_before = self._context.duties_of_others()
         await self._sync(is_final=True)
         topics = [topic for topic, _ in self._context.image.topics.of_mirror(self._record.name)]
         led = [(replica.topic, replica.index) for topic in topics for replica in self._context.led(topic)]
@@ -214,7 +213,8 @@ class Mirror:
             with self._noted_in([]):
                 await self._probe(is_due=True)
         versions = await self._schemas.refresh()  # last, so that it covers the records up to `ends`
-        return replace(self.progress(ends), schema_versions=versions, late=late)
+        left = tuple(sorted(left_before | self._context.duties_of_others()))
+        return replace(self.progress(ends), schema_versions=versions, late=late, left_to_others=left)
 
     async def _with_deleted_schemas(self, late: LateChanges) -> LateChanges:
         try:
