@@ -33,6 +33,8 @@ class DamageInvariants(ReplicationInvariants):
     def __init__(self, view: DamagedCluster, trace: Trace, *, cleaner_runs: bool) -> None:
         super().__init__(view, trace, cleaner_runs=cleaner_runs)
         self._cluster = view
+        self._committed_ends: dict[tuple[int, TopicIdPartition], tuple[LocalReplica, int]] = {}
+        """Each replica when it was last observed, and its high watermark then."""
 
     def observe(self, partitions: Iterable[LocalReplica], *, after_power_loss: bool) -> None:
         """See `ReplicationInvariants`. No intact copy may lose its first records."""
@@ -43,7 +45,16 @@ class DamageInvariants(ReplicationInvariants):
                 self._cluster.storage(each).forget_appended(directory, each.log.end_offset)
             if each.log.start_offset and each.topic != SHARE_GROUP_STATE and not self._is_harmed(each):
                 raise ViolationError(f"an intact copy has deleted up to {each.log.start_offset}: {each!r}")
+            self._check_committed_end(each)
         super().observe(partitions, after_power_loss=after_power_loss)
+
+    def _check_committed_end(self, replica: LocalReplica) -> None:
+        """A harmed copy may lack records. But while it runs and is electable, it gives up no offsets."""
+        place, end = (replica.local_id, replica.key), replica.log.end_offset
+        observed, committed = self._committed_ends.get(place, (None, 0))
+        if observed is replica and replica.is_electable and end < committed:
+            raise ViolationError(f"an electable copy has truncated below {committed}: {replica!r}")
+        self._committed_ends[place] = replica, replica.high_watermark
 
     def _is_harmed(self, replica: LocalReplica) -> bool:
         return self._cluster.is_harmed(replica.local_id, replica.key)

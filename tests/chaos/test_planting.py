@@ -43,6 +43,7 @@ FIRST_SEEDS = {
     "move-omits-last-records": 22,
     "rotten-checkpoint-trusted": 2,
     "first-segment-passes-for-deleted": 4,
+    "truncation-ends-before-damage": 22,
     "last-leader-wins": 3,
     "offsets-expire-by-a-jump": 6,
     "read-hides-a-loss": 2,
