@@ -52,8 +52,10 @@ class DamageInvariants(ReplicationInvariants):
         """A harmed copy may lack records. But while it runs and is electable, it gives up no offsets."""
         place, end = (replica.local_id, replica.key), replica.log.end_offset
         observed, committed = self._committed_ends.get(place, (None, 0))
-        if observed is replica and replica.is_electable and end < committed:
-            raise ViolationError(f"an electable copy has truncated below {committed}: {replica!r}")
+        if observed is replica and end < committed:
+            partition = self._view.image.topics.partition(*replica.key)
+            if partition is not None and replica.local_id in (*partition.isr, *partition.elr):
+                raise ViolationError(f"an electable copy has truncated below {committed}: {replica!r}")
         self._committed_ends[place] = replica, replica.high_watermark
 
     def _is_harmed(self, replica: LocalReplica) -> bool:
