@@ -165,14 +165,14 @@ def write_epochs(
 
 
 def write_epochs_if_room(
-    storage: Storage, directory: str, entries: Iterable[EpochStart], with_checksum: bool
+    storage: Storage, directory: str, entries: Iterable[EpochStart], with_checksum: bool, durable: bool
 ) -> bool:
-    """As `write_epochs` without a sync. On a full disk the checkpoint is removed, and the result is False.
+    """As `write_epochs`. On a full disk the checkpoint is removed, and the result is False.
 
     Recovery rebuilds a missing checkpoint from the batches.
     """
     try:
-        write_epochs(storage, directory, entries, durable=False, with_checksum=with_checksum)
+        write_epochs(storage, directory, entries, durable=durable, with_checksum=with_checksum)
     except StorageFullError:
         storage.remove(f"{directory}/{LEADER_EPOCHS}")
         return False

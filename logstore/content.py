@@ -493,11 +493,11 @@ class LogContent:
         if lost and lost[-1].epoch <= first.epoch and remote.end_offset >= first.start_offset:
             self.replace_epochs(EpochCache(lost + known))
 
-    def saving_epochs(self) -> Generator[Job, None, bool]:
-        """Write the epochs' checkpoint, without a sync. False after a full disk: a later sync tries again."""
+    def saving_epochs(self, *, durable: bool = False) -> Generator[Job, None, bool]:
+        """Write the epochs' checkpoint. False after a full disk: a later sync tries again."""
         entries, self._unsaved_epoch_start = self.epochs.entries, None
         write = partial(
-            write_epochs_if_room, self.storage, self.directory, entries, self.config.checksums_epochs
+            write_epochs_if_room, self.storage, self.directory, entries, self.config.checksums_epochs, durable
         )
         had_room = yield from self.changes.in_thread(write)
         self.epochs_unsaved = not had_room or self.epochs.entries != entries

@@ -80,7 +80,12 @@ def _drop_batches(content: LogContent, offset: int, keeps_holes: bool) -> None:
 def _roll_behind_hole(content: LogContent) -> None:
     """Begin a segment at the log's end. Only its name can tell the next start where the hole ends."""
     segments, end = content.segments, content.end_offset
-    content.durability.unsynced += [content.snapshots.save(end, content.producers), *segments.active.save()]
+    segments.active.save_aborted()
+    with contextlib.suppress(StorageFullError):  # the batches can replace these files
+        content.durability.unsynced += [
+            *segments.active.save(),
+            content.snapshots.save(end, content.producers),
+        ]
     segments.roll(end, content.config, content.now_ms)
     content.update_manifest()
 
@@ -96,7 +101,8 @@ def _truncating_files(
     file.edits += 1  # a load that has begun meanwhile may have read the dropped bytes
     yield file.for_write_back()  # so that no power loss mixes old and new bytes
     if has_dropped_epochs:  # not earlier: batches that a power loss restores would contradict the checkpoint
-        yield from content.saving_epochs()
+        # Recovery could not rebuild a torn checkpoint from the batches of a hole.
+        yield from content.saving_epochs(durable=truncated.hole is not None)
 
 
 def reset(content: LogContent, offset: int) -> None:

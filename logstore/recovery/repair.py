@@ -21,6 +21,7 @@ from operator import attrgetter
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, headers, placeholder_at
+from logstore.checkpoints import write_epochs_if_room
 from logstore.compaction.cleaned_segment import BatchReader, CleanedSegment
 from logstore.content import LogContent
 from logstore.epochs import NO_EPOCH, EpochCache
@@ -213,15 +214,22 @@ class Repair:
             rebuild.install()
         if clear_snapshot is not None:  # in one step with the rebuilt state and the segment
             clear_snapshot()
+        self._restore_forgotten_epochs()
         self._content.swap(self._old)
         self._content.erased_to = 0
         self._integrity.forget(self._old)
-        if earlier := self._forgotten.entries:
-            self._content.replace_epochs(EpochCache([*earlier, *self._content.epochs.entries]))
         if self._compacted:
             self._content.purges.count += 1
             self._content.cleaned_to = min(self._content.cleaned_to, self._old[0].base_offset)
         yield from self._content.sync_names()
+
+    def _restore_forgotten_epochs(self) -> None:
+        """The checkpoint is written before the swap, since a start does not look for earlier epochs."""
+        content = self._content
+        if earlier := self._forgotten.entries:
+            content.replace_epochs(EpochCache([*earlier, *content.epochs.entries]))
+            entries, with_checksum = content.epochs.entries, content.config.checksums_epochs
+            write_epochs_if_room(content.storage, content.directory, entries, with_checksum, durable=False)
 
 
 def prepare_repair(content: LogContent, integrity: Integrity) -> LogSteps[None]:

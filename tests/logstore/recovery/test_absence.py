@@ -157,6 +157,16 @@ def test_lost_first_segments_differ_from_retention_without_manifest_and_epochs(
     assert log.epoch_starts(0, log.end_offset, 9) == healthy.log.epoch_starts(0, log.end_offset, 9)
 
 
+def test_the_epochs_that_a_repair_has_restored_survive_a_kill(do_all: DoAll) -> None:
+    harmed, healthy = filled(LISTED, LISTED)
+    start = stop(harmed, "killed after a sync")
+    for path in (f"{DIRECTORY}/{LEADER_EPOCHS}", *harmed.segments()[:3]):
+        harmed.storage.remove(path)
+    repair(start(), healthy.log, do_all)
+    log = start()
+    assert log.epoch_starts(0, log.end_offset, 9) == healthy.log.epoch_starts(0, log.end_offset, 9)
+
+
 def test_retention_from_before_the_level_raises_no_alarm_after_a_kill() -> None:
     (replica,) = filled(SMALL)
     assert replica.log.apply_retention(LATER_MS, bases(replica.log)[2])

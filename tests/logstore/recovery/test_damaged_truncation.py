@@ -6,11 +6,16 @@ replicas would then drop committed records.
 
 from __future__ import annotations
 
+import random
+from typing import Any
+
 import pytest
 
 from kafkawire.records import build_batch
 from logstore.config import LogConfig
+from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
+from logstore.segments.segment_files import SegmentFile
 from tests.rotten_logs import NOW_MS, DoAll, Replica, batches_of, filled, repair, verify_all
 
 CONFIG = LogConfig(segment_bytes=1100, index_interval_bytes=250)
@@ -47,6 +52,22 @@ def sync(log: Log) -> None:
 def place_of(log: Log, offset: int) -> tuple[str, int]:
     found = log.read(offset, 1, up_to=log.end_offset)
     return found.file.path, found.position
+
+
+def numbered(offset: int, *, count: int = 1, epoch: int = 0) -> bytes:
+    return build_batch([(NOW_MS, b"k", b"x" * 30)] * count, base_offset=offset, leader_epoch=epoch)
+
+
+def copied(batches: list[bytes], policy: str = "delete", seed: int = 0) -> Replica:
+    replica = Replica(LogConfig(cleanup_policy=policy), MemoryStorage(random.Random(seed)))
+    replica.log.append_as_follower(b"".join(batches))
+    sync(replica.log)
+    return replica
+
+
+def flip(replica: Replica, offset: int, field: str) -> None:
+    path, position = place_of(replica.log, offset)
+    replica.storage.flip_bit(path, 8 * position + FLIPPED_BITS[field])
 
 
 def check_repair(harmed: Replica, healthy: Replica, end: int, do_all: DoAll, then: str) -> None:
@@ -112,26 +133,19 @@ def test_a_truncation_keeps_the_intact_batches_behind_damage(field: str) -> None
     assert harmed.log.integrity.salvage(2).bytes() == batches_of(healthy.log)[2]
 
 
-@pytest.mark.parametrize("corrupt", [0, 1])
-def test_a_truncation_behind_damage_removes_the_whole_batch_of_its_offset(corrupt: int) -> None:
-    replica = Replica(LogConfig())
-    log = replica.log
-    for _ in range(4):
-        log.append_as_leader(build_batch([(NOW_MS, None, b"x")] * 3), 0, NOW_MS)
-    path, position = place_of(log, 3 * corrupt)
-    replica.storage.flip_bit(path, 8 * position + FLIPPED_BITS["magic"])
-    log.truncate_to(7)
-    assert log.end_offset == 6
+def test_a_truncation_behind_damage_removes_the_whole_batch_of_its_offset() -> None:
+    replica = copied([numbered(offset, count=3) for offset in (0, 3, 6, 9)])
+    flip(replica, 0, "magic")
+    replica.log.truncate_to(7)
+    assert replica.log.end_offset == 6
 
 
 @pytest.mark.parametrize("offset", [3, 4, 6])
 def test_a_log_that_need_not_keep_holes_ends_at_its_last_intact_batch(offset: int) -> None:
     """The offset may lie inside a lost batch, where no fetch could continue."""
-    replica = Replica(LogConfig())
-    log = replica.log
-    for _ in range(3):
-        log.append_as_leader(build_batch([(NOW_MS, None, b"x")] * 3), 0, NOW_MS)
-    batches, (path, position) = batches_of(log), place_of(log, 3)
+    batches = [numbered(base, count=3) for base in (0, 3, 6)]
+    replica = copied(batches)
+    log, (path, position) = replica.log, place_of(replica.log, 3)
     replica.storage.open(path).truncate(position)
     log.truncate_to(offset, keeps_holes=False)
     log.append_as_follower(b"".join(batches[1:]))
@@ -139,10 +153,68 @@ def test_a_log_that_need_not_keep_holes_ends_at_its_last_intact_batch(offset: in
 
 
 def test_a_gap_of_compaction_is_no_damage_to_a_truncation(do_all: DoAll) -> None:
-    log = Replica(LogConfig(cleanup_policy="compact")).log
-    for offset in (0, 1, 5, 9):
-        log.append_as_follower(build_batch([(NOW_MS, b"k", b"x")], base_offset=offset, leader_epoch=0))
+    log = copied([numbered(offset) for offset in (0, 1, 5, 9)], "compact").log
     for offset, end in [(8, 6), (5, 2)]:
         log.truncate_to(offset)
         verify_all(log, do_all)
         assert (log.end_offset, log.integrity.damaged) == (end, {})
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_the_reads_of_a_truncation_do_not_grow_with_the_gaps(
+    monkeypatch: pytest.MonkeyPatch, is_damaged: bool
+) -> None:
+    """An intact segment is read only near the offset, and a damaged one about once."""
+    sizes, read_at = [], SegmentFile.read_at
+
+    def counted(*arguments: Any) -> bytes:
+        sizes.append(len(data := read_at(*arguments)))
+        return data
+
+    monkeypatch.setattr(SegmentFile, "read_at", counted)
+    for count in (500, 2000):
+        replica = copied([numbered(2 * number) for number in range(count)], "compact")
+        size, last = replica.log.size, 2 * count - 2
+        if is_damaged:
+            flip(replica, last - 2, "record")
+        sizes.clear()
+        replica.log.truncate_to(last)
+        assert sum(sizes) < 30_000 + 2 * size * is_damaged
+
+
+@pytest.mark.parametrize("field", ["magic", "record"])
+@pytest.mark.parametrize("offset", [8, 9, 10])
+def test_a_batch_between_a_gap_and_damage_stays(offset: int, field: str) -> None:
+    replica = copied([numbered(base) for base in (0, 1, 5, 9, 10)], "compact")
+    flip(replica, 9, field)
+    replica.log.truncate_to(offset)
+    assert replica.log.end_offset == offset
+    assert replica.log.read(5, 1, up_to=offset).bytes() == numbered(5)
+
+
+@pytest.mark.parametrize("wrong", range(12))
+def test_a_wrong_offset_beside_damage_does_not_pass_for_a_gap(wrong: int) -> None:
+    replica = copied([numbered(base, count=2) for base in range(0, 14, 2)])
+    path, position = place_of(replica.log, 4)
+    flip(replica, 6, "magic")
+    replica.storage.open(path).write_at(position, wrong.to_bytes(8))
+    replica.log.truncate_to(8)
+    assert replica.log.end_offset == 8
+
+
+def test_an_epoch_within_a_hole_survives_a_power_loss() -> None:
+    for seed in range(10):
+        replica = copied([numbered(offset, epoch=max(0, offset - 3)) for offset in range(8)], seed=seed)
+        flip(replica, 4, "magic")
+        replica.log.truncate_to(5)
+        replica.storage.crash()
+        log = replica.open(clean=False, recovery_point=5)
+        assert (log.end_offset, log.epoch_at(4)) == (5, 1)
+
+
+def test_a_truncation_that_leaves_a_hole_needs_no_room() -> None:
+    replica = copied([numbered(offset) for offset in range(8)])
+    flip(replica, 4, "magic")
+    replica.storage.capacity = replica.storage.used
+    replica.log.truncate_to(5)
+    assert (replica.log.end_offset, replica.log.failed) == (5, None)
