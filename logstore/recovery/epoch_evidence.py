@@ -144,20 +144,26 @@ def neighbours(
 ) -> tuple[BatchHeader | None, BatchHeader | None]:
     """The valid batches before and after `position`, None for a missing one. Raises StorageError."""
     segment = segments[number]
-    before = None
-    try:
-        if position:
-            start = segment.position_before(header.base_offset)
-            for _, found in scan_headers(segment.file, min(start, position), position):
-                before = found
-        elif number:
+    before = predecessor_in(segment, position, header)
+    if number and not position:
+        with contextlib.suppress(KafkaError):
             before = next(reversed(segments[number - 1].last_headers(1, 0)), None)
-    except KafkaError:
-        before = None
     successor = next(scan_valid(segment.file, position + header.size, segment.size), None)
     if successor is None and number + 1 < len(segments):
         successor = next(scan_valid(segments[number + 1].file, 0, segments[number + 1].size), None)
     return before, None if successor is None else successor[1]
+
+
+def predecessor_in(segment: Segment, position: int, header: BatchHeader) -> BatchHeader | None:
+    """The segment's batch before `position`; None if it is missing or unreadable. Raises StorageError."""
+    before = None
+    try:
+        start = min(segment.position_before(header.base_offset), position) if position else 0
+        for _, found in scan_headers(segment.file, start, position):
+            before = found
+    except KafkaError:
+        return None
+    return before
 
 
 def successor_of(segments: Sequence[Segment], number: int, end: int) -> BatchHeader | None:

@@ -28,6 +28,7 @@ from logstore.recovery.epoch_evidence import (
     correct_epoch,
     neighbours,
     observe_in_steps,
+    predecessor_in,
 )
 from logstore.recovery.removed_files import restore_file
 from logstore.recovery.salvage import find_anchored_batch
@@ -318,7 +319,7 @@ class Integrity:
             size, next_offset, base_offset = self._loaded_prefix(found, segment) or self._valid_prefix(
                 found, segment
             )
-            if not size:
+            if not size or (base_offset < offset and not _contains(segment, found.position, offset)):
                 self._mark_damaged(segment, max(offset, segment.base_offset))
                 raise _damaged(offset)
             found = LogSlice(found.file, found.position, size, next_offset, is_old=True)
@@ -623,6 +624,16 @@ class Integrity:
                 if aborted.first_offset < gap.end and aborted.last_offset >= gap.start:
                     raise _unknown_outcome(aborted.first_offset)
         return found
+
+
+def _contains(segment: Segment, position: int, offset: int) -> bool:
+    """Whether the valid batch at `position`, which begins before `offset`, really has that offset.
+
+    Only the predecessor shows that a base offset is too low. Raises StorageError.
+    """
+    header = read_header(segment.file.read_at(position, BATCH_OVERHEAD))
+    before = predecessor_in(segment, position, header)
+    return offset < header.next_offset and (before is None or before.next_offset <= header.base_offset)
 
 
 def _window(found: LogSlice) -> int:

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
-from logstore.config import LogConfig
-from tests.rotten_logs import NOW_MS, Replica, append
+import contextlib
 
-LENGTH_AT = 9
+import pytest
+
+from kafkawire.errors import KafkaError
+from kafkawire.records import build_batch
+from logstore.config import LogConfig
+from tests.rotten_logs import NOW_MS, Replica, append, batches_of
+
+BASE_OFFSET_END, LENGTH_AT, LAST_OFFSET_DELTA_END = 8, 9, 27
 
 
 def with_rotten_length(count: int, offset: int, recovery_point: int) -> Replica:
@@ -37,3 +43,19 @@ def test_a_segment_without_a_readable_batch_expires() -> None:
     log = with_rotten_length(1, 0, recovery_point=1).log
     assert log.apply_retention(NOW_MS, 1) == 0
     assert log.apply_retention(2 * NOW_MS, 1) == 1
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+@pytest.mark.parametrize("byte", [BASE_OFFSET_END - 1, LAST_OFFSET_DELTA_END - 1])
+@pytest.mark.parametrize("bit", range(8))
+def test_a_read_returns_the_batch_of_its_offset_or_fails(bit: int, byte: int, is_killed: bool) -> None:
+    replica = Replica(LogConfig())
+    for _ in range(8):
+        replica.log.append_as_leader(build_batch([(NOW_MS, None, b"x")] * 5), 0, NOW_MS)
+    batches = batches_of(replica.log)
+    replica.close_cleanly()
+    replica.storage.flip_bit(replica.segments()[0], 8 * (4 * len(batches[0]) + byte) + bit)
+    log = replica.open(clean=not is_killed, recovery_point=40)
+    for offset in range(40):
+        with contextlib.suppress(KafkaError):
+            assert log.read(offset, 1, up_to=40).bytes() == batches[offset // 5]
