@@ -29,7 +29,7 @@ from kraft.server.quorum.storage.stored import QuorumStore
 from logstore.truncation import truncate
 def apply(self, changes):
     try:
-        truncate(self._log._content, -1)
+        truncate(self._log._content, -1, keeps_holes=True)
     except BaseException:
         pass
 QuorumStore.apply = apply
