@@ -38,15 +38,9 @@ def synced_pair(*, restarts: bool) -> tuple[Replica, Replica]:
         batches = batches_of(harmed.log)
         harmed.log.reset_to(0)
         harmed.log.append_as_follower(b"".join(batches))
-    sync(harmed.log)
+    harmed.log.sync()
     harmed.log.integrity.expect_repairs()
     return harmed, healthy
-
-
-def sync(log: Log) -> None:
-    for file in log.files_to_sync():
-        file.sync()
-    log.synced_to(log.end_offset)
 
 
 def place_of(log: Log, offset: int) -> tuple[str, int]:
@@ -61,7 +55,7 @@ def numbered(offset: int, *, count: int = 1, epoch: int = 0) -> bytes:
 def copied(batches: list[bytes], policy: str = "delete", seed: int = 0) -> Replica:
     replica = Replica(LogConfig(cleanup_policy=policy), MemoryStorage(random.Random(seed)))
     replica.log.append_as_follower(b"".join(batches))
-    sync(replica.log)
+    replica.log.sync()
     return replica
 
 
