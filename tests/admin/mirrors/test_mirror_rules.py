@@ -93,7 +93,8 @@ def test_a_duty_that_each_broker_leaves_to_others_holds_up_the_promotion(left, i
     topic = ListedTopic("a", "old", MirrorState.MIRRORING, 1, ("id",), "")
     shares = {n: MirrorProgress((COMPLETE,), left_to_others=duties) for n, duties in enumerate(left)}
     obstacles = find_obstacles(merge_progress(mirror, [topic], shares))
-    assert ["a failover is under way" in obstacle.reason for obstacle in obstacles] == [True] * is_held_up
+    reason = "no broker has compared some of the groups or topics yet"
+    assert [obstacle.reason for obstacle in obstacles] == [reason] * is_held_up
 
 
 def test_repeated_tasks_and_blind_spots_are_named_and_hold_up_nothing():

@@ -240,7 +240,7 @@ def merge_progress(
 def _undone(shares: Mapping[int, MirrorProgress]) -> tuple[str, ...]:
     if is_every_duty_done(shares.values()):
         return ()
-    return ("no broker has compared some of the groups or topics, because a failover is under way",)
+    return ("no broker has compared some of the groups or topics yet",)
 
 
 def _state_of(mirror: ListedMirror) -> Literal["mirroring", "paused", "stopped"]:
