@@ -67,6 +67,13 @@ class SourcePosition(NamedTuple):
     compares: bool = False
 
 
+class _SourceEpoch(NamedTuple):
+    """The source's leader epoch of the batch that ends at `end`."""
+
+    epoch: int
+    end: int
+
+
 class PartitionCopy:
     """The copy at its leader. `now` is monotonic seconds. Methods raise StorageError for a failed disk.
 
@@ -93,7 +100,7 @@ class PartitionCopy:
         self._role = replica.leads()
         self._position: SourcePosition | None = None
         self._last: BatchHeader | None = None
-        self._source_epoch = -1
+        self._source_epoch: _SourceEpoch | None = None
         self._source_start = 0
         self._source_end: int | None = None
         self._asked_end = -1
@@ -155,9 +162,16 @@ class PartitionCopy:
         if last is not None and last.record_count and self._source_start < end:
             return SourcePosition(end - 1, -1, 2 * last.size, compares=True)
         self.is_compared = True
-        if end < self._source_start:
-            self._source_epoch = -1  # that epoch may end in the gap, and the source would report a truncation
-        return SourcePosition(max(end, self._source_start), self._source_epoch, FETCH_BYTES)
+        return self._position_at(max(end, self._source_start))
+
+    def _position_at(self, offset: int) -> SourcePosition:
+        """Ask for new batches. The fetch names an epoch only if the batch just before `offset` has it.
+
+        The copy also advances without learning an epoch: over a gap, and by the part of an append that fits
+        on a full disk. An earlier batch's epoch may end there, and the source would report a truncation.
+        """
+        known = self._source_epoch
+        return SourcePosition(offset, known.epoch if known and known.end == offset else -1, FETCH_BYTES)
 
     @property
     def _has_only_deleted_records(self) -> bool:
@@ -210,7 +224,7 @@ class PartitionCopy:
         else:
             self.compare_again()
             if not has_start_moved:  # the source does not know the epoch, so the checksum must decide
-                self._source_epoch, self._retry_at = -1, now + RETRY_AFTER
+                self._source_epoch, self._retry_at = None, now + RETRY_AFTER
 
     def _note_copy_is_ahead(self, now: float) -> None:
         detail = (
@@ -266,8 +280,8 @@ class PartitionCopy:
                 self.fail(ProblemKind.DIVERGED)
                 return
             if is_equal:
-                self._source_epoch = theirs.partition_leader_epoch
-            self._position, self.is_compared = SourcePosition(end, self._source_epoch, FETCH_BYTES), True
+                self._source_epoch = _SourceEpoch(theirs.partition_leader_epoch, theirs.next_offset)
+            self._position, self.is_compared = self._position_at(end), True
 
     def _append_run(
         self, records: memoryview, source_end: int, now: float, now_ms: int
@@ -304,8 +318,8 @@ class PartitionCopy:
         for at, header in run:
             stamp(batches, at, header.base_offset, self._role.epoch)
         yield from self._append(batches, now)
-        self._last, self._source_epoch = last, last.partition_leader_epoch
-        self._position = SourcePosition(log.end_offset, self._source_epoch, FETCH_BYTES)
+        self._last, self._source_epoch = last, _SourceEpoch(last.partition_leader_epoch, last.next_offset)
+        self._position = self._position_at(log.end_offset)
         if may_lack_tombstones:
             self._on_compacted(self.replica, _missing_records(run, end_before))
         self._has_tombstones_until_ms = max(self._has_tombstones_until_ms, min(last.max_timestamp, now_ms))
@@ -361,9 +375,8 @@ class PartitionCopy:
             yield from self._append(bytearray(placeholder_at(log.end_offset, self._role.epoch, count)), now)
             if is_gap:
                 self._on_skipped(self.replica, skipped)
-            # The source's epoch may end within the gap, and the source would report a truncation.
-            self._last, self._source_epoch = batch_before(self.replica, log.end_offset), -1
-            self._position = SourcePosition(max(offset, self._source_start), self._source_epoch, FETCH_BYTES)
+            self._last = batch_before(self.replica, log.end_offset)
+            self._position = self._position_at(max(offset, self._source_start))
             yield None
 
     def _append(self, batches: bytearray, now: float) -> Iterator[Busy]:

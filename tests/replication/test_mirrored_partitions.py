@@ -33,10 +33,9 @@ PRODUCER = {"producer_id": 0, "producer_epoch": 0, "base_sequence": 0}
 DAY_MS = 86_400_000
 
 
-def batch(offset, *values, **fields):
-    return build_batch(
-        [(WALL_MS, b"key", value) for value in values], base_offset=offset, leader_epoch=7, **fields
-    )
+def batch(offset, *values, leader_epoch=7, **fields):
+    records = [(WALL_MS, b"key", value) for value in values]
+    return build_batch(records, base_offset=offset, leader_epoch=leader_epoch, **fields)
 
 
 class Mirrored(Bench):
@@ -151,6 +150,19 @@ def test_a_copy_that_ends_in_a_gap_claims_no_epoch_of_the_source():
     next(bench.copy.take(memoryview(batch(5, b"b")), 0, 6, bench.now, WALL_MS))
     bench.copy.compare_again()
     assert bench.copy.position(bench.now)[:2] == (5, -1)
+
+
+@pytest.mark.parametrize(("room", "position"), [(0, (1, 7)), (700_000, (2, -1))], ids=["none", "a part"])
+def test_a_copy_names_an_epoch_only_for_its_last_batch_if_a_full_disk_ends_an_append(room, position):
+    """The source's epoch 7 ends at offset 1. For a fetch of (2, 7), the source would report a truncation."""
+    bench, value = Mirrored(cleanup_policy="compact", segment_bytes=1 << 20), bytes(600_000)
+    bench.answer(batch(0, b"a"), end=1)
+    storage = bench.brokers[1].host.storage
+    storage.capacity = storage.used + room
+    later = batch(1, value, leader_epoch=8) + batch(2, value, leader_epoch=8)
+    assert bench.answer(later, end=3) is ProblemKind.UNWRITABLE
+    bench.answer(batch(2, value, leader_epoch=8), end=3)  # compaction has left nothing to compare
+    assert bench.copy.position(bench.now)[:2] == position
 
 
 def test_a_divergence_outlasts_leaders_and_ends_with_one_truncation():
