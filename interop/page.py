@@ -6,6 +6,7 @@ import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from rich import box
 from rich.table import Table
 from rich.text import Text
 
@@ -126,20 +127,30 @@ def _markdown(headings: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def run_table(title: str, reports: Sequence[Report], bad: set[tuple[str, str]]) -> Table:
-    """The terminal's table of clients and steps. `bad` holds the (client, step) pairs that fail the run."""
-    table = Table(title=title)
-    table.add_column("step", no_wrap=True)
-    table.add_column("comes to", no_wrap=True)
+    """The terminal's table of clients and steps. `bad` holds the (client, step) pairs that fail the run.
+
+    A cell has one character, so that all clients fit into 80 columns. The caption spells out each `!`.
+    """
+    table = Table("step", title=title, box=box.SIMPLE_HEAD, caption_justify="left", show_edge=False)
+    caption = []
     for number, report in enumerate(reports, start=1):
-        table.add_column(str(number), overflow="fold", min_width=2)
-        table.caption = f"{table.caption or ''}{number} {report.client} {report.version}\n"
+        table.add_column(str(number))
+        caption.append(f"{number} {report.client} {report.version}")
     for step, usual in EXPECTED.items():
         cells = []
-        for report in reports:
+        unusual: dict[str, list[str]] = {}
+        for number, report in enumerate(reports, start=1):
             outcome = report.outcome(step).outcome
             style = (
                 "bold red" if (report.client, step) in bad else "dim" if outcome == UNSUPPORTED else "green"
             )
-            cells.append(Text(_sign(step, outcome), style=style))
-        table.add_row(step, "" if usual == OK else usual, *cells)
+            sign = _sign(step, outcome)
+            if len(sign) > 1:
+                unusual.setdefault(outcome, []).append(str(number))
+                sign = "!"
+            cells.append(Text(sign, style=style))
+        table.add_row(step, *cells)
+        for outcome, numbers in unusual.items():
+            caption.append(f"! {step} ({', '.join(numbers)}): {outcome} instead of {usual}")
+    table.caption = "\n".join(caption)
     return table

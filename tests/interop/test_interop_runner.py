@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from rich.console import Console
 
 from interop import __main__ as interop
 from interop import page
@@ -79,6 +80,19 @@ def test_the_recorded_differences_are_the_known_ones() -> None:
         if not any(listed.covers(each.client, each.step, each.ours, each.kafka) for each in found)
     ]
     assert unused == []
+
+
+def test_a_terminal_of_80_columns_shows_every_client() -> None:
+    outcomes = ALL_GOOD | {"fenced_producer": "INVALID_PRODUCER_EPOCH"}
+    steps = {step: Outcome(outcome) for step, outcome in outcomes.items()}
+    reports = [Report(name, outcomes=steps) for name in every_client()]
+    console = Console(width=80, color_system=None)
+    with console.capture() as capture:
+        console.print(page.run_table("a cluster", reports, set()))
+    words = " ".join(capture.get().split())
+    for step in EXPECTED:
+        assert step + (" !" if step == "fenced_producer" else " ✓") * len(reports) in words
+    assert "INVALID_PRODUCER_EPOCH instead of PRODUCER_FENCED" in words
 
 
 def test_the_page_shows_the_recordings() -> None:
