@@ -59,6 +59,8 @@ class Level(IntEnum):
     """Iceberg tables that restore points keep and verify."""
     READABLE_REPLICAS = 16
     """Followers that adopt the cleaning of their leader, or report that they cannot serve reads yet."""
+    DAMAGED_RANGES = 17
+    """Entries beside each segment, and repairs between any two replicas."""
 
 
 NEWEST_LEVEL: Final = max(Level).value
@@ -80,6 +82,7 @@ FIRST_RELEASES: Final[Mapping[int, str]] = MappingProxyType(
         Level.RECORDED_DELETIONS: "0.13.0",
         Level.RESTORABLE_TABLES: "0.14.0",
         Level.READABLE_REPLICAS: "0.20.0",
+        Level.DAMAGED_RANGES: "0.21.0",
     }
 )
 """The first release of kraft-node for each level."""
