@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -24,6 +24,7 @@ from kraft.server.config.taken_over import KAFKA_FILES, OWN_FOLDER, is_taken_ove
 from kraft.server.data_directories import FormatError
 from kraft.system import CAN_FORK
 from logstore.checkpoints import META_PROPERTIES
+from logstore.disk.files import LOG
 from metadata.configs.takeover_keys import TAKE_OVER
 
 ZOOKEEPER: Final = "zookeeper.connect"
@@ -119,21 +120,55 @@ def after_takeover(start: Start) -> Start:
 
 
 def has_kafka_logs(directory: str) -> bool:
-    """Whether Kafka has run in the directory. `kafka-storage.sh format` alone leaves no log."""
-    with suppress(OSError, ValueError):  # the node reports an unreadable directory itself
-        is_formatted = os.path.exists(f"{directory}/{META_PROPERTIES}")
-        return is_formatted and not _has_own_data(directory) and any(Path(directory).glob("*-*/*.log"))
-    return False
+    """Whether Kafka has run in the directory. `kafka-storage.sh format` alone leaves no log.
+
+    Raises FormatError if Kafka has formatted the directory, and the rest cannot be read.
+    """
+    if not _is_written_by_java(directory):
+        return False
+    with _reading(directory):
+        if _has_own_files(directory):
+            return False
+        with os.scandir(directory) as entries:
+            folders = [each.path for each in entries if "-" in each.name and each.is_dir()]
+        return any(name.endswith(LOG) for folder in folders for name in os.listdir(folder))
 
 
 def _has_own_data(directory: str) -> bool:
-    """Java begins a properties file with a comment, and a node never does.
+    """Whether a node has run in the directory. Raises FormatError as `has_kafka_logs` does."""
+    if not _is_written_by_java(directory):
+        return _first_byte(directory) is not None
+    with _reading(directory):
+        return _has_own_files(directory)
 
-    A node also uses a directory that Kafka has only formatted, and then adds files that Kafka never writes.
+
+def _is_written_by_java(directory: str) -> bool:
+    """Java begins a properties file with a comment, and a node never does."""
+    return _first_byte(directory) == b"#"
+
+
+def _first_byte(directory: str) -> bytes | None:
+    """The start of `meta.properties`. None, if the file is missing or unreadable, says nothing of its owner.
+
+    The node reads that file again, and then stops, or goes on without the failed directory.
     """
-    with suppress(OSError, ValueError):
-        with Path(directory, META_PROPERTIES).open("rb") as file:
-            if file.read(1) != b"#" or os.path.exists(f"{directory}/cluster.properties"):
-                return True
+    with suppress(OSError, ValueError), Path(directory, META_PROPERTIES).open("rb") as file:
+        return file.read(1)
+    return None
+
+
+def _has_own_files(directory: str) -> bool:
+    """A node also uses a directory that Kafka has only formatted, and adds files that Kafka never writes."""
+    if "cluster.properties" in os.listdir(directory):
+        return True
+    with suppress(FileNotFoundError):
         return _OWN_CHECKSUM in Path(directory, "__cluster_metadata-0/quorum-state").read_bytes()
     return False
+
+
+@contextmanager
+def _reading(directory: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise FormatError(f"{error.filename or directory}: {error.strerror}") from error
