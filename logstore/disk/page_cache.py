@@ -8,9 +8,12 @@ read. A file system with a cache of its own, such as ZFS, always counts as cold.
 from __future__ import annotations
 
 import contextlib
+import errno
 import mmap
+import os
 from typing import Final, Protocol
 
+from logstore.disk.errors import storage_error
 from logstore.system.cached_pages import (
     CAN_PROBE,
     advise,
@@ -19,6 +22,7 @@ from logstore.system.cached_pages import (
     read_into,
     yield_core,
 )
+from logstore.system.direct_reads import open_uncached
 from logstore.system.mappings import FileMapping, map_range
 
 _PAGE: Final = mmap.PAGESIZE
@@ -62,6 +66,13 @@ class PageCache:
         The result is valid until its `release`.
         """
         del is_sequential
+        return file.read_at(position, size)
+
+    def read_medium(self, file: CachedFile, position: int, size: int) -> bytes:
+        """Read a range as the medium has it, and leave the cache as it is. For a thread; raises StorageError.
+
+        The result is shorter at the end of the file. Unsynced bytes of the range are written out first.
+        """
         return file.read_at(position, size)
 
     def release(self, data: bytes | memoryview) -> None:
@@ -119,15 +130,50 @@ class SystemCache(PageCache):
 
     def _read_in_pieces(self, file: CachedFile, position: int, size: int) -> memoryview:
         """Read into a reused buffer, and let waiting threads have the core after each piece."""
-        try:
-            memory = self._free_buffers.pop()
-        except IndexError:
-            memory = mmap.mmap(-1, BUFFER, access=mmap.ACCESS_COPY)
-        buffer, done = memoryview(memory)[:size], 0
+        buffer, done = self._take_buffer()[:size], 0
         while count := read_into(file.fileno(), buffer[done : done + PIECE], position + done):
             done += count
             yield_core()
         return buffer[:done]
+
+    def _take_buffer(self) -> memoryview:
+        """A buffer that begins at a page, until its `release`."""
+        try:
+            return memoryview(self._free_buffers.pop())
+        except IndexError:
+            return memoryview(mmap.mmap(-1, BUFFER, access=mmap.ACCESS_COPY))
+
+    def read_medium(self, file: CachedFile, position: int, size: int) -> bytes:
+        """See `PageCache`. Without direct I/O, only the pages that are not cached come from the medium."""
+        try:
+            if (descriptor := open_uncached(file.fileno(), file.path)) is not None:
+                try:
+                    return self._read_directly(descriptor, position, size)
+                finally:
+                    os.close(descriptor)
+        except OSError as error:
+            if error.errno != errno.EINVAL:  # a file system may refuse direct I/O only at the read
+                raise storage_error(error, file.path) from error
+        if self.has(file, position, size):
+            return file.read_at(position, size)
+        data = bytes(self.fill(file, position, size, is_sequential=False))
+        self.drop(file, position, len(data))
+        return data
+
+    def _read_directly(self, descriptor: int, position: int, size: int) -> bytes:
+        """Read whole pages, as direct I/O demands. An append to the file waits for at most one piece."""
+        buffer, pieces, end = self._take_buffer(), [], position + size
+        start = position - position % _PAGE
+        try:
+            while start < end:
+                count = read_into(descriptor, buffer[: min(PIECE, end + -end % _PAGE - start)], start)
+                pieces.append(bytes(buffer[max(position - start, 0) : min(count, end - start)]))
+                if count == 0 or count % _PAGE:  # the end of the file
+                    break
+                start += count
+        finally:
+            self.release(buffer)
+        return b"".join(pieces)
 
     def release(self, data: bytes | memoryview) -> None:
         """See `PageCache`."""

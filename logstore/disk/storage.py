@@ -7,7 +7,6 @@ shell runs `File.sync` in a thread.
 from __future__ import annotations
 
 import contextlib
-import errno
 import os
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -15,6 +14,10 @@ from typing import Final, Protocol, TypeVar
 
 from kafkawire.aliases import Buffer
 from logstore.disk.dirty_pages import DirtyPages, measure_dirty_pages
+from logstore.disk.errors import NO_SPACE, storage_error
+from logstore.disk.errors import CrossDeviceError as CrossDeviceError  # noqa: PLC0414 - offered with the port
+from logstore.disk.errors import StorageError as StorageError  # noqa: PLC0414 - offered with the port
+from logstore.disk.errors import StorageFullError as StorageFullError  # noqa: PLC0414 - offered with the port
 from logstore.disk.page_cache import PageCache, system_cache
 from logstore.system.files import (
     BINARY,
@@ -34,7 +37,6 @@ T = TypeVar("T")
 
 BLOCK: Final = 4096
 """Bytes that most file systems allocate at a time."""
-_NO_SPACE: Final = (errno.ENOSPC, errno.EDQUOT)
 
 Stamp = tuple[int, int, int]
 """The inode, the size and the time of the last change of a file or directory. No copy has the same stamp."""
@@ -45,23 +47,6 @@ MakeRoom = Callable[[str, int], bool]
 A node gives its storage such a function. An operation that finds no space calls the function, and is repeated
 for as long as space is freed.
 """
-
-
-class StorageError(Exception):
-    """A disk operation failed. `path` names the file, and `reason` is the system's message."""
-
-    def __init__(self, path: str, reason: str) -> None:
-        super().__init__(f"{path}: {reason}")
-        self.path = path
-        self.reason = reason
-
-
-class StorageFullError(StorageError):
-    """No space is left. Nothing of the write may be relied on. A sync never raises this error."""
-
-
-class CrossDeviceError(StorageError):
-    """A directory cannot be renamed in place, because it is in a lower layer of an overlayfs."""
 
 
 class Syncable(Protocol):
@@ -164,15 +149,6 @@ class Storage(Protocol):
         """Create or resize a file so that it occupies `size` bytes of the disk. Never uses `MakeRoom`."""
 
 
-def _storage_error(error: OSError, path: str) -> StorageError:
-    reason = error.strerror or str(error)
-    if error.errno in _NO_SPACE:
-        return StorageFullError(path, reason)
-    if error.errno == errno.EXDEV:
-        return CrossDeviceError(path, reason)
-    return StorageError(path, reason)
-
-
 def _failed_sync(error: OSError, path: str) -> StorageError:
     """A sync that finds no space has lost data like any failed sync, so freeing space does not mend it."""
     return StorageError(path, error.strerror or str(error))
@@ -214,7 +190,7 @@ class LocalFile:
         try:
             return pread(self._descriptor, size, position)
         except OSError as error:
-            raise _storage_error(error, self._path) from error
+            raise storage_error(error, self._path) from error
 
     def size(self) -> int:
         return os.fstat(self._descriptor).st_size
@@ -228,7 +204,7 @@ class LocalFile:
             if size or self.size():  # ext4 would write a new file that was emptied to the disk at its close
                 os.ftruncate(self._descriptor, size)
         except OSError as error:
-            raise _storage_error(error, self._path) from error
+            raise storage_error(error, self._path) from error
 
     def write_back(self) -> Iterator[None]:
         """Write most newly appended bytes to the disk, a piece per step, to shorten the next `sync`.
@@ -289,17 +265,17 @@ class LocalStorage:
 
         Each attempt asks for twice as much, since another program may take the space first.
         """
-        if error.errno in _NO_SPACE and self.free_pending():
+        if error.errno in NO_SPACE and self.free_pending():
             try:
                 return operation()
             except OSError as again:
                 error = again
-        while error.errno in _NO_SPACE and self._make_room is not None and self._make_room(path, size):
+        while error.errno in NO_SPACE and self._make_room is not None and self._make_room(path, size):
             try:
                 return operation()
             except OSError as again:
                 error, size = again, 2 * size
-        raise _storage_error(error, path) from error
+        raise storage_error(error, path) from error
 
     def close_descriptor(self, descriptor: int) -> None:
         """Close a file. A subclass may leave the last close of a removed file for later."""
@@ -340,7 +316,7 @@ class LocalStorage:
         except FileNotFoundError:
             return ()
         except OSError as error:
-            raise _storage_error(error, directory) from error
+            raise storage_error(error, directory) from error
 
     def make_directory(self, directory: str) -> bool:
         try:
@@ -350,7 +326,7 @@ class LocalStorage:
                 os.makedirs(directory, exist_ok=True)
         except FileExistsError as error:
             if not os.path.isdir(directory):
-                raise _storage_error(error, directory) from error
+                raise storage_error(error, directory) from error
             return False
         except OSError as error:
             self.repeat(partial(os.makedirs, directory, exist_ok=True), error, directory, BLOCK)
@@ -362,7 +338,7 @@ class LocalStorage:
         except FileNotFoundError:
             return
         except OSError as error:
-            raise _storage_error(error, path) from error
+            raise storage_error(error, path) from error
 
     def remove_directory(self, directory: str) -> None:
         for name in self.list(directory):
@@ -375,14 +351,14 @@ class LocalStorage:
             with contextlib.suppress(FileNotFoundError):
                 os.rmdir(directory)
         except OSError as error:
-            raise _storage_error(error, directory) from error
+            raise storage_error(error, directory) from error
 
     def rename(self, old: str, new: str) -> None:
         try:
             os.replace(old, new)
         except OSError as error:
-            if error.errno not in _NO_SPACE:
-                raise _storage_error(error, old) from error
+            if error.errno not in NO_SPACE:
+                raise storage_error(error, old) from error
             self.repeat(partial(os.replace, old, new), error, new)
 
     def read_text(self, path: str) -> str | None:
@@ -392,7 +368,7 @@ class LocalStorage:
         except FileNotFoundError:
             return None
         except OSError as error:
-            raise _storage_error(error, path) from error
+            raise storage_error(error, path) from error
 
     def write_text_atomically(self, path: str, text: str, *, durable: bool = True) -> None:
         try:
@@ -440,7 +416,7 @@ class LocalStorage:
             finally:
                 os.close(descriptor)
         except OSError as error:
-            raise _storage_error(error, path) from error
+            raise storage_error(error, path) from error
 
 
 def _is_written_to(device: int, file: File) -> bool:

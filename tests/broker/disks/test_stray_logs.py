@@ -16,8 +16,9 @@ from kraft.process.clock import SystemClock
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.stray_expiry import AGES_FILE, StrayExpiry
 from logstore.config import LogConfig
+from logstore.disk.errors import storage_error
 from logstore.disk.memory import MemoryStorage
-from logstore.disk.storage import LocalStorage, Storage, StorageError, _storage_error
+from logstore.disk.storage import LocalStorage, Storage, StorageError
 from logstore.log import Log
 from logstore.steps import run
 from replication.outbox import PendingWork
@@ -32,7 +33,7 @@ class LowerLayer(LocalStorage):
 
     def rename(self, old: str, new: str) -> None:
         if Path(old).is_dir():
-            raise _storage_error(OSError(errno.EXDEV, os.strerror(errno.EXDEV)), old)
+            raise storage_error(OSError(errno.EXDEV, os.strerror(errno.EXDEV)), old)
         super().rename(old, new)
 
 
