@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import glob
 import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from cli.image.mounts import is_read_only, mount_table, mounts_in
+from cli.image.mounts import NODE_FILES, is_of_engine, is_read_only, mount_table, mounts_in
 from cli.image.volumes import (
     START_EMPTY,
     Place,
@@ -22,7 +24,7 @@ from kraft.server.config import ConfigError, Setting
 from kraft.server.config.build import directories_in
 from kraft.server.config.setting import SettingSource
 from kraft.server.config.sources import IMAGE_ROOT
-from kraft.server.config.start import MEMBERSHIP_FILE, Start
+from kraft.server.config.start import Start
 from kraft.server.data_directories import LOCK_FILE
 
 HOME: Final = "var/lib/kraft"
@@ -37,10 +39,14 @@ _OF_OTHER_IMAGES: Final = (
     "kafka/kafka-logs",  # wurstmeister
 )
 _BY_HOST_NAME: Final = "kafka/kafka-logs-*"
-_ANONYMOUS: Final = re.compile(r"/volumes/[0-9a-f]{64}(/_data)?$")
-"""The source of an anonymous volume under Docker, podman and containerd."""
+_ANONYMOUS: Final = re.compile(r"/[0-9a-f]{64}(/_data)?$")
+"""The usual source of an anonymous volume under Docker, podman and containerd."""
 _EMPTY_DIR: Final = "/kubernetes.io~empty-dir/"
 _KEY: Final = "log.dirs"
+_SEARCH_DEPTH: Final = 2
+"""Reaches `kafka/data` in a volume that used to be mounted at `/bitnami`."""
+_MOST_FOLDERS: Final = 500
+"""For each level of each volume."""
 
 
 def with_image_directory(given: Mapping[str, Setting], environment: Mapping[str, str]) -> dict[str, Setting]:
@@ -50,10 +56,25 @@ def with_image_directory(given: Mapping[str, Setting], environment: Mapping[str,
     chosen = _with_choice(given, environment, known)
     log_dirs, metadata_dir = directories_in(chosen, environment)
     used = _places((*log_dirs, metadata_dir), root)
-    declared = environment.get(START_EMPTY)
-    if not declared or os.path.realpath(declared) not in {each.path for each in used}:
-        refuse_empty_start(used, known, _setting_name(chosen))
+    declared = environment.get(START_EMPTY, "")
+    is_declared_new = bool(declared) and os.path.realpath(declared) in {each.path for each in used}
+    if not is_declared_new and all(each.is_empty for each in used):
+        # Several brokers may share a volume, if each has a setting that names its own folder there.
+        has_own_folder = chosen == given and all(each.is_on_volume for each in used)
+        found = _nodes_in_volumes(root, 0 if has_own_folder else _SEARCH_DEPTH)
+        refuse_empty_start(used, (*known, *found), _setting_name(chosen))
     return chosen
+
+
+def _nodes_in_volumes(root: Path, depth: int) -> list[Place]:
+    """The directories with a node's data in all writable volumes, down to `depth` levels below a mount."""
+    found = []
+    for point in parse_volumes(mount_table(), root):
+        if os.path.isdir(point) and not is_of_engine(point, root) and not is_read_only(point):
+            for level in range(depth + 1):
+                folders = glob.iglob(os.path.join(glob.escape(str(point)), *"*" * level, ""))
+                found += [each for each in islice(folders, _MOST_FOLDERS) if _has_data(Path(each))]
+    return _places(found, root)
 
 
 def _setting_name(given: Mapping[str, Setting]) -> str:
@@ -75,7 +96,7 @@ def _with_choice(
         choice = choose_default(home, others)
         return {**given, _KEY: Setting(str(choice.path), "the image", warning=choice.warning)}
     log_dirs, _ = directories_in(given, environment)
-    choice = choose_beside_setting(_places(log_dirs, root), home)
+    choice = choose_beside_setting(_places(log_dirs, root), home, others)
     if choice.path is None:
         return dict(given)
     origin = given[_KEY if is_set else "log.dir"].origin
@@ -97,7 +118,11 @@ def parse_volumes(table: str, root: Path) -> dict[Path, Volume]:
     volumes = {}
     for source, point, is_tmpfs in mounts_in(table, root):
         is_temporary = is_tmpfs or _EMPTY_DIR in source
-        if not (is_temporary and point == root / "tmp"):
+        if is_temporary and point == root / "tmp":
+            continue
+        if is_tmpfs:
+            volumes[point] = Volume.MEMORY
+        else:
             volumes[point] = Volume.ANONYMOUS if _ANONYMOUS.search(source) else Volume.MOUNTED
     return volumes
 
@@ -126,7 +151,7 @@ def _known_places(root: Path) -> list[Place]:
     """The directory of this image, and then those of other images."""
     usual = _places((root / each for each in (HOME, *_OF_OTHER_IMAGES)), root)
     only_if_used = _places((root / _OF_CHART, *root.glob(_BY_HOST_NAME)), root)
-    return [*usual, *(each for each in only_if_used if each.has_data)]
+    return [*usual, *(each for each in only_if_used if not each.is_empty)]
 
 
 def _places(directories: Iterable[str | Path], root: Path) -> list[Place]:
@@ -143,11 +168,25 @@ def _place(directory: Path, volumes: Mapping[Path, Volume], root: Path) -> Place
     return Place(
         str(path),
         Volume.NONE if is_for_other_files else volumes.get(point, Volume.NONE),
-        has_data=any(os.path.exists(path / each) for each in ("meta.properties", MEMBERSHIP_FILE)),
+        has_data=_has_data(path),
         is_writable=_is_writable(existing),
         is_below_mount=is_below_mount,
         expects_volume=path.is_relative_to(root / _DECLARED_VOLUME),
+        is_readable=_is_readable(path),
     )
+
+
+def _has_data(directory: Path) -> bool:
+    return any(os.path.exists(directory / each) for each in NODE_FILES)
+
+
+def _is_readable(directory: Path) -> bool:
+    """Whether the system says if a node's file is in the directory, and does not fail instead."""
+    try:
+        (directory / NODE_FILES[0]).stat()
+    except OSError as error:
+        return isinstance(error, FileNotFoundError | NotADirectoryError)
+    return True
 
 
 def _nearest_existing(path: Path) -> Path:

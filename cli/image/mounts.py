@@ -8,6 +8,9 @@ from typing import Final, NamedTuple
 
 from kraft.system import posix
 
+NODE_FILES: Final = ("meta.properties", "membership.json")
+"""A directory with one of these files holds a node's data."""
+_OF_ENGINE: Final = ("proc", "sys", "dev")
 _MOUNT_TABLE: Final = Path("/proc/self/mountinfo")
 
 
@@ -32,6 +35,11 @@ def mounts_in(table: str, root: Path) -> list[Mount]:
         if root in Path(point).parents:
             mounts.append(Mount(source, Path(point), " - tmpfs " in line))
     return mounts
+
+
+def is_of_engine(point: Path, root: Path) -> bool:
+    """Whether a mount is one of those that every container has."""
+    return point.relative_to(root).parts[0] in _OF_ENGINE
 
 
 def is_read_only(path: Path) -> bool:

@@ -17,15 +17,13 @@ from pathlib import Path
 from stat import S_IROTH, S_ISDIR, S_IWOTH
 from typing import Final
 
-from cli.image.mounts import is_read_only, mount_table, mounts_in
+from cli.image.mounts import NODE_FILES, is_of_engine, is_read_only, mount_table, mounts_in
 from kraft.system import posix
 
 DEFAULT_USER: Final = 10001
 OTHER_USERS: Final = {1000: 1000, 1001: 0}
 """The group of each user."""
 SWITCHES: Final = "usr/libexec/kraft/users"
-_OF_ENGINE: Final = ("proc", "sys", "dev")
-_NODE_FILES: Final = frozenset({"meta.properties", "membership.json"})
 _MOST_ENTRIES: Final = 500
 """For each mount. Health checks pay for this search too."""
 
@@ -44,7 +42,7 @@ def become_owner(command: Sequence[str], root: Path = Path("/")) -> None:
     if posix.os.getuid() != DEFAULT_USER or not _may_switch(root / SWITCHES):
         return
     points = [each.point for each in mounts_in(mount_table(), root)]
-    user = chosen_user(it for it in points if it.relative_to(root).parts[0] not in _OF_ENGINE)
+    user = chosen_user(it for it in points if not is_of_engine(it, root))
     if user != DEFAULT_USER:
         switch = str(root / SWITCHES / str(user) / "setpriv")
         ids = [f"--reuid={user}", f"--regid={OTHER_USERS[user]}", "--keep-groups"]
@@ -60,7 +58,7 @@ def chosen_user(mount_points: Iterable[Path]) -> int:
 
 def _claims(point: Path) -> Iterator[tuple[Claim, int]]:
     for path, status in islice(_entries(point), _MOST_ENTRIES):
-        if path.name in _NODE_FILES:
+        if path.name in NODE_FILES:
             yield Claim.NODE_DATA, status.st_uid
         elif not status.st_mode & S_IROTH:
             yield Claim.PRIVATE, status.st_uid
@@ -77,7 +75,7 @@ def _entries(point: Path) -> Iterator[tuple[Path, os.stat_result]]:
         with suppress(OSError):
             yield path, (status := path.lstat())
             if S_ISDIR(status.st_mode):
-                of_node = [path / name for name in _NODE_FILES if os.path.exists(path / name)]
+                of_node = [path / name for name in NODE_FILES if os.path.exists(path / name)]
                 pending.extend(of_node or islice(path.iterdir(), _MOST_ENTRIES))
 
 

@@ -3,6 +3,10 @@
 Each of Kafka's images has its own default directory, and a Compose file mounts its volume there. A node that
 writes elsewhere serves well, and loses its records when the container is removed. The `choose_…` functions
 avoid that where they may, and `refuse_empty_start` and `storage_warnings` check the result.
+
+The image declares one volume, at `/var/lib/kraft`, so an engine mounts something there even if the user has
+not. Any other mount is the user's own. Only a guess from the mount's source tells whether a volume is
+anonymous. That guess may lead to a warning or a refusal, and never chooses a directory.
 """
 
 from __future__ import annotations
@@ -27,10 +31,12 @@ class Volume(Enum):
 
     NONE = auto()
     """The container's own file system."""
+    MEMORY = auto()
+    """A tmpfs, which is empty at each start."""
     ANONYMOUS = auto()
-    """A volume that the engine has made by itself. `docker compose down` abandons such a volume."""
+    """A volume that looks as if the engine had made it. `docker compose down` abandons such a volume."""
     MOUNTED = auto()
-    """A volume or a folder that the user has mounted."""
+    """Any other volume or folder."""
 
 
 class Place(msgspec.Struct, frozen=True):
@@ -46,9 +52,20 @@ class Place(msgspec.Struct, frozen=True):
     is_writable: bool = True
     is_below_mount: bool = False
     expects_volume: bool = False
+    is_readable: bool = True
 
     @property
-    def is_mounted(self) -> bool:
+    def is_empty(self) -> bool:
+        """Whether the directory is known to hold no node."""
+        return self.is_readable and not self.has_data
+
+    @property
+    def is_on_volume(self) -> bool:
+        return self.volume is not Volume.NONE
+
+    @property
+    def seems_lasting(self) -> bool:
+        """Whether the directory seems to outlive `docker compose down`. This is a guess."""
         return self.volume is Volume.MOUNTED
 
 
@@ -72,48 +89,80 @@ def choose_default(home: Place, others: Sequence[Place]) -> Choice:
             f"{used[0].path} and {used[1].path} both hold the data of a node. "
             "Name one of them in KAFKA_LOG_DIRS."
         )
-    places = (home, *others)
-    mounted = (each for each in places if each.is_mounted)
-    writable = (each for each in places if each.is_writable)
-    return Choice([*used, *mounted, *writable, home][0].path)
+    if used:
+        return Choice(used[0].path, _check_abandoned(used[0], others))
+    writable = (each for each in (home, *others) if each.is_writable)
+    chosen = [*_on_volumes(others), *writable, home][0]
+    _check_not_passed_over(chosen, (home, *others))
+    return Choice(chosen.path)
 
 
-def choose_beside_setting(wanted: Sequence[Place], home: Place) -> Choice:
+def choose_beside_setting(wanted: Sequence[Place], home: Place, others: Sequence[Place]) -> Choice:
     """The directory of a node whose file or `KAFKA_…` variable names `wanted`. Raises ConfigError.
 
-    Images before 0.15.0 overruled such a setting, and wrote to `home`. Their volumes stay in use.
+    Images before 0.15.0 overruled such a setting, and wrote to `home`. Their volumes stay in use. A setting
+    that misses the user's volume yields to that volume too.
     """
-    paths = [each.path for each in wanted]
+    first = wanted[0]
     if home.has_data:
-        if home.path in paths:
+        if home.path in {each.path for each in wanted}:
             return Choice(None)
-        _check_abandoned(home, wanted)
+        _check_abandoned(home, (*wanted, *others))
         remedy = "Remove the setting, or stop the node and move the files"
-        return Choice(home.path, f"{paths[0]} is not used, since the data is in {home.path}. {remedy}")
-    is_new = not any(each.has_data for each in wanted)
-    if any(each.is_mounted for each in wanted):
+        return Choice(home.path, f"{first.path} is not used, since the data is in {home.path}. {remedy}")
+    if any(each.is_on_volume or not each.is_empty for each in wanted):
         return Choice(None)
-    expects_volume = any(each.expects_volume for each in wanted)
-    can_stand_in = home.volume is Volume.ANONYMOUS and home.is_writable
-    is_in_container = all(each.volume is Volume.NONE for each in wanted)
-    if is_new and (home.is_mounted or (expects_volume and is_in_container and can_stand_in)):
-        reason = f"{paths[0]} is not on a volume, so the node uses the volume at {home.path}"
-        return Choice(home.path, f"{reason}. Remove the setting")
-    return Choice(None)
+    volumes = [each for each in _on_volumes(others) if not each.is_below_mount]
+    if any(each.expects_volume for each in wanted) and home.is_on_volume and home.is_writable:
+        volumes.append(home)
+    chosen = [*(each for each in volumes if each.has_data), *volumes, first][0]
+    if chosen.is_empty:
+        _check_not_passed_over(chosen, (home, *volumes))
+    if chosen is first:
+        return Choice(None)
+    reason = f"{first.path} is not on a volume, so the node uses the volume at {chosen.path}"
+    return Choice(chosen.path, f"{reason}. Remove the setting")
+
+
+def _on_volumes(places: Sequence[Place]) -> list[Place]:
+    """The places that are on a volume: disks before memory, and a mount of its own before one at a parent."""
+    on_volumes = (each for each in places if each.is_on_volume)
+    return sorted(on_volumes, key=lambda each: (each.volume is Volume.MEMORY, each.is_below_mount))
+
+
+def _check_not_passed_over(chosen: Place, known: Sequence[Place]) -> None:
+    """Raise ConfigError if another volume seems better suited for a new node than the `chosen` directory."""
+
+    def suitability(place: Place) -> tuple[bool, bool]:
+        return place.seems_lasting, place.seems_lasting and not place.is_below_mount
+
+    best = max(known, key=suitability)
+    if suitability(best) > suitability(chosen):
+        raise ConfigError(
+            f"the node would keep its data in {chosen.path}, and not on the volume at {best.path}. "
+            f"Set KAFKA_LOG_DIRS={best.path}, or confirm with KRAFT_LOG_DIRS={chosen.path}."
+        )
 
 
 def refuse_empty_start(used: Sequence[Place], known: Sequence[Place], setting: str) -> None:
-    """Raise ConfigError if none of the node's directories has data, and one of the `known` directories has.
+    """Raise ConfigError if all of the node's directories are empty, and one of the `known` ones may not be.
 
     `setting` is the name of the flag, variable or key that has chosen the directories.
     """
-    former = next((each for each in known if each.has_data), None)
-    if former and not any(each.has_data for each in used):
-        raise ConfigError(
-            f"{former.path} holds the data of a node, and this node would start empty in {used[0].path}. "
-            f"Set {setting}={former.path} to continue with that data. "
-            f"For a new node beside that data, set the variable {START_EMPTY}={used[0].path}."
-        )
+    former = next((each for each in known if not each.is_empty), None)
+    if former is None or not all(each.is_empty for each in used):
+        return
+    new = used[0].path
+    if former.has_data:
+        fact = f"{former.path} holds the data of a node"
+        remedy = f"Set {setting}={former.path} to continue with that data, or move its files to {new}"
+    else:
+        fact = f"{former.path} cannot be read, so it may hold the data of a node"
+        remedy = "Run the container as the owner of that directory, or change its permissions"
+    raise ConfigError(
+        f"{fact}, and this node would start empty in {new}. {remedy}. "
+        f"For a new node beside that data, set the variable {START_EMPTY}={new}."
+    )
 
 
 def storage_warnings(used: Sequence[Place], known: Sequence[Place]) -> Iterator[str]:
@@ -123,11 +172,13 @@ def storage_warnings(used: Sequence[Place], known: Sequence[Place]) -> Iterator[
     """
     paths = {each.path for each in used}
     unused = [each for each in known if each.path not in paths]
-    spare = next((each for each in unused if each.is_mounted), None)
+    spare = next((each for each in unused if each.seems_lasting), None)
     remedy = f"Use {spare.path}, which is on a volume." if spare else "Mount a volume there to keep them."
     for each in used:
         if each.volume is Volume.NONE:
             yield f"{each.path} is not on a volume, so ALL RECORDS ARE LOST with the container. {remedy}"
+        elif each.volume is Volume.MEMORY:
+            yield f"{each.path} is on a tmpfs, so ALL RECORDS ARE LOST when the container stops. {remedy}"
         elif each.volume is Volume.ANONYMOUS:
             yield (
                 f"{each.path} is on an anonymous volume, so ALL RECORDS ARE LOST at `docker compose down` "
@@ -135,22 +186,23 @@ def storage_warnings(used: Sequence[Place], known: Sequence[Place]) -> Iterator[
             )
 
 
-def _check_abandoned(home: Place, alternatives: Sequence[Place]) -> str | None:
-    """The warning if the data are in an anonymous volume while a volume of the user lies unused.
+def _check_abandoned(used: Place, known: Sequence[Place]) -> str | None:
+    """The warning if the data are in `used`, while a volume of the user lies unused.
 
-    Raises ConfigError if that volume is mounted at a data directory itself, and so can have no other purpose.
+    Raises ConfigError if the data seem to be in an anonymous volume, and the unused volume is mounted at a
+    data directory itself, and so can have no other purpose.
     """
-    unused = [] if home.is_mounted else [each for each in alternatives if each.is_mounted]
-    if not unused:
+    unused = (each for each in known if each.seems_lasting and each.path != used.path)
+    spare = min(unused, key=lambda each: each.is_below_mount, default=None)
+    if spare is None or (used.seems_lasting and spare.is_below_mount):
         return None
-    mounted = min(unused, key=lambda each: each.is_below_mount)
-    fact = (
-        f"the node's data is in an anonymous volume at {home.path}, and not on the volume at {mounted.path}"
-    )
-    if mounted.is_below_mount:
+    is_anonymous = used.volume is Volume.ANONYMOUS
+    where = f"an anonymous volume at {used.path}" if is_anonymous else used.path
+    fact = f"the node's data is in {where}, and not on the volume at {spare.path}"
+    if spare.is_below_mount or not is_anonymous:
         return f"{fact}. Move the files if that volume is meant for them"
     raise ConfigError(
         f"{fact}. Move the files with `docker run --rm --volumes-from CONTAINER IMAGE sh -c "
-        f"'mkdir -p {mounted.path} && mv {home.path}/* {mounted.path}'`, or discard them with "
+        f"'mkdir -p {spare.path} && mv {used.path}/* {spare.path}'`, or discard them with "
         "`docker compose up --renew-anon-volumes`."
     )

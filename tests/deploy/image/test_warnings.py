@@ -109,3 +109,22 @@ def test_a_node_with_data_takes_a_new_directory(variables: dict[str, str], tmp_p
     put_data(tmp_path / "var/lib/kraft")
     put_data(tmp_path / "kept/old")
     assert warnings_of_run(tmp_path, [], variables) == []
+
+
+@pytest.mark.parametrize("former", ["kept", "kept/logs", "kept/kafka/data"])
+def test_data_in_any_volume_stops_an_empty_start(former: str, tmp_path: Path) -> None:
+    put_data(tmp_path / former)
+    with pytest.raises(ConfigError, match=f"{former} holds the data of a node"):
+        warnings_of_run(tmp_path, [], {})
+
+
+def test_brokers_may_share_a_volume_with_a_folder_for_each(tmp_path: Path) -> None:
+    put_data(tmp_path / "kept/first")
+    assert warnings_of_run(tmp_path, [], {"KAFKA_LOG_DIRS": "ROOT/kept/second"}) == []
+
+
+def test_a_failed_look_into_a_directory_stops_an_empty_start(tmp_path: Path) -> None:
+    (tmp_path / "var/lib/kafka/data").mkdir(parents=True)
+    (tmp_path / "var/lib/kafka/data/meta.properties").symlink_to("meta.properties")  # fails for root too
+    with pytest.raises(ConfigError, match="var/lib/kafka/data cannot be read"):
+        warnings_of_run(tmp_path, [], {})
