@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import socket
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
@@ -27,6 +26,7 @@ from cli.kafka_data import follows_kafka
 from cli.run import start_of
 from kraft.server.config import ConfigError, ProcessConfig, Setting
 from kraft.server.config.files import read_file, read_text
+from kraft.server.config.machine import is_own_host
 from kraft.server.config.sources import IMAGE_ROOT
 from kraft.server.config.start import Start, StartFlags
 
@@ -199,14 +199,3 @@ def _bitnami_files(root: Path) -> dict[str, Path]:
 
 def _read(path: Path) -> str:
     return read_text(str(path))
-
-
-def is_own_host(host: str) -> bool:
-    """Whether the name or address belongs to this machine."""
-    try:
-        family, kind, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_DGRAM)[0]
-        with socket.socket(family, kind) as probe:
-            probe.bind(address)
-    except (OSError, UnicodeError):
-        return False
-    return True

@@ -1,8 +1,8 @@
 """Lets a node without listener settings serve both the host, through `-p 9092:9092`, and other containers.
 
 The host often cannot reach the container's address, and for other containers `localhost` is wrong. So the
-node advertises `localhost` to the addresses from which an engine forwards the host's connections, and its own
-address to all other clients.
+node advertises `localhost` to the addresses from which an engine forwards the host's connections, and to all
+other clients its own address in the network from which they come.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from kraft.server.config import Address, NodeConfig, SecurityProtocol
 from kraft.server.config.model import PublishedPort
+from kraft.server.joining.own_host import routed_addresses
 
 _ROUTES: Final = Path("/proc/net/route")
 _EVERYWHERE: Final = IPv4Network("0.0.0.0/0")
@@ -30,6 +31,9 @@ def with_published_port(config: NodeConfig) -> NodeConfig:
         return config
     ((listener, bound),) = network.listeners
     published = published_port(listener, bound.port, _ROUTES.read_text() if _ROUTES.exists() else "")
+    hosts = tuple(routed_addresses(default_only=False))
+    if (first := network.advertised_listeners[0].address.host) in hosts:
+        published = replace(published, further_hosts=tuple(each for each in hosts if each != first))
     return replace(config, network=replace(network, published_port=published))
 
 

@@ -7,6 +7,7 @@ import signal
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -76,10 +77,10 @@ def _configure(
 def _node_config(node: ContainerNode, stop: Callable[[ConfigError], None], at_end: ExitStack) -> NodeConfig:
     if not node.zookeeper:
         return node_config(single_by_default(node.start))
-    from cli.image.zookeeper.forming import form_cluster
+    from cli.image.zookeeper.forming import form_cluster, has_records
     from cli.image.zookeeper.meeting import Meeting
 
-    meeting = Meeting(node.zookeeper)
+    meeting = Meeting(node.zookeeper, partial(has_records, node.start.log_dirs))
     at_end.callback(meeting.leave)
     return form_cluster(node, meeting, stop)
 

@@ -60,6 +60,8 @@ class DirectoryIds(msgspec.Struct, frozen=True):
     unusable: Mapping[str, str] = msgspec.field(default_factory=dict)
     may_go_offline: bool = False
     """Whether the cluster's level allows offline log directories, as far as the directories show."""
+    has_level: bool = False
+    """Whether a directory is marked with a level, which a node learns only from its cluster."""
 
     def uuids(self, directories: Sequence[str]) -> tuple[uuid.UUID, ...]:
         """The ids of these directories as UUIDs; zero for an unusable directory."""
@@ -117,7 +119,8 @@ def claim_directories(
     if failures and not (may_go_offline and any(each in ids for each in config.log_dirs)):
         raise next(iter(failures.values()))
     unusable = {directory: str(error) for directory, error in failures.items()}
-    return DirectoryIds(cluster_id, ids, unusable, may_go_offline)
+    has_level = any(meta and meta.level for meta in found.values())
+    return DirectoryIds(cluster_id, ids, unusable, may_go_offline, has_level)
 
 
 def check_stays_secure(config: NodeConfig, *, is_first_start: bool = False) -> None:

@@ -71,6 +71,7 @@ from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.system.disks import name_rules, open_storage
 from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.client.client import Peer, PeerOptions
+from kraft.server.transport.client.refusal import lasting_refusal
 from kraft.server.transport.clock_check import ClockCheck, last_write_ms
 from kraft.server.transport.link_gate import LinkGate
 from kraft.server.transport.node_security import link_security
@@ -190,11 +191,30 @@ class Node:
             return
         self._identity = claim_directories(self._storage, self._config, unlocked)
         self._format_marker = FormatMarker(self._storage, tuple(self._identity.directory_ids))
+        watching = self._tasks.start(self._end_if_refused())
         try:
             if controllers := await self._find_controllers():
                 await self._run(controllers)
+            elif self._failure is not None:
+                raise self._failure
         except (StorageError, KafkaError, VotersChangedError, CopiedNodeError) as failure:
             raise self._explained(failure) from failure  # during startup or shutdown
+        finally:
+            await _cancel(watching)
+
+    async def _end_if_refused(self) -> None:
+        config = self._config
+        if config.is_member or self._identity.has_level:
+            return
+        if reason := await lasting_refusal(_other_servers(config), self._peer, self._has_metadata):
+            if config.cluster.is_secret_of_file or config.cluster.is_open:
+                reason += " Set KAFKA_CLUSTER_SECRET on all nodes."
+            raise NodeFailureError(f"the controllers refuse this new node: {reason}")
+
+    def _has_metadata(self) -> bool:
+        member = None if self._roles is None else self._roles[0]
+        has_log = member is not None and member.known_quorum().origin is not None
+        return has_log or self._image() is not EMPTY_IMAGE
 
     def _explained(self, failure: BaseException) -> BaseException:
         """Reduce an external failure to one line. A bug keeps its traceback."""

@@ -13,7 +13,6 @@ from kraft.process.events import Events
 from kraft.server.broker.cluster.registration import BrokerAddresses
 from kraft.server.broker.network.listener import Listeners
 from kraft.server.config import Address, NetworkConfig, SecurityProtocol
-from kraft.server.config.model import PUBLISHED_LISTENER
 from kraft.server.transport.binding import bind_host
 from kraft.server.transport.client.names import SharedLookupResolver
 from metadata.configs.registry_keys import REGISTRY_LISTENER
@@ -52,7 +51,7 @@ class NodePorts:
                 port = await self._bind(name, dict(network.listeners)[name], partial(listeners.bind, name))
                 endpoints.append(Endpoint(name, advertised.host, advertised.port or port))
             if network.published_port is not None:
-                endpoints.append(Endpoint(PUBLISHED_LISTENER, *network.published_port.advertised))
+                endpoints += [Endpoint(name, *at) for name, at in network.published_port.addresses.items()]
         if network.registry_listener is not None and start_registry is not None:
             await self._bind(REGISTRY_LISTENER, network.registry_listener, start_registry)
         if network.http_api_listener is not None and start_http_api is not None:
@@ -87,6 +86,8 @@ class NodePorts:
     async def _check(self, name: str, given: Address) -> None:
         bound = self._bound[name]
         advertised = given._replace(port=given.port or bound.port)
+        if self._network.is_in_container and bound.is_wildcard and await _resolve(advertised.host):
+            return  # a container cannot see which ports the engine forwards to it
         problem = await advertised_problem(advertised, bound)
         if problem and may_be_dns_lag(advertised, bound):
             await asyncio.sleep(DNS_LAG)

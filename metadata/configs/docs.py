@@ -104,9 +104,9 @@ secured nodes there [use the file's certificates or logins](containers.md#how-no
 - Nodes talk over `node.listener`, so brokers have one more port than in Kafka. A broker takes a free port
   instead of 9093 if a client listener or a controller on a loopback address uses 9093.
 - A configuration counts as written for Kafka if it has no secret, or has it from a `KAFKA_…` variable. Such
-  a broker also takes a free port if all controllers are on loopback addresses. It gives other nodes the
-  host of `inter.broker.listener.name` instead of the machine's name, as does any broker with TLS between
-  nodes.
+  a broker also takes a free port if all controllers are on loopback addresses. It binds the host of the
+  inter-broker listener, and advertises that listener's host instead of the machine's name, as does any broker
+  with TLS between nodes.
 
 ## Dynamic configuration
 

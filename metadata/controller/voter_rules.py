@@ -6,17 +6,20 @@ The quorum itself refuses unsafe changes. The errors are those of Kafka's reques
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
-from typing import TypeAlias
+from typing import Final, TypeAlias
 from uuid import UUID
 
 import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
+from metadata.autopilot.votes import quorum_size
 from metadata.levels import KRAFT_VERSION
 from metadata.records import ControllerMark, ControllerMarkRecord
 from metadata.roster import Roster, RosterEntry
 
 Marks: TypeAlias = Mapping[int, ControllerMarkRecord]
+LEFT_AFTER: Final = 5.0
+"""Seconds of silence after which a voter loses its vote to a learner that waits for one."""
 
 
 class Promote(msgspec.Struct, frozen=True):
@@ -26,7 +29,7 @@ class Promote(msgspec.Struct, frozen=True):
 
 
 class RemoveLostVoter(msgspec.Struct, frozen=True):
-    """Remove the voter of a lost directory."""
+    """Remove the voter of a lost directory, or one that has left."""
 
     voter: RosterEntry
 
@@ -115,6 +118,26 @@ def due_repairs(roster: Roster, marks: Marks, applicants: Collection[int] = ()) 
     for each in ready:
         if each.node_id in applicants and not each.is_returning and not each.was_removed:
             yield Promote(each)
+
+
+def next_odd_repair(roster: Roster, marks: Marks, applicants: Collection[int]) -> VoterRepair | None:
+    """The next step of a quorum that keeps one, three or five voters.
+
+    A voter that has left is removed once an applicant is ready to take its vote. The quorum then lacks a
+    voter, and promotes the applicant. If the removed voter returns, it applies like any other learner.
+    """
+    voters = {each.node_id for each in roster.voters}
+    left = [
+        each for each in roster.voters if each.silent_for >= LEFT_AFTER and each.node_id != roster.leader_id
+    ]
+    is_even = len(voters) % 2 == 0
+    has_room = len(voters) < quorum_size(len({*voters, *applicants}))
+    promotions = [each for each in due_repairs(roster, marks, applicants) if isinstance(each, Promote)]
+    if repair := next(due_repairs(roster, marks), None):
+        return repair
+    if promotions and left and not is_even:
+        return RemoveLostVoter(left[0])
+    return promotions[0] if promotions and has_room else None
 
 
 def _check_dynamic(roster: Roster) -> None:

@@ -6,7 +6,7 @@ import os
 import secrets
 import socket
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from itertools import count
 from pathlib import Path
 from typing import Final
@@ -14,16 +14,18 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from cli.image.container import ContainerNode, is_own_host
+from cli.image.container import ContainerNode
 from cli.image.settings import DEFAULT_ORIGIN, default
 from cli.image.zookeeper.meeting import Meeting
 from cli.image.zookeeper.seating import Broker, Seat
 from cli.run import node_config
 from kraft.server.config import Address, ConfigError, NodeConfig, Setting, build_config
-from kraft.server.config.network import DEFAULT_NODE_PORT
+from kraft.server.config.machine import is_own_host
+from kraft.server.config.network import DEFAULT_NODE_PORT, inter_broker_name
 from kraft.server.config.setting import SettingSource
 from kraft.server.config.start import Start
 from kraft.server.data_directories import FormatError, id_text
+from kraft.server.quorum.storage.stored import LOG_DIRECTORY
 from kraft.server.system.disks import open_storage
 from logstore.checkpoints import META_PROPERTIES
 from logstore.disk.storage import StorageError
@@ -63,9 +65,27 @@ def form_cluster(node: ContainerNode, meeting: Meeting, stop: Callable[[ConfigEr
     meeting.stay(replace(own, node_id=seat.node_id, seat=seat), stop)
     warning = (
         f"zookeeper.connect: {node.zookeeper} does not respond, so no new broker can join. The node keeps "
-        "asking, and stops if it then finds another cluster."
+        "asking, and may stop if it then finds another cluster."
     )
     return replace(config, warnings=(*config.warnings, warning)) if is_silent else config
+
+
+def has_records(log_dirs: Sequence[str]) -> bool:
+    """Whether a partition on this broker has records. A directory that cannot be read may have some."""
+    try:
+        folders = (each for directory in log_dirs for each in _entries(directory) if each.is_dir())
+        files = (file for each in folders if each.name != LOG_DIRECTORY for file in _entries(each.path))
+        return any(each.name.endswith(".log") and each.stat().st_size for each in files)
+    except OSError:
+        return True
+
+
+def _entries(directory: str) -> list[os.DirEntry[str]]:
+    is_of_file_system = os.path.basename(directory) == "lost+found"
+    try:
+        return [] if is_of_file_system else list(os.scandir(directory))
+    except FileNotFoundError:
+        return []
 
 
 def _reason_to_stay_alone(
@@ -107,8 +127,7 @@ def _reachable(start: Start, alone: NodeConfig, meeting: Meeting) -> tuple[Start
     if "node.listener" not in start.given or start.given["node.listener"].origin != DEFAULT_ORIGIN:
         return start, network.advertised_node_listener
     listeners, advertised = dict(network.listeners), dict(network.advertised_listeners)
-    name = (start.text("inter.broker.listener.name") or start.text("security.inter.broker.protocol")).upper()
-    name = next(each for each in (name, "PLAINTEXT", *listeners) if each in listeners)
+    name = inter_broker_name(start.given, listeners)
     bound, host = listeners[name], advertised[name].host
     if not is_own_host(host):
         own_host = meeting.session.own_host if meeting.session else socket.gethostname()

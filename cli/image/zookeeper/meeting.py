@@ -25,7 +25,7 @@ from typing import Final, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from cli.image.zookeeper.seating import Broker, Roll, Seat, Wait, seat_of, with_seat
+from cli.image.zookeeper.seating import Broker, Roll, Seat, Wait, has_rival, seat_of, with_seat
 from cli.image.zookeeper.session import Session, Silence, first_session, parse_connect
 from kraft.process.printable import printable
 from kraft.server.config import Address, ConfigError
@@ -35,7 +35,9 @@ _START_SECONDS: Final = 18.0
 """The wait for a ZooKeeper that is still starting; Kafka's `zookeeper.connection.timeout.ms`."""
 _SESSION_MS: Final = 4000
 _PAUSE: Final = 0.25
-_RETRY_SECONDS: Final = 2.0
+_RETRY_SECONDS: Final = 0.5
+_FOUNDING_SECONDS: Final = 2.0
+"""A new broker's wait at an empty ZooKeeper, in which running brokers notice the loss and register again."""
 _REPORT_AFTER: Final = 10.0
 _REPORT_INTERVAL: Final = 60.0
 _LOCK: Final = "lock"
@@ -50,8 +52,10 @@ _Stored = TypeVar("_Stored", Roll, Broker)
 class Meeting:
     """One process's part in the meeting. Call `connect`, `take_seat` and `stay`, and `leave` at the end."""
 
-    def __init__(self, connect: str) -> None:
+    def __init__(self, connect: str, has_records: Callable[[], bool]) -> None:
         self._connect = connect
+        self._has_records = has_records
+        self._serves_since: float | None = None
         self._servers, self._chroot = parse_connect(connect)
         suffix = self._chroot.replace("/", "-")
         self._root, self._old_claim = f"/kraft-node-cluster{suffix}", f"/kraft-node{suffix}"
@@ -59,7 +63,7 @@ class Meeting:
         self._has_left = threading.Event()
         self._is_first = False
         self._others: dict[str, Broker] = {}
-        """The other registered brokers that have a seat, by the names of their znodes."""
+        """The other registered brokers of this broker's cluster, by the names of their znodes."""
         self.session: Session | None = None
 
     def other_addresses(self) -> tuple[Address, ...]:
@@ -110,6 +114,7 @@ class Meeting:
 
     def stay(self, own: Broker, on_conflict: Callable[[ConfigError], None]) -> None:
         """Keep the broker registered, on a thread. A later session may find a conflict."""
+        self._serves_since = self._serves_since or time.time()
         threading.Thread(target=self._hold, args=(own, on_conflict), name="zookeeper", daemon=True).start()
 
     def leave(self) -> None:
@@ -126,7 +131,7 @@ class Meeting:
                     if self.session is None:
                         self.session = session
                         self._wait_for_seat(session, own, None)
-                    self._keep_alive(session)
+                    self._keep_alive(session, own)
                 except OSError:
                     session.close()
                 except ConfigError as error:
@@ -135,21 +140,30 @@ class Meeting:
             self.session = None
             self._has_left.wait(_RETRY_SECONDS)
 
-    def _keep_alive(self, session: Session) -> None:
-        """Repeat the claims, whose holder may have ended, and follow the other brokers. Raises OSError."""
+    def _keep_alive(self, session: Session, own: Broker) -> None:
+        """Repeat the claims, whose holder may have ended, and follow the other brokers.
+
+        Raises OSError, and ConfigError if another cluster prevails.
+        """
         while True:
             session.create(self._old_claim, b"cluster", is_ephemeral=True)
             self._is_first = self._claim_loopback()
+            registered = self._others
             with suppress(ConfigError):  # a foreign znode does not stop a broker that has its seat
                 registered = self._registered(session, known=self._others)
-                self._others = {name: each for name, each in registered.items() if each.seat is not None}
+            self._others = {
+                name: each for name, each in registered.items() if each.seat and not has_rival(own, [each])
+            }
+            if has_rival(own, registered.values()):
+                self._wait_for_seat(session, own, None)
             if self._has_left.wait(max(_PAUSE, session.timeout / 4)):
                 return
 
     def _wait_for_seat(self, session: Session, own: Broker, draft: Seat | None) -> Seat:
         """Raises ConfigError, OSError."""
         report_at, fail_at = time.monotonic() + _REPORT_AFTER, inf
-        while isinstance(outcome := self._decide(session, own, draft), Wait):
+        founds_at = time.monotonic() + _FOUNDING_SECONDS
+        while isinstance(outcome := self._decide(session, own, draft, founds_at), Wait):
             now = time.monotonic()
             # A dead broker's session outlives its connection by up to a timeout and a tick.
             patience = 2 * min(session.timeout, _START_SECONDS)
@@ -163,7 +177,7 @@ class Meeting:
             time.sleep(_PAUSE)
         return outcome
 
-    def _decide(self, session: Session, own: Broker, draft: Seat | None) -> Seat | Wait:
+    def _decide(self, session: Session, own: Broker, draft: Seat | None, founds_at: float) -> Seat | Wait:
         """Decide under the lock. A session that has lost the lock has expired, and so writes nothing."""
         if session.children(f"{self._chroot}/brokers/ids") or session.read(self._old_claim) == b"":
             reason = "a broker of Apache Kafka or of an older image runs. Give all brokers the same image"
@@ -178,13 +192,18 @@ class Meeting:
         roll = self._decoded(session.read(self._root) or b"{}", Roll)
         others = list(self._registered(session, known={}).values())
         self._is_first = self._claim_loopback()
-        draft = draft if self._is_first else None
+        draft = draft if self._is_first and (roll.origin or time.monotonic() >= founds_at) else None
+        is_contested = has_rival(own, others)
+        # Only a contest is worth a search of the disk. The rival then waits until this entry is renewed.
+        own = replace(own, has_records=is_contested and self._has_records(), serves_since=self._serves_since)
         outcome = self._unreachable(session, own, others) or seat_of(own, others, roll, draft, _responds)
         if isinstance(outcome, Seat):
             session.write(self._root, msgspec.json.encode(with_seat(roll, own, outcome, others)))
-            own = replace(own, node_id=outcome.node_id, seat=replace(outcome, others=()))
+            self._serves_since = self._serves_since or time.time()
+            seat = replace(outcome, others=())
+            own = replace(own, node_id=outcome.node_id, seat=seat, serves_since=self._serves_since)
         session.delete(entry)
-        if isinstance(outcome, Seat) or own.seat is None:
+        if isinstance(outcome, Seat) or own.seat is None or is_contested:
             session.create(entry, msgspec.json.encode(own), is_ephemeral=True)
         session.delete(lock)
         return outcome

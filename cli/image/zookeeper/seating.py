@@ -1,12 +1,15 @@
 """Decides whether a broker founds a cluster, joins one, waits or stops. Changes nothing.
 
-Brokers of two clusters never run beside one ZooKeeper. A new broker also founds no cluster while the disks of
-absent brokers may hold one, since those brokers could then not return.
+A new broker founds no cluster while the disks of absent brokers may hold one. It can know those brokers only
+as long as ZooKeeper keeps its data, so brokers of two clusters may still meet. Then one cluster prevails, and
+the brokers of the other stop. A cluster with records prevails over an empty one. Otherwise the cluster that
+has served for longer prevails, so that a broker that starts on a foreign volume stops nobody.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from math import inf
 from typing import Final
 
 import msgspec
@@ -36,12 +39,18 @@ class Seat(msgspec.Struct, frozen=True):
 
 
 class Broker(msgspec.Struct, frozen=True):
-    """A broker that runs. It is new while it has no `seat`. `alone_because` is set if no other may run."""
+    """A broker that runs. It is new while it has no `seat`. `alone_because` is set if no other may run.
+
+    `serves_since` is a time of the wall clock, and None while the broker waits. Brokers of 0.20.0 never yield
+    to a broker that comes later, and the defaults say so.
+    """
 
     address: Address
     node_id: int | None
     seat: Seat | None = None
     alone_because: str = ""
+    has_records: bool = True
+    serves_since: float | None = 0.0
 
 
 class Roll(msgspec.Struct, frozen=True):
@@ -62,9 +71,15 @@ def seat_of(
     own: Broker, others: Sequence[Broker], roll: Roll, draft: Seat | None, responds: Callable[[Address], bool]
 ) -> Seat | Wait:
     """The seat of `own`. `draft` has the ids of the cluster that it would found; None if it must not."""
-    seated = [(each.seat, each.address) for each in others if each.seat is not None]
-    if conflict := _conflict(own, [each for each in others if each.seat is not None]):
+    origin = _prevailing([own, *others])
+    rivals = [each for each in others if each.seat is not None and each.seat.origin != origin]
+    fellows = [each for each in others if each.seat is not None and each.seat.origin == origin]
+    if conflict := _conflict(own, fellows):
         return Wait(conflict, is_conflict=True)
+    serving = [each for each in rivals if each.serves_since is not None]
+    if serving and own.serves_since is None:
+        return Wait(f"broker {serving[0].node_id} belongs to another cluster, and has yet to stop")
+    seated = [(each.seat, each.address) for each in fellows if each.seat is not None]
     addresses = tuple(sorted(address for _, address in seated))
     if own.seat is not None:
         return replace(own.seat, others=addresses or own.seat.others)
@@ -82,6 +97,23 @@ def seat_of(
             "Start them. For a new cluster, remove ZooKeeper's data too"
         )
     return replace(draft, node_id=FIRST_GENERATED_ID if own.node_id is None else own.node_id)
+
+
+def _prevailing(brokers: Sequence[Broker]) -> str | None:
+    """The origin of the cluster that may run. None if no broker has a seat."""
+
+    def rank(origin: str) -> tuple[bool, float, str]:
+        members = [each for each in brokers if each.seat is not None and each.seat.origin == origin]
+        since = min(inf if each.serves_since is None else each.serves_since for each in members)
+        return any(each.has_records for each in members), -since, origin
+
+    return max({each.seat.origin for each in brokers if each.seat is not None}, key=rank, default=None)
+
+
+def has_rival(own: Broker, others: Iterable[Broker]) -> bool:
+    """Whether `own` has a seat, and another broker has one in another cluster."""
+    origins = {each.seat.origin for each in (own, *others) if each.seat is not None}
+    return own.seat is not None and len(origins) > 1
 
 
 def with_seat(roll: Roll, own: Broker, seat: Seat, others: Sequence[Broker]) -> Roll:
@@ -102,7 +134,10 @@ def _conflict(own: Broker, seated: Sequence[Broker]) -> str | None:
         if other.alone_because:
             return f"{name} {other.alone_because}"
         if own.seat is not None and own.seat.origin != other.seat.origin:
-            return f"{name} belongs to another cluster than this broker's volume. Remove the volumes of one"
+            remedy = (
+                "Remove the volumes of one" if own.has_records else "Remove this volume, which has no records"
+            )
+            return f"{name} belongs to another cluster than this broker's volume. {remedy}"
         if own.node_id == other.seat.node_id:
             return f"{name} runs already, at {other.address}. Give each broker its own KAFKA_BROKER_ID"
     return None

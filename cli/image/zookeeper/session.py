@@ -15,6 +15,7 @@ from kraft.server.config import Address
 _DEFAULT_PORT: Final = 2181
 _CREATE, _DELETE, _GET_DATA, _SET_DATA, _GET_CHILDREN, _CLOSE = 1, 2, 4, 5, 8, -11
 _NO_NODE, _NODE_EXISTS = -101, -110
+_CLOSE_SECONDS: Final = 0.5
 _ALL_PERMISSIONS: Final = 31
 _ANY_VERSION: Final = struct.pack(">i", -1)
 _NO_WATCH: Final = b"\0"
@@ -93,9 +94,17 @@ class Session:
 
     def close(self) -> None:
         """End the session, which removes its ephemeral znodes at once. Any thread may call this."""
+        # A ZooKeeper that hangs must not delay a stop. The shutdown ends the wait of every thread.
+        deadline = threading.Timer(_CLOSE_SECONDS, self._shut_down)
+        deadline.start()
         with suppress(OSError):
             self._exchange(struct.pack(">ii", 1, _CLOSE))
+        deadline.cancel()
         self._socket.close()
+
+    def _shut_down(self) -> None:
+        with suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)
 
     def _call(self, operation: int, path: str, body: bytes, expected_error: int = 0) -> bytes | None:
         response = self._exchange(

@@ -27,7 +27,7 @@ from kraft.server.broker.network.listener import Listeners, ListenerSecurity
 from kraft.server.broker.network.logins import Logins
 from kraft.server.broker.part import Part, Stage
 from kraft.server.broker.transactions.producer_ids import ProducerIds
-from kraft.server.config.model import PUBLISHED_LISTENER, PublishedPort
+from kraft.server.config.model import PublishedPort
 from kraft.server.config.values import SecurityProtocol
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.stepping.log_waits import until_ready
@@ -85,8 +85,7 @@ class ClientService(Part):
     def _listener_of(self, published: PublishedPort, listener: str, client: str, own: str) -> str:
         """Only a single broker is reached through a published port. Other brokers lack that address."""
         is_alone = len(self._context.metadata.image.brokers) == 1
-        is_published = is_alone and listener == published.listener and published.is_used_by(client, own)
-        return PUBLISHED_LISTENER if is_published else listener
+        return published.name_for(client, own) if is_alone and listener == published.listener else listener
 
     async def run(self) -> None:
         """Accept clients, and close idle connections, until cancelled."""

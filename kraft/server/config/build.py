@@ -44,7 +44,7 @@ def build_config(
     keys = {name: key for name in given if (key := find_broker_key(name))}
     of_plugins = [name for name in given if name not in keys and report_unknown(reader, name)]
     membership = read_membership(reader)
-    network = read_network(reader, membership, machine.host_name, machine.node_host)
+    network = read_network(reader, membership, machine)
     own, secured = network.advertised_node_listener, is_secured(reader, network)
     proofs_beside = partial(read_proofs, reader, membership, network, machine)
     cluster = read_cluster(reader, membership, own, machine, proofs_beside, is_secured=secured)

@@ -29,6 +29,17 @@ def canonical_host_name(look_up: Callable[[], str] = socket.getfqdn, timeout: fl
     return names[0] if names[-1].endswith(".arpa") else names[-1]
 
 
+def is_own_host(host: str) -> bool:
+    """Whether the name or address belongs to this machine."""
+    try:
+        family, kind, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_DGRAM)[0]
+        with socket.socket(family, kind) as probe:
+            probe.bind(address)
+    except (OSError, UnicodeError):
+        return False
+    return True
+
+
 def random_secret() -> Secret:
     """A secret that no other node has."""
     return Secret(secrets.token_hex(32))

@@ -85,12 +85,28 @@ PUBLISHED_LISTENER: Final = "PUBLISHED_PORT"
 
 
 class PublishedPort(msgspec.Struct, frozen=True):
-    """A second advertised address of a container's listener, for clients that come through its host."""
+    """Further advertised addresses of a container's listener: for the host, and for each network."""
 
     listener: str
     advertised: Address
     networks: tuple[IPv4Network, ...]
     gateways: frozenset[IPv4Address]
+    further_hosts: tuple[str, ...] = ()
+    """The container's addresses in its other networks, besides the one that the listener advertises."""
+
+    @property
+    def addresses(self) -> dict[str, Address]:
+        """The addresses to register beside the listener's own, each under a name of its own."""
+        further = enumerate(self.further_hosts, 2)
+        in_networks = {f"NETWORK_{number}": Address(host, self.advertised.port) for number, host in further}
+        return {PUBLISHED_LISTENER: self.advertised, **in_networks}
+
+    def name_for(self, client: str, own: str) -> str:
+        """The name of the address for a connection from the address `client` to the address `own`."""
+        if self.is_used_by(client, own):
+            return PUBLISHED_LISTENER
+        dialled = own.removeprefix("::ffff:")
+        return next((name for name, at in self.addresses.items() if at.host == dialled), self.listener)
 
     def is_used_by(self, client: str, own: str) -> bool:
         """Whether a connection from the address `client` to the address `own` has come through the host.
@@ -119,6 +135,7 @@ class NetworkConfig(msgspec.Struct, frozen=True):
     registry_listener: Address | None = None
     http_api_listener: Address | None = None
     published_port: PublishedPort | None = None
+    is_in_container: bool = False
 
     @property
     def node_protocol(self) -> SecurityProtocol:

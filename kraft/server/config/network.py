@@ -7,14 +7,16 @@ read as `node.listener`.
 from __future__ import annotations
 
 import socket
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from itertools import combinations
 from typing import Final
 
 from kraft.server.config.cluster import MEMBERSHIP_KEYS, NodeRoles
+from kraft.server.config.machine import MachineDefaults, is_own_host
 from kraft.server.config.model import NetworkConfig
 from kraft.server.config.reader import SettingsReader
-from kraft.server.config.setting import SettingSource
+from kraft.server.config.setting import Setting, SettingSource
+from kraft.server.config.sources import IMAGE_ROOT
 from kraft.server.config.values import (
     Address,
     ListenerAddress,
@@ -32,16 +34,15 @@ DEFAULT_KAFKA_PORT: Final = 9092
 DEFAULT_NODE_PORT: Final = 9093
 _PROTOCOLS: Final = "listener.security.protocol.map"
 _NEW_SECURITY: Final = ("store.location", "keystore.key", "truststore.certificates", "authorizer.class.name")
+_INTER_BROKER_KEYS: Final = ("inter.broker.listener.name", "security.inter.broker.protocol")
 NODE: Final = "NODE"
 """The name of `node.listener` without `controller.listener.names`."""
 
 _Named = Mapping[str, Address]
 
 
-def read_network(
-    reader: SettingsReader, membership: NodeRoles, host_name: Callable[[], str], node_host: str = ""
-) -> NetworkConfig:
-    """Read and check all listeners. `host_name` is advertised for listeners on all interfaces."""
+def read_network(reader: SettingsReader, membership: NodeRoles, machine: MachineDefaults) -> NetworkConfig:
+    """Read and check all listeners. The machine's name is advertised for listeners on all interfaces."""
     listeners = dict(reader.take("listeners", parse_listeners) or ())
     advertised = dict(reader.take("advertised.listeners", parse_listeners) or ())
     controller_names = [name.upper() for name in reader.take("controller.listener.names", parse_items) or ()]
@@ -58,30 +59,28 @@ def read_network(
     if may_be_old and _relies_on_secret(reader, membership, node_name, protocols[node_name]):
         protocols[node_name] = SecurityProtocol.PLAINTEXT
     for_clients = {
-        name: _advertised(reader, clients[name], advertised.get(name), host_name) for name in clients
+        name: _advertised(reader, clients[name], advertised.get(name), machine.host_name) for name in clients
     }
 
     own_name, own = _node_listener(reader, membership, listeners, controller_names)
-    if (
-        own_name not in listeners
-        and "node.listener" not in reader.given
-        and not protocols[node_name].uses_tls
-    ):
-        own = own._replace(host=_local_host(membership, clients))
+    is_added = own_name not in listeners and "node.listener" not in reader.given
+    if is_added:
+        between_brokers = clients.get(inter_broker_name(reader.given, clients))
+        own = own._replace(host=_added_host(membership, machine, between_brokers))
     registry, http_api = (
         reader.take(key, _optional_address) for key in (REGISTRY_LISTENER, "http.api.listener")
     )
     if reader.valid(*MEMBERSHIP_KEYS, "node.listener"):
         _check_ports(reader, {**clients, own_name: own})
-    for_nodes = (
+    named = (
         reader.take("advertised.node.listener", parse_address)
         or membership.voter_address
-        or next((advertised[name] for name in controller_names if name in advertised), own)
+        or next((advertised[name] for name in controller_names if name in advertised), None)
     )
-    if for_nodes.is_wildcard:
-        for_nodes = for_nodes._replace(
-            host=node_host or _host_for_nodes(reader, membership, for_clients, protocols[node_name])
-        )
+    for_nodes = named or own
+    if for_nodes.is_wildcard or (is_added and named is None):
+        host = machine.node_host or _host_for_nodes(reader, membership, for_clients, protocols[node_name])
+        for_nodes = for_nodes._replace(host=host or (socket.gethostname() if own.is_wildcard else own.host))
     return NetworkConfig(
         listeners=tuple(map(ListenerAddress._make, clients.items())),
         advertised_listeners=tuple(map(ListenerAddress._make, for_clients.items())),
@@ -91,6 +90,7 @@ def read_network(
         node_listener_name=node_name,
         registry_listener=registry if clients else None,
         http_api_listener=http_api if clients else None,
+        is_in_container=IMAGE_ROOT in machine.environment,
     )
 
 
@@ -179,16 +179,28 @@ def _node_listener(
     return own
 
 
-def _local_host(membership: NodeRoles, clients: _Named) -> str:
-    """The host of a broker that Kafka would keep on loopback, or else the wildcard."""
-    is_local = membership.written_for_kafka and membership.has_local_quorum
-    if (
-        is_local
-        and Role.CONTROLLER not in membership.roles
-        and all(each.is_loopback for each in clients.values())
-    ):
-        return next((each.host for each in clients.values()), "")
-    return ""
+def inter_broker_name(given: Mapping[str, Setting], listeners: Collection[str]) -> str:
+    """The listener over which Kafka's brokers would replicate, after Kafka's default.
+
+    Kafka refuses a file that lacks that listener. Here the first of the `listeners` then counts.
+    """
+    names = (given[key].text.strip().upper() for key in _INTER_BROKER_KEYS if key in given)
+    return next((each for each in (*names, "PLAINTEXT", *listeners) if each in listeners), "")
+
+
+def _added_host(membership: NodeRoles, machine: MachineDefaults, inter_broker: Address | None) -> str:
+    """The host to bind for a `node.listener` that the settings do not name.
+
+    Kafka has no such port. With a file for Kafka, it is therefore no wider than the inter-broker listener,
+    whose work it does. A voter must also be found at its address in the list of voters.
+    """
+    if inter_broker is None or inter_broker.is_wildcard:
+        return ""
+    if Role.CONTROLLER not in membership.roles:
+        return inter_broker.host if membership.written_for_kafka or machine.stands_in_for_kafka else ""
+    if not machine.stands_in_for_kafka:
+        return ""
+    return (membership.voter_address or inter_broker).host
 
 
 def _default_node_port(membership: NodeRoles, listeners: _Named) -> int:
@@ -204,20 +216,19 @@ def _default_node_port(membership: NodeRoles, listeners: _Named) -> int:
 def _host_for_nodes(
     reader: SettingsReader, membership: NodeRoles, advertised: _Named, protocol: SecurityProtocol
 ) -> str:
-    """The host of Kafka's inter-broker listener if the other nodes can reach it, else the machine's name.
+    """The host of Kafka's inter-broker listener, or an empty text if the other nodes may not reach it there.
 
-    Certificates that were made for Kafka name that host.
+    Certificates that were made for Kafka name that host. A listener that only Kafka's default has chosen is
+    often the one for outside clients, at a host that forwards no further port. So its host must be our own.
     """
-    keys = ("inter.broker.listener.name", *(("security.inter.broker.protocol",) if protocol.uses_tls else ()))
-    names = [reader.given[key].text.strip().upper() for key in keys if key in reader.given]
-    inter_broker = next((advertised[name] for name in names if name in advertised), None)
-    if (
-        (membership.written_for_kafka or protocol.uses_tls)
-        and inter_broker
-        and (membership.has_local_quorum or not inter_broker.is_loopback)
-    ):
-        return inter_broker.host
-    return socket.gethostname()
+    inter_broker = advertised.get(inter_broker_name(reader.given, advertised))
+    if inter_broker is None or (inter_broker.is_loopback and not membership.has_local_quorum):
+        return ""
+    keys = _INTER_BROKER_KEYS if protocol.uses_tls else _INTER_BROKER_KEYS[:1]
+    if any(reader.given[key].text.strip().upper() in advertised for key in keys if key in reader.given):
+        return inter_broker.host if membership.written_for_kafka or protocol.uses_tls else ""
+    is_given = membership.written_for_kafka and "advertised.listeners" in reader.given
+    return inter_broker.host if is_given and not protocol.uses_tls and is_own_host(inter_broker.host) else ""
 
 
 def _check_ports(reader: SettingsReader, listeners: _Named) -> None:

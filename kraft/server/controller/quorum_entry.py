@@ -180,6 +180,7 @@ class QuorumEntry:
             )
         elif all(each.leader_id is None for each in known):
             reason, advice = "the quorum has no active controller", "Start a majority of the voters."
+            advice += " If their disks are lost, use `kraft-node recover`; see docs/recovery.md."
         else:
             reason = "the active controller cannot reach this one at {}:{}".format(*self._driver.own.address)
             advice = (

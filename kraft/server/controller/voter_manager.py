@@ -26,7 +26,6 @@ from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from metadata.autopilot import settings as autopilot
-from metadata.autopilot.votes import quorum_size
 from metadata.calls import ADD_VOTER, REMOVE_VOTER, UNREGISTER_CONTROLLER, VoterChange
 from metadata.controller import voter_rules
 from metadata.controller.commands.feature_commands import FeatureUpdate, UpdateFeatures
@@ -56,7 +55,7 @@ class VoterManager:
     """Adds and removes voters. With `is_standalone`, a static quorum of one becomes dynamic.
 
     With `keeps_odd`, learners that ask to vote wait until they make three or five voters. A quorum of two
-    would stop whenever either node does.
+    would stop whenever either node does. Such a learner also takes the vote of a voter that has left.
     """
 
     def __init__(
@@ -268,11 +267,16 @@ class VoterManager:
         if self._service.active:
             await self._become_dynamic()
         while (roster := self.roster()) is not None and roster.is_dynamic:
-            marks = self._service.image.controller_marks
-            repair = next(voter_rules.due_repairs(roster, marks, self._applicants()), None)
+            repair = self._due_repair(roster)
             if repair is None:
                 return
             await self._repair(repair)
+
+    def _due_repair(self, roster: Roster) -> VoterRepair | None:
+        marks, applicants = self._service.image.controller_marks, self._applicants()
+        if not self._keeps_odd:
+            return next(voter_rules.due_repairs(roster, marks, applicants), None)
+        return voter_rules.next_odd_repair(roster, marks, applicants)
 
     async def _become_dynamic(self) -> None:
         """Bring the feature and the quorum to level 1. After a recovery, the quorum is there first."""
@@ -309,10 +313,7 @@ class VoterManager:
         if autopilot.is_enabled(self._service.image):
             return []
         now = self._monotonic()
-        applicants = [each for each, at in self._applied_at.items() if now - at < APPLICATION_LASTS]
-        voters = self._driver.voters.ids
-        is_complete = self._keeps_odd and len(voters) >= quorum_size(len({*voters, *applicants}))
-        return [] if is_complete else applicants
+        return [each for each, at in self._applied_at.items() if now - at < APPLICATION_LASTS]
 
     def _note_failure(self, error: KafkaError) -> float:
         """Log a lasting failure once. Returns the seconds until the next attempt."""

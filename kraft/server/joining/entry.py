@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from kraft.credentials.private_files import PRIVATE
 from kraft.process.events import Events, configure_logging
 from kraft.server.config import Address, ConfigError, NodeConfig
+from kraft.server.config.sources import IMAGE_ROOT
 from kraft.server.config.start import JOIN_VARIABLE, MEMBERSHIP_FILE, Start, StartFlags
 from kraft.server.config.values import Secret, parse_address
 from kraft.server.data_directories import check_stays_secure, derived_cluster_id, locked_directories
@@ -82,9 +83,9 @@ def enter(start: Start, check: Callable[[NodeConfig], object] | None = None) -> 
         if stored is None:
             token = _token_of(start, declared)
             stored = _first_start(start, declared, token, check)
-            host = start.host or _awaited_host(stored)
+            host = start.host or _awaited_host(start, stored)
         else:
-            host = start.host or _awaited_host(stored)
+            host = start.host or _awaited_host(start, stored)
             token = _readable_token(start, declared)
             stored = _restart(start, declared, token, stored, host)
     except OSError as error:
@@ -173,11 +174,13 @@ def _check_flags(flags: StartFlags) -> None:
         )
 
 
-def _awaited_host(stored: MembershipFile) -> str:
+def _awaited_host(start: Start, stored: MembershipFile) -> str:
     """The host of a member without `--host`. Waits while the machine has no network, as before DHCP."""
     events, host = Events("join"), present_host(stored.host, stored.others)
     if not stored.has_served:  # the first start goes on
         return host or stored.host
+    if IMAGE_ROOT in start.machine.environment and not stored.others:
+        return host or choose_host(())  # an engine sets up the network before the start
     if host is None:
         events.warning(
             "join.waits_for_address",

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from kraft.server.config import Address
+from kraft.server.config.machine import is_own_host
 from kraft.system import IS_LINUX, posix
 
 LOOPBACK: Final = "127.0.0.1"
@@ -35,15 +36,15 @@ def present_host(previous: str, peers: Sequence[Address]) -> str | None:
     A successor leads to `peers` or to the previous host, or has the default route. The bridge of containers
     does none of that.
     """
-    if _is_own(previous):
+    if is_own_host(previous):
         return previous
     nearby = _host_towards([*peers, Address(previous, _ANY_PORT)])
-    return nearby or next(filter(_is_routable, _routed_addresses(default_only=True)), None)
+    return nearby or next(filter(_is_routable, routed_addresses(default_only=True)), None)
 
 
 def is_guess(host: str) -> bool:
     """Whether a first node's host lacks the default route, as before DHCP."""
-    return host not in _routed_addresses(default_only=True)
+    return host not in routed_addresses(default_only=True)
 
 
 def _host_towards(peers: Sequence[Address]) -> str | None:
@@ -53,16 +54,6 @@ def _host_towards(peers: Sequence[Address]) -> str | None:
         if host is not None and (peer.is_loopback or _is_routable(host)):
             return host
     return None
-
-
-def _is_own(host: str) -> bool:
-    try:
-        family, kind, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_DGRAM)[0]
-        with socket.socket(family, kind) as probe:
-            probe.bind(address)
-    except (OSError, UnicodeError):
-        return False
-    return True
 
 
 def _source_towards(peer: Address) -> str | None:
@@ -82,11 +73,12 @@ def _is_routable(host: str) -> bool:
 
 def _machine_addresses() -> Iterator[str]:
     """The IPv4 address of each interface with a route, then the addresses of the machine's name."""
-    yield from _routed_addresses(default_only=False)
+    yield from routed_addresses(default_only=False)
     yield from _named_addresses()
 
 
-def _routed_addresses(*, default_only: bool) -> Iterator[str]:
+def routed_addresses(*, default_only: bool) -> Iterator[str]:
+    """The IPv4 address of each interface that has a route, or with `default_only` a default route."""
     if not IS_LINUX:
         yield from _named_addresses()
         return

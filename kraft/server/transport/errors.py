@@ -19,5 +19,9 @@ class AuthenticationError(PeerError):
     """The peer's secret, cluster id or node id does not match."""
 
 
+class NotPermittedError(AuthenticationError):
+    """The peer has accepted this node's secret, and has refused the link for its certificate or its ACLs."""
+
+
 class ProtocolError(PeerError):
     """The peer violated the protocol. The connection is closed."""

@@ -10,6 +10,7 @@ A node's link to itself has a random secret. So a single node works whatever its
 from __future__ import annotations
 
 import secrets
+from collections import deque
 from collections.abc import Callable
 from typing import Final
 
@@ -26,10 +27,11 @@ from kraft.server.security.tls.clients import RefusedClientError, certificate_us
 from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.transport.errors import AuthenticationError
 from kraft.server.transport.node_security import LentTls
-from kraft.server.transport.security import LinkSecurity
+from kraft.server.transport.security import LinkSecurity, certificate_of
 from metadata.image import EMPTY_IMAGE, MetadataImage
 
 _CLUSTER_ACTION: Final = AuditedAction(AclOperation.CLUSTER_ACTION, ResourceType.CLUSTER, CLUSTER_NAME)
+_REMEMBERED_CERTIFICATES: Final = 64
 
 
 class LinkGate:
@@ -51,6 +53,8 @@ class LinkGate:
         self._control = AccessControl(config.settings.__getitem__, image, now)
         self._allows_everyone = bool(config.settings["allow.everyone.if.no.acl.found"])
         self._own_secret = secrets.token_bytes(32)
+        self._of_controllers: deque[bytes] = deque(maxlen=_REMEMBERED_CERTIFICATES)
+        """The certificates that this node has met at the addresses of controllers."""
         listener = proofs.between_brokers.tls_listener
         self._lent = LentTls(config, tls, listener) if listener and security.tls is None else None
 
@@ -67,7 +71,14 @@ class LinkGate:
             return self._own_secret, self._security
         proof = self._proofs.between_brokers if is_between_brokers else self._proofs.to_controllers
         tls = self._security.tls or (self._lent if proof.tls_listener else None)
-        return proof.secret.reveal(), replace(self._security, tls=tls)
+        security = replace(self._security, tls=tls)
+        if not is_between_brokers:
+            security = replace(security, dialled=self._note_controller)
+        return proof.secret.reveal(), security
+
+    def _note_controller(self, certificate: bytes) -> None:
+        if certificate not in self._of_controllers:
+            self._of_controllers.append(certificate)
 
     def _admit(self, request: web.Request, secret: bytes) -> bool:
         """See `LinkSecurity.admit`."""
@@ -100,15 +111,20 @@ class LinkGate:
         except RefusedClientError as error:
             return f"is refused: {error}"
         principal = f"User:{user}" if user else ANONYMOUS
-        if self._may_be_node(principal, request.remote or ""):
+        if self._may_be_node(principal, request):
             return None
         return (
             f"is {principal}, which lacks CLUSTER_ACTION on the cluster. "
             "Add it to super.users, or give all nodes the same cluster.secret"
         )
 
-    def _may_be_node(self, principal: str, host: str) -> bool:
-        """Without metadata only super users pass, unless the file leaves the nodes open to everybody."""
-        if principal == ANONYMOUS and self._allows_everyone and self._image() is EMPTY_IMAGE:
+    def _may_be_node(self, principal: str, request: web.Request) -> bool:
+        """Without metadata only super users pass, unless the file leaves the nodes open to everybody.
+
+        Even then, an ACL that is not loaded yet may shut out a client's certificate. So a certificate passes
+        only if this node has met it at a controller's address, where it already trusts that certificate.
+        """
+        is_known = principal == ANONYMOUS or certificate_of(request) in self._of_controllers
+        if is_known and self._allows_everyone and self._image() is EMPTY_IMAGE:
             return True
-        return self._control.would_allow(principal, host, _CLUSTER_ACTION)
+        return self._control.would_allow(principal, request.remote or "", _CLUSTER_ACTION)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import ssl
 from collections.abc import Callable
 from typing import Final, Protocol
@@ -53,6 +54,8 @@ class LinkSecurity(msgspec.Struct, frozen=True):
 
     Raises AuthenticationError if the link gets none.
     """
+    dialled: Callable[[bytes], object] = lambda _certificate: None
+    """Gets the certificate of each dialled peer that has proven the cluster's id and secret."""
 
     def secrets(self, current: bytes) -> tuple[bytes, ...]:
         """The secrets to accept, and to try in this order."""
@@ -60,6 +63,12 @@ class LinkSecurity(msgspec.Struct, frozen=True):
 
 
 SECRET_ONLY: Final = LinkSecurity()
+
+
+def certificate_of(connection: asyncio.BaseTransport | web.Request) -> bytes | None:
+    """The verified certificate of the other side, in DER."""
+    session: ssl.SSLObject | None = connection.get_extra_info("ssl_object")
+    return None if session is None else session.getpeercert(binary_form=True)
 
 
 def certificate_problem(error: ssl.SSLCertVerificationError) -> str:

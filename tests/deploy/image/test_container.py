@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from msgspec.structs import replace
 
 from cli.image.container import ContainerNode, StartRequest, read_container
 from cli.image.first_topics import FirstTopic, open_listener, parse_topics
@@ -419,6 +420,27 @@ def test_only_the_hosts_clients_get_localhost(client: str, is_published: bool) -
     published = published_port("PLAINTEXT", 9092, routes)
     assert published.advertised == Address("localhost", 9092)
     assert published.is_used_by(client, "172.18.0.2") is is_published
+
+
+def test_a_client_gets_the_address_that_it_has_dialled() -> None:
+    published = replace(published_port("PLAINTEXT", 9092, ""), further_hosts=("172.19.0.2",))
+    assert published.name_for("172.18.0.3", "172.18.0.2") == "PLAINTEXT"
+    name = published.name_for("::ffff:172.19.0.3", "::ffff:172.19.0.2")
+    assert published.addresses[name] == Address("172.19.0.2", 9092)
+
+
+@pytest.mark.parametrize(("host", "is_followed"), [("127.0.0.2", True), ("192.0.2.1", False)])
+def test_nodes_follow_the_default_inter_broker_listener_to_an_own_address(
+    host: str, is_followed: bool, tmp_path: Path
+) -> None:
+    variables = SINGLE | {
+        "KAFKA_NODE_ID": "2",
+        "KAFKA_PROCESS_ROLES": "broker",
+        "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@localhost:9093",
+        "KAFKA_LISTENERS": "OTHER://:9094,PLAINTEXT://:9092",
+        "KAFKA_ADVERTISED_LISTENERS": f"OTHER://other:9094,PLAINTEXT://{host}:9092",
+    }
+    assert (config_of(tmp_path, variables).network.advertised_node_listener.host == host) is is_followed
 
 
 ACLS = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -14,9 +15,8 @@ DRAFT = Seat("new", "id", 0)
 
 
 def broker(node_id: int | None, origin: str = "") -> Broker:
-    return Broker(
-        Address(f"kafka{node_id}", 9093), node_id, Seat(origin, "id", node_id or 0) if origin else None
-    )
+    seat = Seat(origin, "id", node_id or 0) if origin else None
+    return Broker(Address(f"kafka{node_id}", 9093), node_id, seat, serves_since=0.0 if origin else None)
 
 
 def decide(own: Broker, others: list[Broker], *listed: int, responds: bool = True) -> Seat | Wait:
@@ -53,6 +53,48 @@ def test_a_broker_that_must_stay_alone_runs_beside_no_other() -> None:
         assert (outcome.is_conflict, "has a reason" in outcome.reason) == (True, True)
 
 
+STARTING, EARLY, LATE = None, 1.0, 2.0
+
+
+@pytest.mark.parametrize(
+    ("winner", "loser"),
+    [
+        ((True, EARLY), (False, LATE)),
+        ((True, LATE), (False, EARLY)),
+        ((True, STARTING), (False, EARLY)),
+        ((True, EARLY), (True, LATE)),
+        ((True, LATE), (True, STARTING)),
+        ((False, LATE), (False, STARTING)),
+    ],
+)
+@pytest.mark.parametrize("origins", ["ab", "ba"])
+def test_records_prevail_and_then_the_longer_service(
+    winner: tuple[bool, float | None], loser: tuple[bool, float | None], origins: str
+) -> None:
+    first, second = (
+        replace(broker(1, origin), has_records=has_records, serves_since=since)
+        for origin, (has_records, since) in zip(origins, (winner, loser), strict=True)
+    )
+    assert decide(second, [first]).is_conflict
+    outcome = decide(first, [second])
+    if first.serves_since is STARTING:
+        assert not outcome.is_conflict  # it waits until the other has stopped
+    else:
+        assert outcome == first.seat
+
+
+def test_the_records_of_one_broker_count_for_its_cluster() -> None:
+    own, rival = (
+        replace(broker(1, each), has_records=False, serves_since=at)
+        for each, at in (("a", LATE), ("b", EARLY))
+    )
+    assert isinstance(decide(own, [rival, replace(broker(2, "a"), serves_since=LATE)]), Seat)
+
+
+def test_a_new_broker_joins_neither_of_two_clusters() -> None:
+    assert isinstance(decide(broker(3), [broker(1, "a"), broker(2, "b")]), Wait)
+
+
 @settings(max_examples=scaled(200))
 @given(
     st.lists(st.sampled_from([None, 1, 2, 1001]), min_size=4, max_size=4),
@@ -76,10 +118,11 @@ def test_no_history_runs_two_clusters_or_one_id_twice(
         elif step == "start":
             stored, others = disks.get(index), list(running.values())
             own = Broker(Address(str(index), 1), stored.node_id if stored else ids[index], stored)
+            own = replace(own, has_records=index % 2 == 0, serves_since=None)
             seat = seat_of(own, others, roll, replace(DRAFT, origin=str(number)), lambda _: True)
             if isinstance(seat, Seat):
                 roll, disks[index] = with_seat(roll, own, seat, others), seat
-                running[index] = replace(own, node_id=seat.node_id, seat=seat)
+                running[index] = replace(own, node_id=seat.node_id, seat=seat, serves_since=number)
                 assert seat.is_founder or seat.others
             elif stored is None:
                 running[index] = own

@@ -31,7 +31,7 @@ IMPATIENT_NODE = (
     sys.executable,
     "-c",
     "import sys; from cli.image import programs; from cli.image.zookeeper import meeting\n"
-    "meeting._START_SECONDS, meeting._SESSION_MS = 0.1, 100\n"
+    "meeting._START_SECONDS, meeting._SESSION_MS, meeting._FOUNDING_SECONDS = 0.1, 100, 0\n"
     "sys.exit(programs.main([programs.ENTRY_POINT]))",
 )
 
@@ -116,20 +116,22 @@ def zookeeper(port: int, znodes: Mapping[bytes, bytes] = {}) -> Iterator[None]:
             server.shutdown()
 
 
+def voters(image: Image, variables: Mapping[str, str]) -> list[str]:
+    server = variables["KAFKA_LISTENERS"].removeprefix("PLAINTEXT://")
+    shown = image.run("kafka-metadata-quorum", "--bootstrap-server", server, "describe", "--status")
+    return re.findall(r'"id": (\d+)', "".join(re.findall("CurrentVoters.*", shown.stdout)))
+
+
 def test_brokers_form_one_cluster_which_outlives_zookeepers_data_and_its_founder(tmp_path: Path) -> None:
     port = reserve_port()
     images = [Image(tmp_path / name) for name in "abc"]
     files = [broker(f"127.0.0.1:{port}", -1) for _ in images]
     last = files[-1]["KAFKA_LISTENERS"].removeprefix("PLAINTEXT://")
 
-    def voters() -> list[str]:
-        shown = images[0].run("kafka-metadata-quorum", "--bootstrap-server", last, "describe", "--status")
-        return re.findall(r'"id": (\d+)', "".join(re.findall("CurrentVoters.*", shown.stdout)))
-
     with zookeeper(port), contextlib.ExitStack() as running:
         for image, variables in zip(images, files, strict=True):
             running.enter_context(image.serving(ENTRY_POINT, variables=variables))
-        eventually(voters, lambda seen: seen == ["1001", "1002", "1003"])
+        eventually(lambda: voters(images[0], files[-1]), lambda seen: seen == ["1001", "1002", "1003"])
         create = ("--create", "--topic", "orders", "--replication-factor", "3")
         assert images[0].run("kafka-topics", "--bootstrap-server", last, *create).returncode == 0
     with zookeeper(port), ThreadPoolExecutor() as threads, contextlib.ExitStack() as running:
@@ -138,6 +140,41 @@ def test_brokers_form_one_cluster_which_outlives_zookeepers_data_and_its_founder
         ]
         list(threads.map(running.enter_context, starts[1:]))
         assert "orders" in images[0].run("kafka-topics", "--list", "--bootstrap-server", last).stdout
+
+
+def test_a_cluster_with_records_displaces_an_empty_one(tmp_path: Path) -> None:
+    port = reserve_port()
+    old, new = Image(tmp_path / "old"), Image(tmp_path / "new")
+    of_old, of_new = (broker(f"127.0.0.1:{port}", each) for each in (1, 2))
+    server = (
+        "--bootstrap-server",
+        of_old["KAFKA_LISTENERS"].removeprefix("PLAINTEXT://"),
+        "--topic",
+        "orders",
+    )
+    with zookeeper(port), old.serving(*IMPATIENT_NODE, variables=of_old):
+        assert old.run("kafka-console-producer", *server, stdin="kept\n").returncode == 0
+    with (
+        zookeeper(port),
+        new.serving(*IMPATIENT_NODE, variables=of_new, status=1),
+        old.serving(*IMPATIENT_NODE, variables=of_old),
+    ):
+        read = old.run("kafka-console-consumer", *server, "--partition=0", "--offset=0", "--max-messages=1")
+        assert read.stdout == "kept\n"
+    assert "Remove this volume, which has no records" in (new.root / "node.log").read_text()
+
+
+def test_a_new_broker_takes_the_vote_of_one_that_has_left(tmp_path: Path) -> None:
+    port = reserve_port()
+    images = [Image(tmp_path / name) for name in "abcd"]
+    files = [broker(f"127.0.0.1:{port}", -1) for _ in images]
+    with zookeeper(port), contextlib.ExitStack() as running:
+        for image, variables in zip(images[:2], files, strict=False):
+            running.enter_context(image.serving(ENTRY_POINT, variables=variables))
+        with images[2].serving(ENTRY_POINT, variables=files[2]):
+            eventually(lambda: voters(images[0], files[0]), lambda seen: seen == ["1001", "1002", "1003"])
+        with images[3].serving(ENTRY_POINT, variables=files[3]):
+            eventually(lambda: voters(images[0], files[0]), lambda seen: seen == ["1001", "1002", "1004"])
 
 
 def test_the_first_broker_to_return_finds_the_others_at_their_new_addresses(tmp_path: Path) -> None:

@@ -56,6 +56,20 @@ def test_a_learner_that_asks_is_promoted() -> None:
     assert list(due_repairs(Roster(1, (ONE,), (TWO, THREE)), {}, applicants=[3])) == [Promote(THREE)]
 
 
+def test_an_odd_quorum_gives_the_vote_of_one_that_has_left_to_an_applicant() -> None:
+    four = replace(THREE, node_id=4)
+
+    def next_step(voters: tuple[RosterEntry, ...], learner: RosterEntry) -> object:
+        return voter_rules.next_odd_repair(Roster(1, voters, (learner,)), {}, applicants=[4])
+
+    assert next_step((ONE, TWO, SILENT), four) == RemoveLostVoter(SILENT)
+    assert next_step((ONE, TWO), four) == Promote(four)
+    assert next_step((ONE, TWO, SILENT), replace(four, is_caught_up=False)) is None
+    assert next_step((ONE, TWO, replace(SILENT, silent_for=3.0)), four) is None
+    assert next_step((ONE, TWO, THREE), four) is None
+    assert next_step((ONE,), four) is None
+
+
 def test_a_removal_outlasts_its_unregistration_and_a_snapshot_but_not_the_directory() -> None:
     removed = marked(ControllerMark.REMOVED)
     record = voter_rules.unregistration(Roster(1, (ONE,)), removed, 3)

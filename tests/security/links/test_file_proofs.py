@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 import ssl
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -17,12 +19,14 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.launch.children import reserve_port
-from kraft.server.config import ConfigError, NodeConfig, Setting, build_config
+from kraft.server.config import Address, ConfigError, NodeConfig, Setting, build_config
 from kraft.server.config.file_proofs import _stretched
 from kraft.server.config.machine import MachineDefaults
 from kraft.server.config.setting import SettingSource
 from kraft.server.config.values import PUBLIC_SECRET
 from kraft.server.http_api import FINISH_CALL
+from kraft.server.node import Node, NodeFailureError
+from kraft.server.transport.client import refusal
 from kraft.server.transport.client.client import Peer, PeerOptions
 from kraft.server.transport.security import LinkSecurity
 from metadata.calls import QUORUM_VOTERS
@@ -224,3 +228,61 @@ async def test_brokers_replicate_by_their_own_proof_beside_an_open_controller(
         producer.produce("orders", b"1", on_delivery=lambda error, _: outcomes.append(error))
         await asyncio.to_thread(producer.flush, TIMEOUT)
     assert outcomes == [None]
+
+
+async def test_controllers_with_certificates_meet_before_they_have_acls(tmp_path: Path) -> None:
+    first, second = (f"127.0.0.1:{reserve_port()}" for _ in range(2))
+    shared = {
+        "authorizer.class.name": STANDARD_AUTHORIZER,
+        "allow.everyone.if.no.acl.found": "true",
+        "controller.quorum.voters": f"1@{first},2@{second}",
+    }
+    configs = [
+        config_of(
+            tmp_path / node_id,
+            "SSL required",
+            "SSL required",
+            shared | {"node.id": node_id, "node.listener": own},
+        )
+        for node_id, own in (("1", first), ("2", second))
+    ]
+    async with contextlib.AsyncExitStack() as stack:
+        starting = asyncio.create_task(stack.enter_async_context(running(configs[0])))
+        await until(lambda: is_listening(configs[0].network.node_listener), bool)
+        assert await access(configs[0], Caller(True, "ann"), tmp_path) == (False, False)
+        await stack.enter_async_context(running(configs[1]))
+        await starting
+
+
+def is_listening(address: Address) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(address) == 0
+
+
+@pytest.fixture
+def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(refusal, "CHECK_INTERVAL", 0.02)
+    monkeypatch.setattr(refusal, "PATIENCE", 0.1)
+
+
+@pytest.mark.usefixtures("impatient")
+async def test_a_refused_node_exits_only_if_it_was_never_admitted(tmp_path: Path) -> None:
+    right = {"cluster.secret": "0123456789abcdef"}
+    first = config_of(tmp_path / "first", "PLAINTEXT", "PLAINTEXT", right)
+    broker = {
+        "node.id": "2",
+        "process.roles": "broker",
+        "controller.quorum.voters": f"1@{first.network.node_listener}",
+    }
+    second = partial(config_of, tmp_path / "second", "PLAINTEXT", "PLAINTEXT")
+    async with running(first):
+        with pytest.raises(NodeFailureError, match=r"refuse this new node: .*KAFKA_CLUSTER_SECRET"):
+            await Node(second(broker), lambda _: None).run()
+        async with running(second(broker | right)):
+            pass
+        member = Node(second(broker), lambda _: None)
+        trying = asyncio.create_task(member.run())
+        ended, _ = await asyncio.wait([trying], timeout=10 * refusal.PATIENCE)
+        member.stop()
+        await trying
+    assert not ended

@@ -25,7 +25,13 @@ from kraft.server.transport.client.connector import AbortableConnector
 from kraft.server.transport.client.dial_timeout import DialTimeout
 from kraft.server.transport.client.first_dial import FirstDial
 from kraft.server.transport.client.names import SharedLookupResolver
-from kraft.server.transport.errors import AuthenticationError, PeerError, PeerUnavailable, ProtocolError
+from kraft.server.transport.errors import (
+    AuthenticationError,
+    NotPermittedError,
+    PeerError,
+    PeerUnavailable,
+    ProtocolError,
+)
 from kraft.server.transport.handshake import ClientHandshake, Identity, Signer, Transcript
 from kraft.server.transport.limits import DEFAULT_LIMITS, Limits
 from kraft.server.transport.messages import CallReply
@@ -34,6 +40,7 @@ from kraft.server.transport.security import (
     TLS_ON_ALL_NODES,
     LinkSecurity,
     LinkTls,
+    certificate_of,
     certificate_problem,
     tls_problem,
 )
@@ -515,6 +522,8 @@ class Peer:
             if not others:
                 raise
             transcript, signer, offers = await self._prove(http, connector, url, others[0])
+        if connector.latest is not None and (certificate := certificate_of(connector.latest)):
+            self._options.security.dialled(certificate)
         is_framed = offers.get(handshake.FRAMES_HEADER) == handshake.FRAMES_VERSION
         _, authorization = signer.sign(handshake.LINK_PATH, b"")
         limits = self._options.limits
@@ -530,7 +539,7 @@ class Peer:
             if error.status != 401:
                 raise
             reason = f"{url.authority} rejected node {self._self_id}. Its log has the reason in peer.refused."
-            raise AuthenticationError(reason) from None
+            raise NotPermittedError(reason) from None
         kind = PeerConnection if is_framed else before_0_5.WebSocketConnection
         connection = kind(socket, http, connector, signer, url, limits, transcript.server)
         connection.may_rest = CAN_PROBE and is_framed and handshake.REST_HEADER in offers
