@@ -29,7 +29,7 @@ from kraft.server.data_directories import FormatError
 from kraft.server.object_store.opening import open_store, parse_url
 from kraft.server.object_store.reading import list_catalogs
 from kraft.server.object_store.restore_point import find_authority, open_point
-from kraft.system import IS_LINUX, loops
+from kraft.system import IS_LINUX, files, loops
 from kraft.system.parent_exit import die_with_parent
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import SECRETS_KEY, STORE_URL
@@ -121,9 +121,9 @@ class RestoreStart:
 def _has_data(directory: str) -> bool:
     """Whether a node has run in the directory. `kraft-node format` alone leaves no data."""
     try:
-        names = os.listdir(directory)
-    except OSError:
-        return False  # the node reports an unusable directory
+        names = os.listdir(directory) if files.is_folder(directory) else []
+    except OSError as error:
+        raise FormatError(f"{directory}: {error.strerror}") from error
     return any(name == CLUSTER_PROPERTIES or re.fullmatch(".+-[0-9]+", name) for name in names)
 
 

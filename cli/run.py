@@ -117,7 +117,7 @@ def _plain_config(start: Start) -> NodeConfig:
 def _member_config(start: Start, check: Callable[[NodeConfig], object] | None = None) -> NodeConfig | None:
     """Found or join a cluster if the user asks for that. None for a node that is no member."""
     is_declared = any(key.name in start.given for key in JOINING)
-    if not (start.flags.init or start.has_token or start.has_membership or is_declared):
+    if not (start.flags.init or start.has_token or start.may_have_membership or is_declared):
         return None
     import_node()
     from kraft.server.joining.entry import enter

@@ -81,7 +81,10 @@ def contexts_path() -> Path:
 def load_contexts() -> ContextFile:
     """Read the file, which may be missing. Raises OperationError or OSError."""
     path = contexts_path()
-    if not os.path.exists(path):
+    try:
+        if not files.exists(path):
+            return ContextFile()
+    except PermissionError:  # the home directory of another user, as in a container
         return ContextFile()
     try:
         return msgspec.json.decode(path.read_text("utf-8-sig").strip() or "{}", type=ContextFile)

@@ -95,7 +95,10 @@ class CertificateFolder:
 
     @property
     def has_authority(self) -> bool:
-        return os.path.lexists(self.authority_key) or os.path.lexists(self.trust_store)
+        """Raises OSError if the disk cannot tell."""
+        return any(
+            os.path.islink(each) or files.exists(each) for each in (self.authority_key, self.trust_store)
+        )
 
     def key_store(self, kind: Kind, name: str) -> Path:
         """The file of a node or a client. Raises ValueError."""

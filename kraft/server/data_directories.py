@@ -25,6 +25,7 @@ import msgspec
 from kraft.credentials.initial_users import INITIAL_USERS, parse_initial_users
 from kraft.server.config import NodeConfig, Secret
 from kraft.server.config.start import MEMBERSHIP_FILE
+from kraft.server.config.taken_over import OWN_FOLDER
 from kraft.system import files
 from logstore.checkpoints import (
     META_PROPERTIES,
@@ -132,10 +133,14 @@ def check_stays_secure(config: NodeConfig, *, is_first_start: bool = False) -> N
     marks = (f"{config.metadata_dir}/{each}" for each in SECURE_MARKS)
     uses_tls = not is_first_start and any(each.uses_tls for each in config.network.protocols.values())
     # A plain node beside a membership goes on after an `--init --secure` that has never served.
-    has_membership = os.path.exists(f"{config.metadata_dir}/{MEMBERSHIP_FILE}")
-    has_marks = not uses_tls and all(map(os.path.exists, marks))
-    was_secure = has_marks or os.path.exists(f"{config.metadata_dir}/{SECURE_FILE}")
-    if was_secure and not (config.needs_login or has_membership):
+    if config.needs_login or os.path.exists(f"{config.metadata_dir}/{MEMBERSHIP_FILE}"):
+        return
+    try:
+        has_marks = not uses_tls and all(map(files.exists, marks))
+        was_secure = has_marks or files.exists(f"{config.metadata_dir}/{SECURE_FILE}")
+    except OSError as error:
+        raise FormatError(f"{error.filename}: {error.strerror}") from error
+    if was_secure:
         raise FormatError(
             f"{config.metadata_dir}: has the data of a secure cluster, and this node would serve it without "
             "authentication. Start it with --join and a current token, or with --init --secure if it is the "
@@ -163,9 +168,12 @@ def bar_directories(storage: Storage, config: NodeConfig, reason: str) -> Format
 
 def _check_not_barred(storage: Storage, config: NodeConfig) -> None:
     path = f"{config.metadata_dir}/{BARRED_FILE}"
-    with suppress(StorageError):  # the directory's other files report a failed disk
-        if storage.exists(path):
-            raise _barred(config, (storage.read_text(path) or "").strip())
+    try:
+        reason = storage.read_text(path) if storage.exists(path) else None
+    except StorageError as error:
+        raise FormatError(str(error)) from error
+    if reason is not None:
+        raise _barred(config, reason.strip())
 
 
 def _barred(config: NodeConfig, reason: str) -> FormatError:
@@ -262,6 +270,8 @@ def _uuid(text: str) -> uuid.UUID:
 def _read(storage: Storage, directory: str) -> MetaProperties | None:
     try:
         storage.make_directory(directory)
+        if storage.exists(own := f"{directory}/{OWN_FOLDER}"):  # the configuration would name that folder
+            raise FormatError(f"{own}: has the node's data, but could not be read. Check the disk.")
         return read_meta_properties(storage, directory)
     except StorageError as error:
         raise FormatError(str(error)) from error

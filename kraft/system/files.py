@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import stat
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -13,6 +14,8 @@ from typing import Final
 
 PRIVATE: Final = 0o600
 PUBLIC: Final = 0o644
+_NO_SUCH_PATH: Final = (errno.ENOENT, errno.ENOTDIR, errno.ENAMETOOLONG, errno.EINVAL)
+"""Windows gives EINVAL for a name that no file can have."""
 
 REFUSAL_PAUSES: Final = (0.001, 0.01, 0.03, *[0.1] * 10, *[0.5] * 8)
 """Seconds between the attempts to change a file that another program has open on Windows, five in all.
@@ -152,6 +155,27 @@ def replace(draft: str | Path, path: str | Path) -> None:
 def remove(path: str | Path) -> None:
     """Remove a closed file. On Windows, waits for the file's readers."""
     _despite_refusals(lambda: os.unlink(path))
+
+
+def exists(path: str | Path) -> bool:
+    """Whether there is such a file or folder. Unlike `os.path.exists`, takes no failure for a no."""
+    return _status(path) is not None
+
+
+def is_folder(path: str | Path) -> bool:
+    """Like `exists`, for a folder."""
+    return (status := _status(path)) is not None and stat.S_ISDIR(status.st_mode)
+
+
+def _status(path: str | Path) -> os.stat_result | None:
+    try:
+        return os.stat(path)
+    except ValueError:  # no file has such a name
+        return None
+    except OSError as error:
+        if error.errno in _NO_SUCH_PATH:
+            return None
+        raise
 
 
 def drop_cached(descriptor: int) -> None:

@@ -6,6 +6,8 @@ import errno
 from typing import Final
 
 NO_SPACE: Final = (errno.ENOSPC, errno.EDQUOT)
+NO_SUCH_PATH: Final = (errno.ENOENT, errno.ENOTDIR, errno.ENAMETOOLONG, errno.EINVAL)
+"""Windows gives EINVAL for a name that no file can have."""
 
 
 class StorageError(Exception):

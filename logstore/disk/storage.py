@@ -14,7 +14,7 @@ from typing import Final, Protocol, TypeVar
 
 from kafkawire.aliases import Buffer
 from logstore.disk.dirty_pages import DirtyPages, measure_dirty_pages
-from logstore.disk.errors import NO_SPACE, storage_error
+from logstore.disk.errors import NO_SPACE, NO_SUCH_PATH, storage_error
 from logstore.disk.errors import CrossDeviceError as CrossDeviceError  # noqa: PLC0414 - offered with the port
 from logstore.disk.errors import StorageError as StorageError  # noqa: PLC0414 - offered with the port
 from logstore.disk.errors import StorageFullError as StorageFullError  # noqa: PLC0414 - offered with the port
@@ -91,7 +91,8 @@ class Storage(Protocol):
     def open(self, path: str, *, create: bool = False) -> File:
         """Open for reading and writing; FileNotFoundError if the file is missing and `create` is false."""
 
-    def exists(self, path: str) -> bool: ...
+    def exists(self, path: str) -> bool:
+        """Raises StorageError if the disk cannot tell."""
 
     def stamp(self, path: str) -> Stamp | None:
         """None if the path is missing or unreadable. Writes change a stamp; bit rot does not."""
@@ -295,7 +296,13 @@ class LocalStorage:
             return LocalFile(self, path, self.repeat(partial(os.open, path, flags, 0o644), error, path))
 
     def exists(self, path: str) -> bool:
-        return os.path.exists(path)
+        try:
+            os.stat(path)
+        except OSError as error:
+            if error.errno in NO_SUCH_PATH:
+                return False
+            raise storage_error(error, path) from error
+        return True
 
     def stamp(self, path: str) -> Stamp | None:
         try:

@@ -13,6 +13,7 @@ from kraft.server.config.machine import MachineDefaults
 from kraft.server.config.model import ProcessConfig
 from kraft.server.config.setting import ConfigError, Setting
 from kraft.server.config.values import parse_address, parse_node_id
+from kraft.system import files
 from metadata.configs.join_keys import JOIN_SECRET
 
 MEMBERSHIP_FILE: Final = "membership.json"
@@ -59,6 +60,14 @@ class Start(msgspec.Struct, frozen=True):
     def has_membership(self) -> bool:
         """Whether the directory's node has founded or joined a cluster."""
         return os.path.exists(f"{self.directory}/{MEMBERSHIP_FILE}")
+
+    @property
+    def may_have_membership(self) -> bool:
+        """Like `has_membership`, but also true if the disk cannot tell."""
+        try:
+            return files.exists(f"{self.directory}/{MEMBERSHIP_FILE}")
+        except OSError:
+            return True
 
     @property
     def has_process_folders(self) -> bool:

@@ -10,6 +10,7 @@ from kraft.server.data_directories import FormatError
 from kraft.server.joining.errors import JoinError
 from kraft.server.quorum.storage.state_file import decode_state
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY, STATE_FILE
+from kraft.system import files
 from logstore.checkpoints import META_PROPERTIES, MetaProperties, MetaPropertiesError, read_meta_properties
 from logstore.disk.storage import LocalStorage, StorageError
 
@@ -61,6 +62,6 @@ def check_may_found(config: NodeConfig, *, has_secret: bool, is_secure: bool) ->
 
 def _has_followed(directory: str) -> bool:
     """Whether a broker has stored logs or metadata in the directory."""
-    names = os.listdir(directory) if os.path.isdir(directory) else []
+    names = os.listdir(directory) if files.is_folder(directory) else []
     has_logs = any(name != LOG_DIRECTORY and name.rpartition("-")[2].isdecimal() for name in names)
     return META_PROPERTIES in names and (has_logs or "cluster.properties" in names)

@@ -47,6 +47,7 @@ from kraft.server.data_directories import SECURE_FILE
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import fingerprints
 from kraft.server.joining.secure_layout import ADMIN, MECHANISMS, NODE_NAME, SecureLayout
+from kraft.system.files import exists
 from metadata.configs.join_keys import AUTHORITY_FILES
 
 RENEW_WITHIN: Final = timedelta(days=120)
@@ -98,12 +99,12 @@ class SecureFiles:
     def found(self, admin_password: str, authority: CertifiedKey | None = None) -> None:
         """Store or make the authority, and let an empty metadata log begin with the user `admin`."""
         folder = self.folder()
-        if not folder.trust_store.exists():
+        if not exists(folder.trust_store):
             folder.authority_key.unlink(missing_ok=True)  # of a first start that was interrupted
             folder.make_authority(own=authority)
         path = Path(self._directory, INITIAL_USERS)
         try:
-            users = parse_initial_users(path.read_text("utf-8")) if path.exists() else []
+            users = parse_initial_users(path.read_text("utf-8")) if exists(path) else []
         except ValueError as error:
             raise JoinError(f"{path}: is damaged: {error}. Remove the file.") from None
         if all(each.name != ADMIN for each in users):
@@ -119,9 +120,9 @@ class SecureFiles:
     def authority_for_backup(self) -> bytes | None:
         """The encoded authority. None if its files are missing or damaged, which the renewal reports."""
         folder = self.folder()
-        if not folder.has_authority:
-            return None
         try:
+            if not folder.has_authority:
+                return None
             with folder.locked():
                 folder.check_files()
                 return msgspec.json.encode(SharedAuthority(folder).export())
@@ -130,7 +131,7 @@ class SecureFiles:
 
     def take_over_authority(self, encoded: bytes) -> None:
         """Store the authority of a backup before `found`. An authority that is there already stays."""
-        if not self._layout.trust_store.exists():
+        if not exists(self._layout.trust_store):
             self.adopt(msgspec.json.decode(encoded, type=Authority))
 
     def fingerprint(self) -> str:

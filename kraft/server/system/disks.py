@@ -7,7 +7,7 @@ import sys
 
 from kraft.server.system.node_storage import NodeStorage
 from logstore.checkpoints import META_PROPERTIES
-from logstore.disk.storage import LocalStorage, MakeRoom, Storage
+from logstore.disk.storage import LocalStorage, MakeRoom, Storage, StorageError
 from metadata.controller.topics.topic_names import NameRules
 
 
@@ -35,7 +35,8 @@ def name_rules(storage: Storage, directory: str) -> NameRules:
     The disk itself tells whether it ignores case. So do most disks of a Mac, and a folder that a container or
     WSL shares with Windows.
     """
-    return NameRules(
-        ignores_case=storage.exists(f"{directory}/{META_PROPERTIES.upper()}"),
-        reserves_devices=storage.reserves_device_names,
-    )
+    try:
+        ignores_case = storage.exists(f"{directory}/{META_PROPERTIES.upper()}")
+    except StorageError:  # a failed directory must not stop the start, and gets the stricter rule
+        ignores_case = True
+    return NameRules(ignores_case=ignores_case, reserves_devices=storage.reserves_device_names)

@@ -111,7 +111,7 @@ def finish_renames(directories: Sequence[Path]) -> None:
     records = [read_record(each / OWN_FOLDER) for each in directories]
     plans = {each.metadata_id for each in records if each is not None}
     for directory in directories:
-        if not (directory / OWN_FOLDER).exists():
+        if not files.exists(directory / OWN_FOLDER):
             draft = read_record(directory / DRAFT_FOLDER)
             if draft is not None and draft.metadata_id in plans:
                 _put_in_place(directory)
@@ -185,11 +185,15 @@ def _write_controller_files(takeover: Takeover, draft: Path) -> None:
     (draft / PLAN_FILE).write_bytes(msgspec.msgpack.encode(takeover.plan))
 
 
+def _fail(error: OSError) -> None:
+    raise error
+
+
 def _sync_all(draft: Path, *, is_large: bool) -> None:
     """A sync of the whole volume saves thousands of calls, but also waits for other programs' files."""
     if is_large and LocalStorage().sync_volume(str(draft)) is not None:
         return
-    for folder, _, names in os.walk(draft):
+    for folder, _, names in os.walk(draft, onerror=_fail):
         for name in names:
             with Path(folder, name).open("rb") as file:
                 files.sync_file(file.fileno())

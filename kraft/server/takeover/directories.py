@@ -74,14 +74,14 @@ def kafka_folders(directory: Path) -> Iterator[tuple[Path, str | None]]:
     for name in sorted(os.listdir(directory)):
         parts = _LOG_FOLDER.fullmatch(name)
         is_own = parts is not None and parts[1] == _METADATA_TOPIC and name != LOG_DIRECTORY
-        if parts is not None and not is_own and (directory / name).is_dir():
+        if parts is not None and not is_own and files.is_folder(directory / name):
             yield directory / name, parts[2]
 
 
 def examine_directory(directory: Path) -> KafkaDirectory:
     """Raises TakeoverError, OSError, StorageError."""
     identity = read_identity(directory)
-    if not directory.exists():
+    if not files.exists(directory):
         return KafkaDirectory(directory, None)
     offsets = {name: read_offsets(LocalStorage(), str(directory), name) or {} for name in CHECKPOINTS}
     logs = []
@@ -106,7 +106,7 @@ def examine_directory(directory: Path) -> KafkaDirectory:
                 )
             )
     stopped_ms = max(LocalStorage().modified_ms(f"{directory}/{name}") or 0 for name in CHECKPOINTS)
-    is_clean = not logs or (directory / CLEAN_SHUTDOWN).exists()
+    is_clean = not logs or files.exists(directory / CLEAN_SHUTDOWN)
     return KafkaDirectory(directory, identity, tuple(logs), is_clean, stopped_ms)
 
 

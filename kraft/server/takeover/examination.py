@@ -31,6 +31,7 @@ from kraft.server.takeover.model import TakeoverError
 from kraft.server.takeover.offers import Offer, OfferedLog
 from kraft.server.takeover.partitions import check_epoch
 from kraft.server.takeover.planning import Plan
+from kraft.system import files
 from logstore.checkpoints import CLEAN_SHUTDOWN
 from metadata.configs.keys import TOPIC_KEYS, ConfigLayers, ConfigSource, resolve
 from metadata.configs.takeover_keys import TAKE_OVER, WITHOUT_NODES
@@ -149,7 +150,7 @@ def _read_metadata(
 ) -> MetadataCopy | None:
     """Each voter reads its metadata log. ZooKeeper is for the planner, and for a node without data."""
     used = [each for each in directories if each.identity is not None]
-    home = next((each.path for each in used if (each.path / LOG_DIRECTORY).is_dir()), None)
+    home = next((each.path for each in used if files.is_folder(each.path / LOG_DIRECTORY)), None)
     has_migrated = home is not None and not zookeeper
     if has_migrated or any(each.identity and not each.identity.is_from_zookeeper for each in used):
         if not (config.is_controller or is_dry_run):
@@ -158,7 +159,7 @@ def _read_metadata(
             raise TakeoverError(
                 f"{used[0].path}: has no metadata log of Kafka. Set metadata.log.dir as Kafka had it."
             )
-        is_clean = any((each.path / CLEAN_SHUTDOWN).exists() for each in used)
+        is_clean = any(files.exists(each.path / CLEAN_SHUTDOWN) for each in used)
         return read_metadata_log(home / LOG_DIRECTORY, cluster_id, may_be_torn=not is_clean)
     is_planner = config.node_id == min(voters_of(config).keys() - without, default=None)
     if not (is_planner or is_dry_run or cluster_id is None) or not (used or zookeeper):

@@ -55,7 +55,7 @@ def grown_segments(directory: Path, record: KafkaFiles) -> Iterator[tuple[Path, 
     """
     for end in record.ends:
         path = directory / OWN_FOLDER / end.folder / end.name
-        if not path.exists():
+        if not files.exists(path):
             continue
         is_shared = path.stat().st_nlink > 1
         if _header_at(path, end.size - end.last.size) != end.last or path.stat().st_size < end.size:
@@ -127,7 +127,7 @@ def _remove_log(folder: Path) -> None:
 
 def check_may_discard(directory: Path, record: KafkaFiles | None) -> None:
     """Raise TakeoverError if the node's files may be the only copy of the records. Raises OSError."""
-    if record is None or record.is_releasing or (directory / RELEASED_FOLDER).exists():
+    if record is None or record.is_releasing or files.exists(directory / RELEASED_FOLDER):
         raise TakeoverError(
             f"{directory}: Kafka's files were released, so this node has the only data. Keep them, and "
             "use `kraft copy` to move back to Kafka."

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import base64
 import binascii
-import errno
 import re
 from typing import Final, NamedTuple
 from uuid import UUID
@@ -17,6 +16,7 @@ from logstore.disk.storage import Storage, StorageError
 
 PARTITION_METADATA: Final = "partition.metadata"
 _TOPIC_ID: Final = ".topic-id"
+_PARTITION_IN_NAME: Final = re.compile(r"-[0-9]+($|[.-])")
 _NAMED_ID: Final = re.compile(r"[0-9a-f]{32}" + re.escape(_TOPIC_ID))
 
 
@@ -44,14 +44,16 @@ def read_topic_ids(storage: Storage, directory: str) -> TopicIds:
 
 def has_topic_id(storage: Storage, directory: str) -> bool:
     """Whether `directory` has a file with a topic id, and so holds a log. Raises StorageError."""
-    if storage.exists(f"{directory}/{PARTITION_METADATA}"):
-        return True
     try:
-        return any(map(_NAMED_ID.fullmatch, storage.list(directory)))
+        has_metadata = storage.exists(f"{directory}/{PARTITION_METADATA}")
+        return has_metadata or any(map(_NAMED_ID.fullmatch, storage.list(directory)))
     except StorageError as error:
-        if isinstance(error.__cause__, OSError) and error.__cause__.errno == errno.EIO:
-            raise  # an unreadable log is not a missing log
-        return False  # a file, or somebody else's directory such as lost+found
+        is_file = isinstance(error.__cause__, NotADirectoryError)
+        is_named_like_log = _PARTITION_IN_NAME.search(directory.rpartition("/")[2]) is not None
+        is_foreign = isinstance(error.__cause__, PermissionError) and not is_named_like_log  # as lost+found
+        if is_file or is_foreign:
+            return False
+        raise  # an unreadable log is not a missing log
 
 
 def keep_only_partition_metadata(storage: Storage, directory: str) -> None:
