@@ -118,8 +118,8 @@ TLS: Final = (
         "ssl.endpoint.identification.algorithm",
         _STRING,
         "https",
-        "If empty, a node does not compare another node's host name with that node's certificate.",
-        AnyCaseOf(("https",)),
+        "If empty, a node does not compare another node's host name with that node's certificate. "
+        "Any other value counts as `https`.",
     ),
     node_setting(
         "ssl.allow.dn.changes",

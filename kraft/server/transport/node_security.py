@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-import contextlib
 import ssl
 from typing import TYPE_CHECKING
 
 from kraft.process.events import Events
 from kraft.server.config import NodeConfig
+from kraft.server.security.tls.chains import shake_hands
 from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.transport.security import LinkSecurity, LinkTls, certificate_problem, tls_problem
 
 if TYPE_CHECKING:
     from kraft.server.security.tls.contexts import ListenerTls
-
-_FLIGHTS = 3
-"""Round trips that complete a handshake of any TLS version."""
 
 
 class _NodeListenerTls:
@@ -78,13 +75,8 @@ def warning_about_peers(config: NodeConfig, tls: NodeTls) -> str | None:
 
 def problem_with_peers(tls: LinkTls, host: str) -> str | None:
     """The reason why a handshake of this node with itself at `host` fails, or None. Opens no connection."""
-    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     try:
-        client = tls.client_context().wrap_bio(to_client, to_server, server_hostname=host.rstrip("."))
-        server = tls.server_context().wrap_bio(to_server, to_client, server_side=True)
-        for side in (client, server) * _FLIGHTS:
-            with contextlib.suppress(ssl.SSLWantReadError):
-                side.do_handshake()
+        shake_hands(tls.client_context(), tls.server_context(), host.rstrip("."))
     except ssl.SSLCertVerificationError as error:
         return certificate_problem(error)
     except ssl.SSLError as error:

@@ -7,6 +7,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import rsa
 
 from cli.configs import ConfigsOptions, check
 from kraft.client.security.tls import handshake_failure
@@ -91,3 +94,43 @@ def test_a_client_does_not_blame_its_trust_store(tmp_path: Path, identity: Certi
     with pytest.raises(ssl.SSLCertVerificationError) as refusal:
         shake_hands(client, NodeTls(tls_config(tmp_path, {})).serving("SSL").server)
     assert advice in str(handshake_failure(refusal.value, "a:9092"))
+
+
+def test_any_word_keeps_the_check_of_host_names_on(tmp_path: Path) -> None:
+    warnings: list[str] = []
+    tls = NodeTls(tls_config(tmp_path, {"ssl.endpoint.identification.algorithm": "none"}), warnings.append)
+    assert tls.current("SSL").client.check_hostname
+    assert ["only an empty value turns the check" in each for each in warnings] == [True]
+
+
+def bare_certificate(subject: str, key, issuer: str, signer, *, is_authority: bool) -> str:
+    """A certificate without key identifiers, as scripts for tests make them."""
+    names = (x509.Name.from_rfc4514_string(f"CN={each}") for each in (issuer, subject))
+    times = (datetime(year, 1, 1, tzinfo=UTC) for year in (2020, 2120))
+    builder = x509.CertificateBuilder(*names, key.public_key(), 1, *times)
+    builder = builder.add_extension(x509.BasicConstraints(is_authority, None), critical=True)
+    return builder.sign(signer, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode()
+
+
+@pytest.mark.parametrize(
+    ("issuer", "is_authority", "is_signed_by_itself", "reason"),
+    [
+        ("authority", True, False, None),
+        ("node", True, True, None),
+        ("node", True, False, "it has the subject of its authority, CN=node"),
+        ("authority", False, False, "basicConstraints"),
+    ],
+)
+def test_a_chain_that_openssl_refuses_is_named(tmp_path, issuer, is_authority, is_signed_by_itself, reason):
+    own, signer = (rsa.generate_private_key(65537, 2048) for _ in range(2))
+    key = own.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    leaf = bare_certificate("node", own, issuer, own if is_signed_by_itself else signer, is_authority=False)
+    (tmp_path / "node.pem").write_text(key.decode() + leaf)
+    (tmp_path / "ca.pem").write_text(
+        bare_certificate(issuer, signer, issuer, signer, is_authority=is_authority)
+    )
+    warnings: list[str] = []
+    NodeTls(tls_config(tmp_path, {"ssl.endpoint.identification.algorithm": ""}), warnings.append)
+    assert [reason in each for each in warnings] == ([True] if reason else [])

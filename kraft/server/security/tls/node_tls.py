@@ -13,6 +13,7 @@ import msgspec
 
 from kraft.process.events import Events
 from kraft.server.config import NodeConfig, SecurityProtocol
+from kraft.server.security.tls.chains import problem_with_chain
 from kraft.server.security.tls.clients import RefusedClientError
 from kraft.server.security.tls.hosts import is_for_host
 from kraft.server.security.tls.settings import TlsError, TlsSettings
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
 WATCH_INTERVAL: Final = 1.0
 """Seconds between two readings of the files. A change counts when two readings agree."""
 
+_HOST_CHECK: Final = "ssl.endpoint.identification.algorithm"
 _EVENTS = Events("tls")
 
 
@@ -196,6 +198,8 @@ class NodeTls:
     def _warn_of(self, loaded: ListenerTls, given: Mapping[str, str]) -> None:
         for each in _weak_settings(loaded, given):
             self._warn(str(each))
+        if problem := problem_with_chain(loaded):
+            self._warn(problem)
         self._warn_of_missing_host(loaded)
 
     def _warn_of_missing_host(self, loaded: ListenerTls) -> None:
@@ -252,6 +256,11 @@ def _weak_settings(loaded: ListenerTls, given: Mapping[str, str]) -> list[TlsErr
             f"SASL_SSL asks for certificates only with the prefix listener.name.{settings.listener.lower()}"
         )
         reasons.append(settings.error("ssl.client.auth", reason))
+    if settings[_HOST_CHECK].lower() not in {"", "https"}:
+        reason = (
+            "only an empty value turns the check of host names off. Write https, or leave the value empty"
+        )
+        reasons.append(settings.error(_HOST_CHECK, reason))
     try:
         check_validity(loaded, None)
     except TlsError as error:
