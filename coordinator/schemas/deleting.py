@@ -101,8 +101,8 @@ def _check_unreferenced(shard: RegistryShard, versions: Sequence[Version], *, by
 
 
 def _already_deleted(name: str) -> str:
-    return f"{name} was soft deleted. Set permanent=true to delete permanently."
+    return f"{name} was soft deleted.Set permanent=true to delete permanently"  # as Confluent writes it
 
 
 def _not_deleted(name: str) -> str:
-    return f"{name} was not deleted first before being permanently deleted."
+    return f"{name} was not deleted first before being permanently deleted"

@@ -62,7 +62,7 @@ def find_id(shard: RegistryShard, number: int, scope: str = "") -> SchemaId:
         others = (SchemaId(context, number) for context in sorted(shard.counters))
         own = next((other for other in others if holder_in(shard, other, scope)), own)
     if own not in shard.schemas:
-        raise RegistryError(Code.NO_SCHEMA, f"Schema {number} not found.")
+        raise RegistryError(Code.NO_SCHEMA, f"Schema {number} not found")
     return own
 
 
@@ -79,7 +79,7 @@ def in_any_context(shard: RegistryShard, subject: str) -> str:
 def find_guid(shard: RegistryShard, guid: str) -> list[SchemaId]:
     """The ids of a GUID in all contexts."""
     if guid.lower() not in shard.by_guid:
-        raise RegistryError(Code.NO_SCHEMA, f"Schema {guid[:40]!a} not found.")
+        raise RegistryError(Code.NO_SCHEMA, f"Schema {guid[:40]!a} not found")
     return shard.by_guid[guid.lower()].copy()
 
 

@@ -60,7 +60,7 @@ def test_quotas_are_set_and_removed(wire: Any, version: int) -> None:
     assert alter(wire, entity, *values, version=version, validate_only=True) is ErrorCode.NONE
     assert quotas(wire, filtered) == {}
     assert alter(wire, entity, *values, version=version) is ErrorCode.NONE
-    assert quotas(wire, filtered) == {tuple(entity): dict(values)}
+    assert list(quotas(wire, filtered)[tuple(entity)].items()) == values[::-1]  # in Kafka's order
     assert alter(wire, entity, ("request_percentage", None), version=version) is ErrorCode.NONE
     assert quotas(wire, filtered) == {tuple(entity): {"producer_byte_rate": 1000.0}}
     assert alter(wire, entity, ("producer_byte_rate", None), ("consumer_byte_rate", None)) is ErrorCode.NONE

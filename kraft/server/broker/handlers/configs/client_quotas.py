@@ -5,6 +5,7 @@ Quotas are stored in the metadata and enforced by `kraft.server.broker.quotas`.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from operator import attrgetter
 
 from kafkawire.errors import ErrorCode, KafkaError
@@ -25,7 +26,7 @@ from metadata.controller.commands.client_commands import (
     QuotaResult,
 )
 from metadata.image import MetadataImage, QuotaEntity
-from metadata.quotas.rules import CLIENT_ID, IP, USER
+from metadata.quotas.rules import CLIENT_ID, IP, USER, QuotaKind
 from metadata.records import QuotaEntityPart
 
 _Entry = DescribeClientQuotasResponse.EntryData
@@ -60,11 +61,22 @@ class DescribeClientQuotasHandler:
                     _Entry.EntityData(entity_type=part.entity_type, entity_name=part.entity_name)
                     for part in entity
                 ],
-                values=[_Entry.ValueData(key=key, value=value) for key, value in quotas.items()],
+                values=[_Entry.ValueData(key=key, value=value) for key, value in _in_kafkas_order(quotas)],
             )
             for entity, quotas in image.client_quotas.items()
             if _matches(entity, wanted, strict)
         )
+
+
+def _in_kafkas_order(quotas: Mapping[str, float]) -> list[tuple[str, float]]:
+    """Kafka lists the values in the order of a `HashMap`, and the tests of its clients compare lists.
+
+    That order is alphabetical, except that `producer_byte_rate` comes last, or first if all four are set.
+    """
+    producers_place = -1 if len(quotas) == 4 else 1
+    return sorted(
+        quotas.items(), key=lambda each: (producers_place * (each[0] == QuotaKind.PRODUCE.value), each)
+    )
 
 
 _ANY_NAME = object()

@@ -41,7 +41,8 @@ def version_number(text: str) -> int:
     number = LATEST if text.lower() == "latest" else integer(text)
     if number is None or not (number == LATEST or 0 < number <= MAX_NUMBER):
         problem = f"The specified version {text[:40]!a} is not a valid version id."
-        raise RegistryError(Code.INVALID_VERSION, f"{problem} Use 1 to {MAX_NUMBER}, or latest.")
+        allowed = 'Allowed values are between [1, 2^31-1] and the string "latest"'
+        raise RegistryError(Code.INVALID_VERSION, f"{problem} {allowed}")
     return number
 
 
@@ -122,7 +123,7 @@ class Call(msgspec.Struct):
     def described(self, version: Version) -> dict[str, Any]:
         """A version with its schema."""
         if (stored := self.shard.schemas.get(version.schema_id)) is None:  # deleted during this request
-            raise RegistryError(Code.NO_SCHEMA, f"Schema {version.schema_id.number} not found.")
+            raise RegistryError(Code.NO_SCHEMA, f"Schema {version.schema_id.number} not found")
         place = {"subject": version.subject, "version": version.number, "id": version.schema_id.number}
         deleted = {"deleted": True} if version.is_deleted else {}
         return {**place, "guid": stored.guid, **msgspec.to_builtins(stored.content), **deleted}

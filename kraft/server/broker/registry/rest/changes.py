@@ -91,7 +91,7 @@ async def config(call: Call, name: str = "") -> Config:
     if not name or call.flag("defaultToGlobal"):
         return applied
     if (own := call.shard.configs.get(scope)) is None:
-        message = f"Subject '{scope}' does not have subject-level compatibility configured."
+        message = f"Subject '{scope}' does not have subject-level compatibility configured"
         raise RegistryError(Code.NO_CONFIG, message)
     return replace(own, compatibility_level=applied.compatibility_level)
 
@@ -131,7 +131,7 @@ async def mode(call: Call, name: str = "") -> dict[str, Mode]:
     """The mode that applies. A subject without its own mode needs `defaultToGlobal`."""
     scope = _scope(call, name)
     if name and scope not in call.shard.modes and not call.flag("defaultToGlobal"):
-        raise RegistryError(Code.NO_MODE, f"Subject '{scope}' does not have subject-level mode configured.")
+        raise RegistryError(Code.NO_MODE, f"Subject '{scope}' does not have subject-level mode configured")
     return {"mode": mode_in(call.shard, scope)}
 
 

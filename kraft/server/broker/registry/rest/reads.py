@@ -105,7 +105,7 @@ async def latest_with_metadata(call: Call, name: str) -> dict[str, Any]:
     ):
         if properties_of(call.shard.schemas[candidate.schema_id].content).items() >= wanted:
             return await call.formatted(candidate)
-    raise RegistryError(Code.NO_SCHEMA, "Schema not found.")
+    raise RegistryError(Code.NO_SCHEMA, "Schema not found")
 
 
 async def by_id(call: Call, text: str) -> dict[str, Any]:
@@ -159,7 +159,7 @@ async def ids_of_guid(call: Call, guid: str) -> bytes:
 
 async def _holder(call: Call, text: str) -> Version:
     if (number := integer(text)) is None:
-        raise RegistryError(Code.NO_SCHEMA, f"Schema {text[:40]!a} not found.")
+        raise RegistryError(Code.NO_SCHEMA, f"Schema {text[:40]!a} not found")
     scope = call.scope(call.text("subject"))
     return await _first_readable(call, [finding.find_id(call.shard, number, scope)], scope)
 
