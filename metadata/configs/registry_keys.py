@@ -8,6 +8,8 @@ from metadata.configs.node_keys import broker_setting
 from metadata.configs.types import INT_MAX, LONG_MAX, Between, ConfigType
 
 REGISTRY_LISTENER: Final = "schema.registry.listener"
+REGISTRY_USERS: Final = "schema.registry.jaas.config"
+REGISTRY_ID_ONLY: Final = "schema.registry.register.returns.id.only"
 
 REGISTRY: Final = (
     broker_setting(
@@ -16,6 +18,20 @@ REGISTRY: Final = (
         None,
         "Ours. A further address that serves only the registry, such as `:8081`, with the TLS of "
         "`node.listener`.",
+    ),
+    broker_setting(
+        REGISTRY_USERS,
+        ConfigType.PASSWORD,
+        None,
+        "Ours. The only callers of this broker's registry over HTTP, as in "
+        '`PlainLoginModule required user_ann="…";`. A password may be `MD5:` and its digest. '
+        "They all act as `anonymous.registry.user`.",
+    ),
+    broker_setting(
+        REGISTRY_ID_ONLY,
+        ConfigType.BOOLEAN,
+        False,
+        "Ours. A registration returns only `id`, as in Confluent's registry before 8.0.",
     ),
     broker_setting(
         "schema.registry.first.id",

@@ -35,7 +35,8 @@ SASL: Final = (
         "sasl.server.callback.handler.class",
         ConfigType.CLASS,
         None,
-        "Kafka's own handlers are built in, and need not be named. Other classes are refused.",
+        "Kafka's own handlers are built in, and need not be named. Other classes are refused. "
+        "`OAuthBearerUnsecuredValidatorCallbackHandler` must be named, and needs a listener on loopback.",
     ),
     node_setting(
         "sasl.server.max.receive.size",

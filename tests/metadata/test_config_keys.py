@@ -72,6 +72,7 @@ def test_scopes_and_updates_fit():
         "object.storage.options",
         "object.storage.secrets.key",
         "sasl.jaas.config",
+        "schema.registry.jaas.config",
         "secure.admin.password",
         "ssl.key.password",
         "ssl.keystore.certificate.chain",

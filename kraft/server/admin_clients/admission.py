@@ -107,7 +107,10 @@ class Admission:
         own = config.static.get(listener_key_name(config.network.node_listener_name, _MECHANISMS))
         if own is None and config.is_broker:
             listeners = config.sasl.listeners.items()
-            return next((each for name, each in listeners if not self._tls.requires_certificate(name)), None)
+            lent = (
+                each.for_other_port() for name, each in listeners if not self._tls.requires_certificate(name)
+            )
+            return next(lent, None)
         asked = {
             each.strip() for each in (config.static.get(_MECHANISMS, "") if own is None else own).split(",")
         }

@@ -6,7 +6,7 @@ Errors give a line number, and never the text, which holds passwords.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 import msgspec
@@ -57,6 +57,24 @@ def parse_modules(text: str) -> list[LoginModule]:
 def parse_sections(text: str) -> dict[str, list[LoginModule]]:
     """The entries of a JAAS file, by section. Raises ValueError."""
     return _Parser(text).sections()
+
+
+def format_modules(modules: Iterable[LoginModule]) -> str:
+    """The text that `parse_modules` reads as these entries."""
+
+    def options_of(module: LoginModule) -> str:
+        return "".join(f" {_quoted(name)}={_quoted(text)}" for name, text in module.options.items())
+
+    return " ".join(f"{each.class_name} required{options_of(each)};" for each in modules)
+
+
+def format_sections(sections: Mapping[str, Iterable[LoginModule]]) -> str:
+    """The text that `parse_sections` reads as these sections."""
+    return "".join(f"{_quoted(name)} {{ {format_modules(each)} }};\n" for name, each in sections.items())
+
+
+def _quoted(text: str) -> str:
+    return '"' + re.sub(r'["\\\x00-\x1f]', lambda found: f"\\{ord(found[0]):03o}", text) + '"'
 
 
 class _Parser:

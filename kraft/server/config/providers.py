@@ -29,14 +29,17 @@ _Provider: TypeAlias = Callable[[str, str], str]
 """Takes a reference's path and key, and returns the value. Raises ValueError or ConfigError."""
 
 
-def resolve_references(reader: SettingsReader, environment: Mapping[str, str]) -> None:
+_Locate: TypeAlias = Callable[[str], str]
+
+
+def resolve_references(reader: SettingsReader, environment: Mapping[str, str], locate: _Locate = str) -> None:
     """Replace the references in the reader's settings, and take the providers' own keys.
 
     Kafka keeps a reference that leads nowhere as text, which would then serve as a password. Here such a
-    reference is a mistake.
+    reference is a mistake. `locate` turns a path of the settings into a path of this machine.
     """
     names = parse_items(reader.given[_PROVIDERS].text) if _PROVIDERS in reader.given else []
-    providers = {name: _provider(reader, f"{_PROVIDERS}.{name}", environment) for name in names}
+    providers = {name: _provider(reader, f"{_PROVIDERS}.{name}", environment, locate) for name in names}
 
     def value_of(key: str, reference: re.Match[str]) -> str:
         if reference[1] not in providers and reference[1] in _USUAL_NAMES:
@@ -56,12 +59,14 @@ def resolve_references(reader: SettingsReader, environment: Mapping[str, str]) -
                 reader.substitute(key, replace(setting, text=text, written=setting.text))
 
 
-def _provider(reader: SettingsReader, prefix: str, environment: Mapping[str, str]) -> _Provider | None:
+def _provider(
+    reader: SettingsReader, prefix: str, environment: Mapping[str, str], locate: _Locate
+) -> _Provider | None:
     allowed = reader.take(f"{prefix}.param.allowed.paths", _parse_paths)
     pattern = reader.take(f"{prefix}.param.allowlist.pattern", _parse_pattern)
     classes: dict[str, _Provider] = {
-        f"{_PACKAGE}FileConfigProvider": partial(_from_file, allowed),
-        f"{_PACKAGE}DirectoryConfigProvider": partial(_from_directory, allowed),
+        f"{_PACKAGE}FileConfigProvider": partial(_from_file, allowed, locate),
+        f"{_PACKAGE}DirectoryConfigProvider": partial(_from_directory, allowed, locate),
         f"{_PACKAGE}EnvVarConfigProvider": partial(_from_environment, environment, pattern),
     }
     provider = classes.get(reader.take(f"{prefix}.class", str) or "")
@@ -86,17 +91,17 @@ def _parse_pattern(text: str) -> re.Pattern[str]:
         raise ValueError(f"not a regular expression: {error}") from None
 
 
-def _check_allowed(allowed: list[str] | None, path: str) -> None:
+def _check_allowed(allowed: list[str] | None, locate: _Locate, path: str) -> None:
     if not path:
         raise ValueError("a reference has no path. Write ${provider:/path:key}")
-    real = Path(os.path.realpath(path))
-    if allowed and not any(real.is_relative_to(os.path.realpath(each)) for each in allowed):
+    real = Path(os.path.realpath(locate(path)))
+    if allowed and not any(real.is_relative_to(os.path.realpath(locate(each))) for each in allowed):
         raise ValueError(f"{path} is outside the provider's allowed.paths. Move it, or add its directory")
 
 
-def _from_file(allowed: list[str] | None, path: str, key: str) -> str:
-    _check_allowed(allowed, path)
-    setting = read_file(path).get(key)
+def _from_file(allowed: list[str] | None, locate: _Locate, path: str, key: str) -> str:
+    _check_allowed(allowed, locate, path)
+    setting = read_file(locate(path)).get(key)
     if setting is None:
         raise ValueError(f"{path} has no key {key}. Add the key, or correct the reference")
     if setting.unreadable:
@@ -104,11 +109,11 @@ def _from_file(allowed: list[str] | None, path: str, key: str) -> str:
     return setting.text
 
 
-def _from_directory(allowed: list[str] | None, path: str, name: str) -> str:
-    _check_allowed(allowed, path)
+def _from_directory(allowed: list[str] | None, locate: _Locate, path: str, name: str) -> str:
+    _check_allowed(allowed, locate, path)
     if "/" in name:
         raise ValueError(f"{name} is not a file's name. Write ${{provider:/directory:file}}")
-    return read_text(os.path.join(path, name)).rstrip("\r\n")
+    return read_text(locate(os.path.join(path, name))).rstrip("\r\n")
 
 
 def _from_environment(

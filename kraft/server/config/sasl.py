@@ -21,22 +21,26 @@ from kraft.server.config.sasl_model import (
     MECHANISMS,
     OAUTHBEARER,
     PLAIN,
+    UNSIGNED_VALIDATOR,
     KerberosConfig,
     KeySource,
     ListenerSasl,
     OAuthConfig,
     SaslConfig,
+    UnsignedTokens,
 )
 from kraft.server.config.setting import ConfigError
 from kraft.server.config.values import Address, Secret
 from metadata.configs.foreign_keys import listener_key_name
 from metadata.configs.keys import BROKER_KEYS, ConfigValue
+from metadata.configs.registry_keys import REGISTRY_USERS
 from metadata.configs.sasl_keys import JAAS_FILE
 from metadata.configs.types import checked_value
 
 _ENABLED: Final = "sasl.enabled.mechanisms"
 _JAAS: Final = "sasl.jaas.config"
 _KEYS_URL: Final = "sasl.oauthbearer.jwks.endpoint.url"
+_HANDLER: Final = "sasl.server.callback.handler.class"
 _SERVICE: Final = "sasl.kerberos.service.name"
 _DELAY: Final = "connection.failed.authentication.delay.ms"
 _CHOICES: Final = f"Use {', '.join(MECHANISMS[:-1])} or {MECHANISMS[-1]}"
@@ -86,9 +90,11 @@ def read_sasl(
     """Read the logins of all listeners. `values` has the parsed keys."""
     protocols = {name: network.protocols[name] for name, _ in network.listeners}
     listeners = {
-        name: _ListenerKeys(reader, values, name).for_clients(is_encrypted=protocol.uses_tls)
-        for name, protocol in protocols.items()
-        if protocol.uses_sasl
+        name: _ListenerKeys(reader, values, name).for_clients(
+            is_encrypted=protocols[name].uses_tls, is_local=address.is_loopback
+        )
+        for name, address in network.listeners
+        if protocols[name].uses_sasl
     }
     own = _ListenerKeys(reader, values, network.node_listener_name)
     if protocols and not listeners:
@@ -101,7 +107,28 @@ def read_sasl(
         own.for_http(is_alone=not listeners),
         own.number(_DELAY) / 1000,
         Secret(str(token_key)) if token_key else None,
+        _registry_users(reader, values.get(REGISTRY_USERS)),
     )
+
+
+def _registry_users(reader: SettingsReader, entry: ConfigValue) -> dict[str, Secret] | None:
+    if entry is None:
+        return None
+    try:
+        return _users_in(parse_modules(str(entry)))
+    except ValueError as error:
+        reader.refuse(REGISTRY_USERS, f'{error} of the value. Write: PlainLoginModule required user_ann="…";')
+        return {}
+
+
+def _users_in(modules: list[LoginModule]) -> dict[str, Secret]:
+    return {
+        option.removeprefix("user_"): Secret(password)
+        for module in reversed(modules)
+        if module.name == _MODULES[PLAIN]
+        for option, password in module.options.items()
+        if option.startswith("user_")
+    }
 
 
 def _warn_of_unused(reader: SettingsReader, values: Mapping[str, ConfigValue], node_listener: str) -> None:
@@ -121,13 +148,16 @@ class _ListenerKeys:
         self._values = values
         self._listener = listener
 
-    def for_clients(self, *, is_encrypted: bool) -> ListenerSasl:
+    def for_clients(self, *, is_encrypted: bool, is_local: bool) -> ListenerSasl:
         mechanisms = self._mechanisms()
         kerberos = self._kerberos(is_alone=len(mechanisms) == 1) if GSSAPI in mechanisms else None
         if kerberos is None:
             mechanisms = [each for each in mechanisms if each != GSSAPI]
+        is_unsigned = OAUTHBEARER in mechanisms and self._value(_HANDLER, OAUTHBEARER) == UNSIGNED_VALIDATOR
         for mechanism in mechanisms:
-            self._check_class("sasl.server.callback.handler.class", mechanism, _HANDLERS[_family(mechanism)])
+            if mechanism == OAUTHBEARER and is_unsigned:
+                continue
+            self._check_class(_HANDLER, mechanism, _HANDLERS[_family(mechanism)])
             if _family(mechanism) == "SCRAM":
                 self._own_modules(mechanism, self._reader.refuse)
             if mechanism in {PLAIN, OAUTHBEARER} and not is_encrypted:
@@ -139,10 +169,11 @@ class _ListenerKeys:
         return ListenerSasl(
             {each: max(0, self.number("connections.max.reauth.ms", each)) for each in mechanisms},
             self._plain_users() if PLAIN in mechanisms else {},
-            self._oauth() if OAUTHBEARER in mechanisms else None,
+            self._oauth() if OAUTHBEARER in mechanisms and not is_unsigned else None,
             self.number("sasl.server.max.receive.size"),
             self.number("sasl.server.login.timeout.ms") / 1000,
             kerberos,
+            self._unsigned_tokens(is_local=is_local) if is_unsigned else None,
         )
 
     def for_http(self, *, is_alone: bool) -> ListenerSasl:
@@ -208,13 +239,7 @@ class _ListenerKeys:
         if not self._values.get(key):
             self._reader.refuse(key, 'PLAIN needs users. Set: PlainLoginModule required user_alice="…";')
             return {}
-        users = {
-            option.removeprefix("user_"): Secret(password)
-            for module in reversed(modules)
-            if module.name == _MODULES[PLAIN]
-            for option, password in module.options.items()
-            if option.startswith("user_")
-        }
+        users = _users_in(modules)
         if not users and self._reader.valid(key):
             self._reader.warn(key, 'PLAIN has no user. Give PlainLoginModule options like user_alice="…"')
         return users
@@ -247,6 +272,32 @@ class _ListenerKeys:
                     return sections[name]
             report(JAAS_FILE, f"{path} has no section KafkaServer. Add the section")
         return []
+
+    def _unsigned_tokens(self, *, is_local: bool) -> UnsignedTokens:
+        if not is_local:
+            self._reader.refuse(
+                self._name(_HANDLER, OAUTHBEARER),
+                f"anybody can forge unsigned tokens. Bind listener {self._listener} to localhost, "
+                f"or remove the setting and set {_KEYS_URL}",
+            )
+        source, modules = self._modules(OAUTHBEARER, self._reader.refuse)
+        entries = [each.options for each in modules if each.name == _MODULES[OAUTHBEARER]]
+        if not entries and self._reader.valid(source):
+            self._reader.refuse(source, f"OAUTHBEARER needs an entry. Set: {_MODULES[OAUTHBEARER]} required;")
+        options = entries[0] if entries else {}
+
+        def option(name: str) -> str:
+            return options.get(f"unsecuredValidator{name}", "").strip()
+
+        if not re.fullmatch(r"[0-9]{0,9}", skew := option("AllowableClockSkewMs")):
+            self._reader.refuse(source, "unsecuredValidatorAllowableClockSkewMs is no number. Use 0 or more")
+            skew = ""
+        return UnsignedTokens(
+            option("PrincipalClaimName") or "sub",
+            option("ScopeClaimName") or "scope",
+            tuple(option("RequiredScope").split()),
+            int(skew or 0),
+        )
 
     def _oauth(self) -> OAuthConfig:
         def seconds(key: str) -> float:

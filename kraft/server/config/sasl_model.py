@@ -15,6 +15,10 @@ SCRAM_SHA_512: Final = "SCRAM-SHA-512"
 OAUTHBEARER: Final = "OAUTHBEARER"
 GSSAPI: Final = "GSSAPI"
 MECHANISMS: Final = (PLAIN, SCRAM_SHA_256, SCRAM_SHA_512, OAUTHBEARER, GSSAPI)
+UNSIGNED_VALIDATOR: Final = (
+    "org.apache.kafka.common.security.oauthbearer.internals.unsecured."
+    "OAuthBearerUnsecuredValidatorCallbackHandler"
+)
 
 
 class KeySource(msgspec.Struct, frozen=True):
@@ -39,6 +43,15 @@ class OAuthConfig(msgspec.Struct, frozen=True):
     clock_skew: float = 30.0
 
 
+class UnsignedTokens(msgspec.Struct, frozen=True):
+    """The options of Kafka's validator for tests, which takes tokens without a signature."""
+
+    user_claim: str = "sub"
+    scope_claim: str = "scope"
+    required_scope: tuple[str, ...] = ()
+    clock_skew_ms: int = 0
+
+
 class KerberosConfig(msgspec.Struct, frozen=True):
     """A listener's service principal, and the rules for its users' names."""
 
@@ -57,6 +70,15 @@ class ListenerSasl(msgspec.Struct, frozen=True):
     max_frame: int = 524_288
     timeout: float = 30.0
     kerberos: KerberosConfig | None = None
+    unsigned: UnsignedTokens | None = None
+    """Stands in place of `oauth`. Other ports borrow only `oauth`, so they never take such a token."""
+
+    def for_other_port(self) -> ListenerSasl:
+        """The logins that a port may borrow which is not known to be on loopback."""
+        if self.unsigned is None:
+            return self
+        mechanisms = {name: each for name, each in self.mechanisms.items() if name != OAUTHBEARER}
+        return msgspec.structs.replace(self, mechanisms=mechanisms, unsigned=None)
 
 
 class SaslConfig(msgspec.Struct, frozen=True):
@@ -68,3 +90,5 @@ class SaslConfig(msgspec.Struct, frozen=True):
     failure_delay: float = 0.1
     token_key: Secret | None = None
     """`delegation.token.secret.key`."""
+    registry_users: Mapping[str, Secret] | None = None
+    """The only callers of the schema registry over HTTP, if it has users of its own."""

@@ -7,7 +7,9 @@ so, since a listener without a login may be reachable for fewer machines than th
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple, cast
 
 from aiohttp import web
@@ -19,13 +21,14 @@ from kraft.process.http_requests import (
     is_from_other_origin,
     is_known_host,
 )
-from kraft.server.config import NodeConfig
+from kraft.server.config import NodeConfig, Secret
 from kraft.server.config.model import ANONYMOUS_USERS, Service
 from kraft.server.config.sasl_model import ListenerSasl
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditedAction, AuditedCaller
-from kraft.server.security.http_logins import HttpLogins, KnownMetadata, peer_of
+from kraft.server.security.http_logins import CHALLENGE, MAX_PER_ADDRESS, HttpLogins, KnownMetadata, peer_of
 from kraft.server.security.http_origins import AllowedOrigins
+from kraft.server.security.registry_users import registry_user
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.security.sasl.steps import LoginIdentity, LoginRefused
 from kraft.server.security.tls.clients import certificate_user
@@ -93,7 +96,11 @@ class HttpCallers(HttpLogins):
             raise HttpRefusalError(403, reason)
         address = peer_of(request)
         logs_in = self.needs_login(service) or (self.has_logins() and self._has_credentials(request))
-        if logs_in:  # a browser has no login for a name that another site has rebound
+        anonymous = LoginIdentity(f"User:{self._config.settings[ANONYMOUS_USERS[service]] or 'ANONYMOUS'}")
+        if service == "registry" and (users := self._config.sasl.registry_users) is not None:
+            await self._check_registry_user(request, address, users)
+            identity = anonymous
+        elif logs_in:  # a browser has no login for a name that another site has rebound
             try:
                 identity = await self._log_in(request, address)
             except web.HTTPError as error:
@@ -107,9 +114,25 @@ class HttpCallers(HttpLogins):
             reason = f"Browsers cannot use this host name. Use an IP address, or add the name to {_HOSTS}."
             raise HttpRefusalError(403, reason)
         else:
-            identity = LoginIdentity(f"User:{self._config.settings[ANONYMOUS_USERS[service]] or 'ANONYMOUS'}")
+            identity = anonymous
         line = f"{request.method} {request.path}"
         return HttpCaller(identity, AuditedCaller(identity.principal, address, self._listener, line))
+
+    async def _check_registry_user(
+        self, request: web.Request, address: tuple[str, int], users: Mapping[str, Secret]
+    ) -> None:
+        """Raises HttpRefusalError: 401 or 429. Guesses are as slow as with any other login."""
+        if self._by_address[address[0]] >= MAX_PER_ADDRESS:
+            raise HttpRefusalError(429, "Too many logins are in progress.", {"Retry-After": "1"})
+        if registry_user(request.headers.get("Authorization", ""), users) is not None:
+            return
+        self._control.audit.login_failed(address, self._listener, "Basic", "not a user of the registry")
+        self._by_address[address[0]] += 1
+        try:
+            await asyncio.sleep(self._config.sasl.failure_delay)
+        finally:
+            self._by_address -= Counter(address[:1])
+        raise HttpRefusalError(401, "Unauthorized", dict(CHALLENGE))
 
     def is_current(self, caller: HttpCaller) -> bool:
         """Whether the login of a long request still holds: its user exists, and its token has not expired."""

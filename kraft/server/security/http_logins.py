@@ -41,7 +41,7 @@ MAX_CHECKS: Final = 32
 """Logins of all addresses that are being checked. HTTP callers must leave room for Kafka's clients."""
 
 _DESCRIBE_CLUSTER: Final = AuditedAction(AclOperation.DESCRIBE, ResourceType.CLUSTER, CLUSTER_NAME)
-_CHALLENGE: Final = {"WWW-Authenticate": 'Basic realm="kraft-node", charset="UTF-8"'}
+CHALLENGE: Final = {"WWW-Authenticate": 'Basic realm="kraft-node", charset="UTF-8"'}
 _LOG_IN: Final = "Log in: send a user and password (Basic), a token (Bearer) or a client certificate.\n"
 _REFUSED: Final = "The login was refused. Check the user and the password, the token or the certificate.\n"
 _NOT_CURRENT: Final = "the password cannot be confirmed, since this node's metadata is out of date"
@@ -103,7 +103,7 @@ class HttpLogins:
         if not self._control.allows(caller, _DESCRIBE_CLUSTER):
             text = f"{identity.principal} needs the permission DESCRIBE on the cluster.\n"
             if is_anonymous:  # some clients send their password only after a challenge
-                raise web.HTTPUnauthorized(text=text, headers=_CHALLENGE)
+                raise web.HTTPUnauthorized(text=text, headers=CHALLENGE)
             raise web.HTTPForbidden(text=text)
 
     def _has_credentials(self, request: web.Request) -> bool:
@@ -121,7 +121,7 @@ class HttpLogins:
             scheme, proof = self._proof(request)
         except RefusedClientError as error:  # without a delay, since a certificate cannot be guessed
             self._control.audit.login_failed(address, self._listener, _CERTIFICATE, str(error))
-            raise web.HTTPUnauthorized(text=_LOG_IN, headers=_CHALLENGE) from None
+            raise web.HTTPUnauthorized(text=_LOG_IN, headers=CHALLENGE) from None
         closed = self._closed_listeners(request)
         digest = hmac.digest(self._key, f"{scheme} {closed} ".encode() + proof, "sha256")
         if (checked := self._checking.get(digest)) is not None:
@@ -149,7 +149,7 @@ class HttpLogins:
         if refusal.is_temporary:
             raise _undecided()
         text = _REFUSED if proof else _LOG_IN
-        raise _busy() if verdict is None else web.HTTPUnauthorized(text=text, headers=_CHALLENGE)
+        raise _busy() if verdict is None else web.HTTPUnauthorized(text=text, headers=CHALLENGE)
 
     def _closed_listeners(self, request: web.Request) -> list[str]:
         """The listeners that would need a certificate beside the caller's login. They lend no login."""

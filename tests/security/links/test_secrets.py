@@ -47,6 +47,7 @@ SETTINGS = {
     "ssl.keystore.certificate.chain": NODE.certificate_pem,
     "ssl.truststore.certificates": AUTHORITY.certificate_pem,
     JAAS: f'{PLAIN_MODULE} required user_ann="{MARKER}";',
+    "schema.registry.jaas.config": f'{PLAIN_MODULE} required user_ann="{MARKER}";',
     "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,NODE:SSL",
     "authorizer.class.name": STANDARD_AUTHORIZER,
     "super.users": "User:ann;User:ANONYMOUS",

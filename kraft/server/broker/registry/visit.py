@@ -13,6 +13,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime
 from kraft.server.broker.registry.roll_call import confirm_leadership, confirm_unused
+from metadata.configs.registry_keys import REGISTRY_ID_ONLY
 from metadata.image import SCHEMAS
 
 
@@ -35,6 +36,7 @@ class Visit:
             )
         self.shard = shard
         self.turns = base.turns
+        self.returns_id_only = bool(base.configuration.value(REGISTRY_ID_ONLY))
         self.has_written = False
         self._base = base
         self._runtime = runtime

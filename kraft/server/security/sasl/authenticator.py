@@ -196,6 +196,10 @@ class Authenticator:
         if isinstance(step, Derive):
             await self._derivations.run(step.work)
             return step.then
+        if (unsigned := listener.unsigned) is not None:
+            from kraft.server.security.sasl.unsigned_tokens import verify_unsigned
+
+            return lambda: step.then(verify_unsigned(step.token, unsigned, self._clock.wall_ms()))
         oauth = listener.oauth
         assert oauth is not None, "only OAUTHBEARER has tokens to verify"
         await self._provider(oauth).prepare(step.token)

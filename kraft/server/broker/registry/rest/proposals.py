@@ -71,13 +71,13 @@ async def find(call: Call, name: str) -> dict[str, Any]:
     find_versions(call.shard, proposal.subject, deleted=deleted)
     given = proposal.content
     if not given.schema and given.metadata is None and given.rule_set is None:
-        raise RegistryError(Code.NO_SCHEMA, "Schema not found: the field `schema` is empty or missing.")
+        raise RegistryError(Code.NO_SCHEMA, "Schema not found")
     plan = plan_of(call.shard, proposal)
     if (found := look_up(call.shard, plan, None, deleted=deleted, loosely=True)) is None:
         forms = (await call.parser.parse(plan.source, normalize=plan.normalize)).forms
         found = look_up(call.shard, plan, forms, deleted=deleted, loosely=True)
     if found is None:
-        raise RegistryError(Code.NO_SCHEMA, "Schema not found.")
+        raise RegistryError(Code.NO_SCHEMA, "Schema not found")
     return await call.formatted(found)
 
 
@@ -116,6 +116,8 @@ async def register(call: Call, name: str) -> dict[str, Any]:
                 version = await _import(call, plan, wanted_id, body.guid)
             else:
                 version = await _find_or_add(call, plan, wanted_id or None)  # Go's clients send 0 for no id
+            if version is not None and call.visit.returns_id_only:
+                return {"id": version.schema_id.number}
             if version is not None:
                 return await call.formatted(version)
     raise RegistryError(Code.TIMEOUT, "The subject keeps changing during the check. Try again.")
