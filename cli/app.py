@@ -281,6 +281,12 @@ def dev(
     profile: Annotated[
         list[str] | None, typer.Option(metavar="NAME", help="A profile of the Compose file; can be repeated")
     ] = None,
+    service: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="NAME", help="Only this Compose service, and those it depends on; can be repeated"
+        ),
+    ] = None,
     env_file: Annotated[
         list[Path] | None,
         typer.Option(metavar="FILE", help="Variables for the Compose file, instead of .env; can be repeated"),
@@ -350,6 +356,7 @@ def dev(
         take_over=take_over,
         compose=tuple(compose or ()),
         profiles=tuple(profile or ()),
+        services=tuple(service or ()),
         env_files=tuple(env_file or ()),
     )
     raise typer.Exit(run_dev(options))

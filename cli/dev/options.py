@@ -29,5 +29,6 @@ class DevOptions(msgspec.Struct, frozen=True):
     take_over: bool = False
     compose: tuple[Path, ...] = ()
     profiles: tuple[str, ...] = ()
+    services: tuple[str, ...] = ()
     env_files: tuple[Path, ...] = ()
     has_schemas: bool = False

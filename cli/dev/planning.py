@@ -51,8 +51,12 @@ _LISTENER_KEYS = frozenset({"advertised.listeners", "listener.security.protocol.
 
 def prepare_cluster(options: DevOptions, directory: Path, say: Say) -> PreparedCluster:
     """Check the options against the ports and the kept data. Raises ValueError, ConfigError or StartError."""
-    if options.profiles or options.env_files:
-        flag = "--profile" if options.profiles else "--env-file"
+    of_compose = {
+        "--profile": options.profiles,
+        "--env-file": options.env_files,
+        "--service": options.services,
+    }
+    for flag in filter(of_compose.__getitem__, of_compose):
         raise ConfigError(f"{flag}: belongs to a Compose file. Add --compose FILE.")
     numbers = [str(each) for each in range(1, min(options.brokers, MAX_NODES) + 1)]
     assignments = read_assignments(options.assignments, numbers, PER_NODE_KEYS - BROKER_KEYS)
@@ -70,7 +74,7 @@ def prepare_cluster(options: DevOptions, directory: Path, say: Say) -> PreparedC
         given = {"http.api.enable": "true", **given}
     if options.container_host is not None:
         for number in numbers:
-            _check_container_host(options.container_host, assignments.of(number))
+            check_container_host(options.container_host, assignments.of(number))
         first_port = options.port + CONTAINER_PORT_DISTANCE
         is_fixed = options.port != 0 and first_port + options.brokers - 1 in _PORTS
         plan = with_container_listeners(plan, options.container_host, first_port if is_fixed else None)
@@ -100,7 +104,7 @@ def has_data(directory: Path) -> bool:
     return any(directory.glob(f"*/{META_PROPERTIES}")) or (directory / META_PROPERTIES).exists()
 
 
-def _check_container_host(host: str, given: dict[str, str]) -> None:
+def check_container_host(host: str, given: dict[str, str]) -> None:
     """Raise ConfigError unless the brokers can advertise `host`."""
     if not re.fullmatch(r"[\w.-]+", host, re.ASCII) or host == "0.0.0.0":
         raise ConfigError(

@@ -61,7 +61,11 @@ def _run_in_directory(options: DevOptions) -> int:
         else:
             prepared = [prepare_cluster(options, directory, say)]
         return loops.run(_Supervisor(prepared, options, resources, say).run())
-    except (ConfigError, ValueError) as error:
+    except ConfigError as error:
+        for mistake in error.mistakes:
+            complain(mistake)
+        return MISUSE
+    except ValueError as error:
         return complain(str(error), MISUSE)
     except (StartError, StorageError) as error:
         return complain(str(error))
@@ -91,6 +95,7 @@ class _Supervisor:
         self._cluster = self._clusters[0]
         self._words = options.command
         self._is_kept = options.data_dir is not None
+        self._has_file = bool(options.compose)  # its planning names each port beyond loopback
         self._resources = resources
         self._say = say
         self._command: ForegroundCommand | None = None
@@ -128,7 +133,7 @@ class _Supervisor:
             await each.set_up(self._say)
         if self._resources is not None:
             self._say(await self._resources.apply(self._prepared[0]))
-        if cluster.plan.container_host is not None and cluster.security is None:
+        if cluster.plan.container_host is not None and cluster.security is None and not self._has_file:
             warn(
                 "--container-host: anyone who can reach this machine can read and change the cluster's data."
             )

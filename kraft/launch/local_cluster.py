@@ -59,7 +59,8 @@ class NodePlan(msgspec.Struct, frozen=True):
     `plain_port` gives a broker of a secure cluster a second listener, without TLS and logins.
     `container_port` gives a broker a listener on all interfaces; see `ClusterPlan.container_host`.
     `settings` win over the cluster's. If they have `listeners`, then `client_host` and `kafka_port` only say
-    where clients bootstrap. `label` names the node, its log and its directory.
+    where clients bootstrap, as `container_host` and `container_port` do for containers.
+    `label` names the node, its log and its directory.
     """
 
     node_id: int
@@ -73,6 +74,7 @@ class NodePlan(msgspec.Struct, frozen=True):
     container_port: int | None = None
     label: str | None = None
     client_host: str | None = None
+    container_host: str | None = None
     settings: Mapping[str, str] = {}
 
     @property
@@ -128,8 +130,8 @@ class ClusterPlan(msgspec.Struct, frozen=True):
     @property
     def container_bootstrap(self) -> str:
         """`host:port,…` of all brokers for containers; empty without `container_host`."""
-        ports = filter(None, (node.container_port for node in self.nodes))
-        return ",".join(f"{self.container_host}:{port}" for port in ports)
+        nodes = (node for node in self.nodes if node.container_port)
+        return ",".join(f"{it.container_host or self.container_host}:{it.container_port}" for it in nodes)
 
     @property
     def brokers(self) -> list[int]:
@@ -210,7 +212,8 @@ class LocalCluster:
 
     `program` overrides the node command, by default this Python's `kraft`. `secret` is the cluster secret for
     existing directories. A `secure` cluster has TLS, SCRAM users and ACLs, which `security` describes.
-    With `forks`, one process imports the code and forks all nodes, if this is Linux.
+    With `forks`, one process imports the code and forks all nodes, if this is Linux. `variables` are
+    added to the nodes' environment.
     """
 
     def __init__(
@@ -223,6 +226,7 @@ class LocalCluster:
         *,
         secure: bool = False,
         forks: bool = False,
+        variables: Mapping[str, str] = {},
     ) -> None:
         self._forks: ForkServer | None = None
         if forks and IS_LINUX:
@@ -234,6 +238,7 @@ class LocalCluster:
         environment = {
             name: value for name, value in os.environ.items() if not name.startswith(("KRAFT_", "KAFKA_"))
         }
+        environment |= variables
         environment["KRAFT_CLUSTER_SECRET"] = self.secret  # command lines are public
         if secure:
             from kraft.launch.secure import local_security
@@ -249,7 +254,7 @@ class LocalCluster:
             given = {**self.settings, **node.settings}
             hidden = {variable_of(key): text for key, text in given.items() if is_secret_key(key)}
             public = {key: text for key, text in given.items() if not is_secret_key(key)}
-            if plan.container_host is not None:
+            if plan.container_host is not None and "listeners" not in node.settings:
                 protocols = public.get(_PROTOCOL_MAP, f"{listener}:{listener}")
                 public[_PROTOCOL_MAP] = f"{protocols},{CONTAINER_LISTENER}:{listener}"
             self.processes[node.node_id] = ManagedProcess(

@@ -1,27 +1,24 @@
-"""Builds the plan of one cluster from its services.
-
-The nodes keep the settings that clients can notice. `dev` replaces those for the links between nodes, which
-run over loopback with a random secret, and those for directories.
-"""
+"""Builds the plan of one cluster from its services."""
 
 from __future__ import annotations
 
-import re
 import secrets
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
 from cli.dev.compose.clusters import ServiceCluster
+from cli.dev.compose.container_listeners import twins_of
 from cli.dev.compose.http_services import HttpService
 from cli.dev.compose.kinds import Kind
-from cli.dev.compose.listeners import HostPorts, Listener, host_to_advertise, listeners_of
-from cli.dev.compose.nodes import ServiceNode, mistakes_of
+from cli.dev.compose.listeners import HostPorts, Listener, host_to_advertise
+from cli.dev.compose.node_settings import listener_settings, settings_for
+from cli.dev.compose.nodes import ServiceNode
 from cli.dev.options import DEFAULT_PORT
 from cli.dev.planning import CONSOLE_PORT_DISTANCE, MOST_UNFORKED, kept_cluster_id
 from cli.dev.prepared import PreparedCluster
 from cli.image.first_topics import FirstTopic
-from cli.image.settings import controller_listeners, text_of
+from cli.image.settings import text_of
 from kafkawire.access.acls import ANONYMOUS
 from kafkawire.access.authorizer import parse_super_users
 from kraft.admin.operations.errors import OperationError
@@ -29,18 +26,13 @@ from kraft.admin.operations.schemas.settings import checked_setting
 from kraft.credentials.initial_users import InitialUser, write_initial_users
 from kraft.credentials.private_files import replace_file
 from kraft.launch.local_cluster import HOST, ClusterPlan, LocalCluster, NodePlan
-from kraft.server.config import ConfigError, SecurityProtocol, Setting, build_config
+from kraft.server.config import ConfigError, SecurityProtocol
 from kraft.server.config.model import ANONYMOUS_ACCESS, ANONYMOUS_USERS
 from kraft.server.config.values import parse_items
 from logstore.checkpoints import META_PROPERTIES
 from metadata.configs.foreign_keys import listener_key_name
+from metadata.configs.registry_keys import REGISTRY_ID_ONLY, REGISTRY_LISTENER, REGISTRY_USERS
 
-_REPLACED_KEY: Final = re.compile(
-    r"(node|broker|cluster)\.id|process\.roles|(advertised\.)?(listeners|node\.listener)|cluster\.secret.*"
-    r"|controller\.listener\.names|controller\.quorum\.(voters|bootstrap\.servers|standalone|auto\.join\..*)"
-    r"|listener\.security\.protocol\.map|(metadata\.)?log\.dirs?|early\.start\.listeners"
-    r"|control\.plane\.listener\.name|(schema\.registry|http\.api)\.listener|(join|takeover)\..*"
-)
 _OWN_LISTENER: Final = "KRAFT_DEV"
 _OWN_USER: Final = "kraft-dev"
 _PLAIN_LOGIN: Final = "org.apache.kafka.common.security.plain.PlainLoginModule required"
@@ -49,51 +41,56 @@ _PLAIN_LOGIN: Final = "org.apache.kafka.common.security.plain.PlainLoginModule r
 class ClusterDraft:
     """A cluster that is being planned. The constructor claims the published ports.
 
-    Only `finish` takes other ports, so no listener gets a port that a later service publishes.
+    Only `finish` takes other ports, so no listener gets a port that a later service publishes. It also
+    fills `opened` and `kept_local` with what `--container-host` opens beyond loopback, and what it does not.
     """
 
-    def __init__(self, cluster: ServiceCluster, ports: HostPorts) -> None:
+    def __init__(
+        self,
+        cluster: ServiceCluster,
+        listeners: Mapping[int, list[Listener]],
+        ports: HostPorts,
+        container_host: str | None,
+    ) -> None:
         self.cluster = cluster
+        self.opened: list[str] = []
+        self.kept_local: list[str] = []
+        self._container_host = container_host
         self._ports = ports
         self._listeners: dict[int, list[Listener]] = {}
         """The client listeners of each node. Each `published` port is claimed."""
         self._controller_ports: dict[int, int] = {}
-        self._http_ports: dict[Kind, dict[int, int]] = {Kind.REGISTRY: {}, Kind.PROXY: {}}
-        self._proxy_users: dict[int, str] = {}
+        self._http: dict[Kind, dict[int, HttpService]] = {Kind.REGISTRY: {}, Kind.PROXY: {}}
         self._defaults = {"console.writes.enable": "true"}
         self._open_to_anonymous = ["metrics", "status"]
         self._topics = [topic for node in cluster.nodes.values() for topic in node.topics]
         self._users = [user for node in cluster.nodes.values() for user in node.users]
         self._compatibility = ""
         for node_id, node in cluster.nodes.items():
-            self._claim_ports(node_id, node)
+            self._claim_ports(node_id, node, listeners[node_id])
 
-    def _claim_ports(self, node_id: int, node: ServiceNode) -> None:
+    def _claim_ports(self, node_id: int, node: ServiceNode, listeners: list[Listener]) -> None:
         clients = self._listeners[node_id] = []
-        for listener in listeners_of(node):
-            published = listener.published
-            if listener.is_for_controllers:
-                if published is not None and listener.protocol is SecurityProtocol.PLAINTEXT:
-                    self._controller_ports[node_id] = self._ports.claim(published, node.name)
-                    self._open_to_anonymous.append("controller")
-            elif node_id in self.cluster.brokers:
-                port = None if published is None else self._ports.claim(published, node.name)
+        for listener in (each for each in listeners if not each.is_secured_controller):
+            port = None if listener.published is None else self._ports.claim(listener.published, node.name)
+            if not listener.is_for_controllers:
                 clients.append(listener._replace(published=port))
-        if node_id in self.cluster.brokers and not clients:
-            raise ConfigError(f"{node.name}: has only controller listeners. Add a listener for clients.")
+            elif port is not None:
+                self._controller_ports[node_id] = port
+                self._open_to_anonymous.append("controller")
 
     def add_http_service(self, service: HttpService) -> Iterator[str]:
         """Let a broker do the work of a registry or a proxy. Yields a line if the service differs here."""
-        ports = self._http_ports[service.kind]
-        broker = next((each for each in self.cluster.brokers if each not in ports), None)
-        flag = "--registry-port" if service.kind is Kind.REGISTRY else "--rest-port"
-        if service.is_secured:
-            yield f"{service.name}: left out, since it has its own TLS or logins. {flag} opens it to all"
-            return
+        services = self._http[service.kind]
+        broker = next((each for each in self.cluster.brokers if each not in services), None)
         if broker is None:
-            yield f"{service.name}: left out, since each broker stands in for only one such service"
+            yield service.closed_line("each broker stands in for only one such service.")
             return
-        ports[broker] = self._ports.claim(service.published, service.name)
+        if service.published or self._container_host is None:
+            port = self._ports.claim(service.published, service.name)
+        else:  # containers know the service by this port
+            port = self._ports.prefer(service.port, service.name)
+        services[broker] = service._replace(published=port)
         if service.origins:
             self._defaults["access.control.allow.origin"] = service.origins
         if service.kind is Kind.REGISTRY:
@@ -105,9 +102,7 @@ class ClusterDraft:
         else:
             self._open_to_anonymous.append("http")
             self._defaults["http.api.enable"] = "true"
-            if service.user:
-                self._proxy_users[broker] = service.user
-            elif not self._allows_anonymous():
+            if not service.user and not self._allows_anonymous():
                 remedy = f"For another user, add --set {ANONYMOUS_USERS['http']}=NAME"
                 yield f"{service.name}: the cluster's ACLs judge its callers as {ANONYMOUS}. {remedy}"
 
@@ -119,7 +114,7 @@ class ClusterDraft:
             self._users.append(resource)
 
     def finish(self, directory: Path, *, is_applied: bool) -> PreparedCluster:
-        """Check all settings. `is_applied` says that `--apply` will change this cluster."""
+        """`is_applied` says that `--apply` will change this cluster."""
         has_work = is_applied or bool(self._topics or self._compatibility)
         admin_listener = self._plain_listener() if self._allows_anonymous() else None
         login_file = password = None
@@ -130,10 +125,17 @@ class ClusterDraft:
         placed = {node_id: self._placed_listeners(node_id, password) for node_id in self.cluster.nodes}
         usual = self._usual_listener()
         nodes = tuple(self._node_plan(it, placed[it], usual.name, password) for it in self.cluster.nodes)
-        plan = ClusterPlan(nodes, directory, listening_host="localhost", client_protocol=usual.protocol.name)
-        cluster = LocalCluster(plan, self._cluster_id(plan), forks=len(nodes) > MOST_UNFORKED)
-        for node in nodes:
-            self._check_settings(cluster, node)
+        plan = ClusterPlan(
+            nodes,
+            directory,
+            listening_host="localhost",
+            container_host=self._container_host,
+            client_protocol=usual.protocol.name,
+        )
+        variables = {"KRB5RCACHEDIR": str(directory)}  # for the file of the Kerberos tickets that were used
+        cluster = LocalCluster(
+            plan, self._cluster_id(plan), forks=len(nodes) > MOST_UNFORKED, variables=variables
+        )
         self._store_users(plan)
         admin_ports = [it.published for it in placed[self.cluster.brokers[0]] if it.name == admin_listener]
         admin_address = f"{HOST}:{admin_ports[0]}" if admin_ports else plan.bootstrap
@@ -171,7 +173,7 @@ class ClusterDraft:
         listeners, name = list(self._listeners[node_id]), self.cluster.nodes[node_id].name
         if password and listeners:
             anywhere = listeners[0].advertised._replace(host=HOST, port=0)
-            listeners.append(Listener(_OWN_LISTENER, SecurityProtocol.SASL_PLAINTEXT, anywhere, None, False))
+            listeners.append(Listener(_OWN_LISTENER, SecurityProtocol.SASL_PLAINTEXT, anywhere, None))
         placed = []
         for each in listeners:
             port = each.published or self._ports.prefer(
@@ -185,18 +187,19 @@ class ClusterDraft:
         self, node_id: int, listeners: list[Listener], usual_listener: str, password: str | None
     ) -> NodePlan:
         node = self.cluster.nodes[node_id]
-        settings = self._defaults | _kept_settings(node)
+        registry, proxy = (self._http[kind].get(node_id) for kind in (Kind.REGISTRY, Kind.PROXY))
+        settings = self._defaults | self._registry_settings(registry)
+        settings |= settings_for(node, self._listeners[node_id]) | listener_settings(listeners)
         opened = [*self._open_to_anonymous, *parse_items(settings.get(ANONYMOUS_ACCESS, ""))]
         settings[ANONYMOUS_ACCESS] = ",".join(dict.fromkeys(opened))
-        if listeners:
-            settings |= _listener_settings(listeners)
-        if node_id in self._proxy_users:
-            settings.setdefault(ANONYMOUS_USERS["http"], self._proxy_users[node_id])
+        if proxy and proxy.user:
+            settings.setdefault(ANONYMOUS_USERS["http"], proxy.user)
         if password and listeners:
             settings |= _own_login(password)
-        if settings.get("authorizer.class.name") and (password or self._http_ports[Kind.REGISTRY]):
+        if settings.get("authorizer.class.name") and (password or self._http[Kind.REGISTRY]):
             super_users = (settings.get("super.users"), f"User:{_OWN_USER}")
             settings["super.users"] = ";".join(filter(None, super_users))
+        twin = self._open_to_containers(node_id, listeners, settings)
         usual = min(listeners, key=lambda each: each.name != usual_listener, default=None)
         console_port = (
             DEFAULT_PORT - CONSOLE_PORT_DISTANCE if node_id == next(iter(self.cluster.nodes)) else 0
@@ -207,12 +210,44 @@ class ClusterDraft:
             ",".join((["controller"] if is_voter else []) + (["broker"] if listeners else [])),
             self._controller_ports.get(node_id) or self._ports.prefer(console_port, node.name),
             usual and usual.published,
-            registry_port=self._http_ports[Kind.REGISTRY].get(node_id),
-            rest_port=self._http_ports[Kind.PROXY].get(node_id),
+            registry_port=registry and registry.published,
+            rest_port=proxy and proxy.published,
+            container_port=twin and twin.published,
             label=node.name,
             client_host=usual and usual.advertised.host,
+            container_host=twin and twin.advertised.host,
             settings=settings,
         )
+
+    def _registry_settings(self, own: HttpService | None) -> dict[str, str]:
+        """Each broker has the registry at its HTTP address too, where it must demand the same logins."""
+        if (registry := own or next(iter(self._http[Kind.REGISTRY].values()), None)) is None:
+            return {}
+        settings = {REGISTRY_USERS: registry.logins} if registry.logins else {}
+        return settings | ({REGISTRY_ID_ONLY: "true"} if registry.returns_id_only else {})
+
+    def _open_to_containers(
+        self, node_id: int, listeners: list[Listener], settings: dict[str, str]
+    ) -> Listener | None:
+        """Add the ports of `--container-host` to `settings`; returns the listener to bootstrap at."""
+        if self._container_host is None or not listeners:
+            return None
+        node = self.cluster.nodes[node_id]
+        twins = twins_of(node, self._listeners[node_id], settings, self._container_host, self._ports)
+        settings |= twins.settings | listener_settings([*listeners, *twins.listeners])
+        self.opened += [f"{it.published} ({node.name}, {it.protocol.name})" for it in twins.listeners]
+        self.kept_local += [f"the unsigned tokens of listener {each}" for each in twins.kept_local]
+        is_open = any(each.protocol is SecurityProtocol.PLAINTEXT for each in twins.listeners)
+        for kind, key in ((Kind.REGISTRY, REGISTRY_LISTENER), (Kind.PROXY, "http.api.listener")):
+            if (service := self._http[kind].get(node_id)) is None:
+                continue
+            if service.obstacle or not (service.port or is_open):  # only a flag has opened it without logins
+                settings[key] = f"localhost:{service.published}"
+                self.kept_local.append(f"port {service.published} ({service.name})")
+            else:
+                logins = "HTTP with logins" if service.logins else "HTTP"
+                self.opened.append(f"{service.published} ({service.name}, {logins})")
+        return min(twins.listeners, key=lambda each: each.rank, default=None)
 
     def _cluster_id(self, plan: ClusterPlan) -> dict[str, str]:
         """The id of kept data, or else of the file. Raises ConfigError if a new voter would lack the data."""
@@ -227,21 +262,6 @@ class ClusterDraft:
         cluster_id = next(filter(None, (*kept.values(), *given)), None)
         return {"cluster.id": cluster_id} if cluster_id else {}
 
-    def _check_settings(self, cluster: LocalCluster, plan: NodePlan) -> None:
-        """Read the settings as the node will, but with the names that they have in the file."""
-        node = self.cluster.nodes[plan.node_id]
-        texts = {
-            **plan.settings,
-            "node.id": str(plan.node_id),
-            "process.roles": plan.roles,
-            "node.listener": f"{HOST}:{plan.node_port}",
-            "controller.quorum.voters": cluster.plan.voters,
-            "cluster.secret": cluster.secret,
-        }
-        origins = {key: each.origin for key, each in node.given.items()}
-        with mistakes_of(node.name, node.files):
-            build_config({key: Setting(text, origins.get(key, "dev")) for key, text in texts.items()})
-
     def _store_users(self, plan: ClusterPlan) -> None:
         """Let a new cluster begin with the declared users. A later password replaces an earlier one."""
         users = {(each.name, each.mechanism): each for each in self._users}.values()
@@ -249,23 +269,6 @@ class ClusterDraft:
             home = plan.log_dirs(node)[0]
             if users and node.votes and not (home / META_PROPERTIES).exists():
                 write_initial_users(home, users)
-
-
-def _kept_settings(node: ServiceNode) -> dict[str, str]:
-    of_controllers = tuple(listener_key_name(each, "") for each in controller_listeners(node.given))
-    return {
-        key: each.text
-        for key, each in node.given.items()
-        if not _REPLACED_KEY.fullmatch(key) and not key.startswith(of_controllers)
-    }
-
-
-def _listener_settings(listeners: list[Listener]) -> dict[str, str]:
-    return {
-        "listeners": ",".join(f"{each.name}://localhost:{each.published}" for each in listeners),
-        "advertised.listeners": ",".join(f"{each.name}://{each.advertised}" for each in listeners),
-        "listener.security.protocol.map": ",".join(f"{each.name}:{each.protocol.name}" for each in listeners),
-    }
 
 
 def _own_login(password: str) -> dict[str, str]:

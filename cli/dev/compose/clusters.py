@@ -17,7 +17,7 @@ import msgspec
 from cli.dev.compose.file.service import Service
 from cli.dev.compose.nodes import ServiceNode
 from cli.image.settings import text_of
-from kraft.server.config import Address, ConfigError, Role
+from kraft.server.config import Address, Role
 
 _FIRST_GENERATED_ID: Final = 1001
 """With ZooKeeper, Kafka numbers the brokers that have no id from here on."""
@@ -27,10 +27,14 @@ _ENSEMBLE_VARIABLES: Final = ("ZOOKEEPER_SERVERS", "ZOO_SERVERS")
 
 
 class ServiceCluster(msgspec.Struct):
-    """The nodes of a cluster by their ids, in the file's order, and the ids of its controllers."""
+    """The nodes of a cluster by their ids, in the file's order, and the ids of its controllers.
+
+    A cluster with `problems` must not start.
+    """
 
     nodes: dict[int, ServiceNode]
     voters: list[int]
+    problems: list[str] = []
 
     @property
     def brokers(self) -> list[int]:
@@ -44,7 +48,7 @@ class ServiceCluster(msgspec.Struct):
 
 
 def form_clusters(nodes: Sequence[ServiceNode], zookeepers: Sequence[Service]) -> list[ServiceCluster]:
-    """The clusters, in the order of their first services. Raises ConfigError."""
+    """The clusters, in the order of their first services."""
     services = [*(each.service for each in nodes), *zookeepers]
     groups: list[tuple[set[str], set[str]]] = []
     for node in nodes:
@@ -102,17 +106,19 @@ def _cluster(members: Sequence[ServiceNode]) -> ServiceCluster:
     taken = {each.node_id for each in members}
     free_ids = (each for each in count(_FIRST_GENERATED_ID if has_zookeeper else 1) if each not in taken)
     nodes: dict[int, ServiceNode] = {}
+    problems = []
     for node in members:
         node_id = next(free_ids) if node.node_id is None else node.node_id
         if (other := nodes.setdefault(node_id, node)) is not node:
-            raise ConfigError(f"{node.name}: has the id {node_id}, as {other.name} has. Change one id.")
+            problems.append(f"{node.name} has the id {node_id}, as {other.name} has. Change one id.")
+            nodes[next(free_ids)] = node
     voters = [node_id for node_id, node in nodes.items() if Role.CONTROLLER in node.roles]
-    cluster = ServiceCluster(nodes, [min(nodes)] if has_zookeeper else _named_voters(nodes, voters))
+    cluster = ServiceCluster(nodes, [min(nodes)] if has_zookeeper else _named_voters(nodes, voters), problems)
     for role, ids in ((Role.CONTROLLER, cluster.voters), (Role.BROKER, cluster.brokers)):
         if not ids:
-            raise ConfigError(
-                f"{members[0].name}: its cluster has no {role.value} among the services. "
-                "Check KAFKA_PROCESS_ROLES and the hosts of the voters, or add a --profile."
+            problems.append(
+                f"the cluster has no {role.value} among the services. "
+                "Check KAFKA_PROCESS_ROLES and the hosts of the voters, or add a --profile or a --service."
             )
     return cluster
 

@@ -6,7 +6,11 @@ import re
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from cli.dev.compose.file.shell import UNKNOWN
+from cli.dev.compose.images import major_version
 from cli.dev.compose.kinds import Kind, KnownService
+from cli.dev.compose.registry_logins import registry_users
+from cli.dev.compose.unread import unread_commands
 from kraft.server.config.jaas import parse_modules
 
 _PREFIXES: Final = {Kind.REGISTRY: "SCHEMA_REGISTRY_", Kind.PROXY: "KAFKA_REST_"}
@@ -19,46 +23,84 @@ _CLUSTER: Final = (
     "ZOOKEEPER_CONNECT",
 )
 _COMPATIBILITY: Final = ("SCHEMA_COMPATIBILITY_LEVEL", "AVRO_COMPATIBILITY_LEVEL")
+_PLUGINS: Final = (
+    "RESOURCE_EXTENSION_CLASS",
+    "SCHEMA_REGISTRY_RESOURCE_EXTENSION_CLASS",
+    "KAFKA_REST_RESOURCE_EXTENSION_CLASS",
+    "REST_SERVLET_INITIALIZOR_CLASSES",
+)
+_FIRST_WITH_WHOLE_VERSIONS: Final = 8
+"""Earlier registries answer a registration with the id alone."""
 
 
 class HttpService(NamedTuple):
     """A registry or a proxy. `published` is its port on this machine; 0 is any free port.
 
-    A service that `is_secured` has only TLS, or logins of its own. `user` is the name with which a proxy
-    logs in to Kafka.
+    `obstacle` says why `dev` cannot serve it as the file does. `user` is the name with which a proxy logs in
+    to Kafka, and `logins` has a registry's own users. `port` is the container's; 0 for a service of a flag.
     """
 
     name: str
     kind: Kind
     cluster_address: str
     published: int
-    is_secured: bool
-    compatibility: str
-    origins: str
+    obstacle: str = ""
+    compatibility: str = ""
+    origins: str = ""
     user: str = ""
+    logins: str = ""
+    port: int = 0
+    returns_id_only: bool = False
+    is_flagged: bool = False
+    """Whether a flag names its port, and so opens it in spite of an obstacle."""
+
+    def closed_line(self, reason: str) -> str:
+        """The line that says why the service does not start."""
+        return f"{self.name} stays closed{f' (port {self.published})' if self.published else ''}: {reason}"
 
 
 def read_http_service(known: KnownService) -> HttpService:
     """The service's port, cluster and settings."""
-    service = known.service
+    service, variables = known.service, known.variables
 
     def variable(*names: str) -> str:
-        return next(filter(None, (service.environment.get(_PREFIXES[known.kind] + it) for it in names)), "")
+        return next(filter(None, (variables.get(_PREFIXES[known.kind] + it) for it in names)), "")
 
     listeners = variable("LISTENERS") or f"http://:{variable('PORT') or _DEFAULT_PORTS[known.kind]}"
     plain_ports = [int(each) for each in re.findall(r"(?i)\bhttp://[^,]*:(\d{1,5})\b", listeners)]
-    published = [each for port in plain_ports for each in service.published(port)]
-    has_logins = variable("AUTHENTICATION_METHOD").upper() not in {"", "NONE"}
+    ports = plain_ports or [int(each) for each in re.findall(r":(\d{1,5})\b", listeners)]
+    published = [each for port in ports for each in service.published(port)]
+    method, logins = variable("AUTHENTICATION_METHOD").upper() or "NONE", ""
+    unknown = [
+        it for it, text in variables.items() if UNKNOWN in text and it.startswith(_PREFIXES[known.kind])
+    ]
+    if unread := [*unread_commands(known), *unknown]:
+        obstacle = f"dev has not read {unread[0]}."
+    elif not plain_ports:
+        obstacle = "it has only TLS."
+    elif variable(*_PLUGINS):
+        obstacle = "it has a Java plugin."
+    elif method == "BASIC" and known.kind is Kind.REGISTRY:
+        try:
+            obstacle, logins = "", registry_users(service, variables)
+        except ValueError as error:
+            obstacle = f"{str(error).rstrip('.')}."
+    else:
+        obstacle = "" if method == "NONE" else f"it has logins by {method}."
+    version = major_version(service.image)
     logs_in = variable("CLIENT_SECURITY_PROTOCOL", "SECURITY_PROTOCOL").upper().startswith("SASL")
     return HttpService(
         service.name,
         known.kind,
         variable(*_CLUSTER),
         next(iter(published), 0),
-        has_logins or not plain_ports,
+        obstacle,
         variable(*_COMPATIBILITY),
         variable("ACCESS_CONTROL_ALLOW_ORIGIN"),
         _user_in(variable("CLIENT_SASL_JAAS_CONFIG", "SASL_JAAS_CONFIG")) if logs_in else "",
+        logins,
+        next(iter(plain_ports), 0),
+        returns_id_only=version is not None and version < _FIRST_WITH_WHOLE_VERSIONS,
     )
 
 

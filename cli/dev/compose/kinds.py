@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
@@ -44,13 +44,24 @@ class KnownService(NamedTuple):
     kind: Kind
     script: Script
 
+    @property
+    def variables(self) -> Mapping[str, str]:
+        """The variables with which the server starts. A value may have UNKNOWN."""
+        return self.service.environment if self.script.start is None else self.script.start.variables
 
-def active_services(services: Sequence[Service], profiles: Collection[str]) -> list[KnownService]:
-    """The services that `docker compose up` would start. Raises OperationError if none is a node."""
-    active = [each for each in services if _is_active(each, profiles)]
+
+def active_services(
+    services: Sequence[Service], profiles: Collection[str], chosen: Collection[str] = ()
+) -> list[KnownService]:
+    """The services that `docker compose up CHOSEN…` would start. Raises OperationError if none is a node."""
+    active = _with_needs(services, chosen) if chosen else [it for it in services if _is_active(it, profiles)]
     known = _sorted_out(active)
     if any(each.kind is Kind.NODE for each in known):
         return known
+    if chosen:
+        raise invalid(
+            f"--service: none of {', '.join(each.name for each in active)} runs Kafka", "Add a broker."
+        )
     for service, kind, _ in _sorted_out([each for each in services if each not in active]):
         if kind is Kind.NODE and service.profiles:
             profile = min(service.profiles)
@@ -60,6 +71,16 @@ def active_services(services: Sequence[Service], profiles: Collection[str]) -> l
         f"no service runs Apache Kafka; the services are: {names}",
         "dev knows a broker by its image, or by KAFKA_LISTENERS or KAFKA_ADVERTISED_LISTENERS.",
     )
+
+
+def _with_needs(services: Sequence[Service], chosen: Collection[str]) -> list[Service]:
+    by_name = {each.name: each for each in services}
+    for name in (each for each in chosen if each not in by_name):
+        raise invalid(f"--service {name}: there is no such service", f"Choose from {', '.join(by_name)}.")
+    names = list(chosen)
+    for name in names:
+        names += [each for each in by_name[name].needs if each in by_name and each not in names]
+    return [each for each in services if each.name in names and each.replicas != "0"]
 
 
 def _is_active(service: Service, profiles: Collection[str]) -> bool:
@@ -109,7 +130,8 @@ def _kind_by_commands(
         return Kind.NODE
     if kind is Kind.NODE and service.command_line:
         # An unknown program may be the image's own start script.
-        may_serve = _has_node_variables(service) and bool(script.left_out) and not uses_tools
+        is_reached = _has_node_variables(service) or bool(service.published_ports)
+        may_serve = is_reached and bool(script.left_out) and not uses_tools
         return Kind.NODE if may_serve else Kind.HELPER
     return kind or (Kind.HELPER if uses_tools else Kind.OTHER)
 

@@ -2,175 +2,209 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
-from cli.dev.compose.file.container_files import ContainerFiles
-from cli.dev.compose.file.service import Service
+from cli.dev.compose.file.container_files import ContainerFiles, mount_point
+from cli.dev.compose.file.service import Service, container_path
 from cli.dev.compose.file.shell import UNKNOWN, Command
+from cli.dev.compose.images import Vendor, ignored_variables, keys_of, vendor_of
 from cli.dev.compose.kinds import KnownService
+from cli.dev.compose.paths import with_own_paths, with_resolved_references
 from cli.dev.compose.scripts import flags_of
+from cli.dev.compose.unread import SETTINGS_FILES, unread_commands, unread_files
 from cli.image import bitnami
 from cli.image.container import StartRequest, read_container
 from cli.image.first_topics import FirstTopic, parse_topics
-from cli.image.settings import DEFAULT_ORIGIN, listener_protocols, text_of
+from cli.image.settings import DEFAULT_ORIGIN, text_of
 from kraft.credentials.initial_users import InitialUser, initial_user
 from kraft.server.config import ConfigError, Role, Setting
-from kraft.server.config.providers import resolve_references
-from kraft.server.config.reader import SettingsReader
-from kraft.server.config.sources import IMAGE_ROOT, from_assignments
+from kraft.server.config.sources import IMAGE_ROOT, from_assignments, from_environment
 from kraft.server.config.values import parse_node_id, parse_roles
 from metadata.configs.foreign_keys import find_broker_key
-from metadata.configs.sasl_keys import JAAS_FILE
+from metadata.configs.types import ConfigType
 
 _SECRETS: Final = "/etc/kafka/secrets"
-_SETTINGS_FOLDERS: Final = (
-    "etc/kafka",
-    "etc/kafka/docker",
-    "mnt/shared/config",
-    "opt/kafka/config",
-    *(f"{folder}/{inner}" for folder in bitnami.CONFIG_FOLDERS for inner in ("", "kraft", "certs")),
+_CONFIG_FOLDERS: Final = tuple(f"{it}/{inner}" for it in bitnami.CONFIG_FOLDERS for inner in ("", "certs"))
+"""Bitnami's image looks for stores and a JAAS file in these folders."""
+_STOCK_FILE: Final = re.compile(
+    r"((/opt(/bitnami)?)?/kafka/config|/etc/kafka)/((kraft|docker)/)?server\.properties"
 )
-"""The image looks for files in these folders, without a variable that names them."""
-_PATH_IN_VALUE: Final = re.compile(r"""(?:^|(?<==)|(?<=\w:)|(?<=file://))/(?!/)[^\s"':;,}]+""")
-_STOCK_FILE: Final = "opt/kafka/config/server.properties"
+_DIRECTORIES: Final = ("log.dirs", "log.dir", "metadata.log.dir")
+_UNKNOWN_HOST: Final = re.compile(rf"(?<=://)[\w.-]*{UNKNOWN}[\w.{UNKNOWN}-]*(?=:\d)")
+_LISTENERS: Final = ("listeners", "advertised.listeners")
 
 
 class ServiceNode(msgspec.Struct):
     """A Kafka service. `given` has only keys that a node knows, and paths of this machine.
 
-    `node_id` is None if Kafka would generate the id. `ignored` names the other variables and keys.
+    `node_id` is None if Kafka would generate the id. `ignored` names the other variables and keys. A node
+    with `problems` must not start, and its other fields only tell which cluster it belongs to.
     """
 
     service: Service
     files: ContainerFiles
-    given: dict[str, Setting]
-    node_id: int | None
-    roles: frozenset[Role]
-    zookeeper: str
-    topics: list[FirstTopic]
-    users: list[InitialUser]
-    ignored: list[str]
-    warnings: tuple[str, ...]
-    monitoring: tuple[str, ...]
+    given: dict[str, Setting] = {}
+    node_id: int | None = None
+    roles: frozenset[Role] = frozenset(Role)
+    zookeeper: str = ""
+    topics: list[FirstTopic] = []
+    users: list[InitialUser] = []
+    ignored: list[str] = []
+    warnings: list[str] = []
+    monitoring: list[str] = []
+    problems: list[str] = []
 
     @property
     def name(self) -> str:
         return self.service.name
 
 
-@contextmanager
-def mistakes_of(name: str, files: ContainerFiles) -> Iterator[None]:
-    """Turn the first mistake in a node's settings into a line that names the service."""
-    try:
-        yield
-    except (ConfigError, ValueError) as error:
-        mistake = error.mistakes[0] if isinstance(error, ConfigError) else str(error)
-        raise ConfigError(f"{name}: {files.inside(mistake)}") from None
-
-
-def read_node(known: KnownService, directory: Path, overrides: Mapping[str, Setting]) -> ServiceNode:
-    """Copy the service's files below `directory`, and read its settings. Raises ConfigError."""
+def read_node(
+    known: KnownService, others: Sequence[KnownService], directory: Path, overrides: Mapping[str, Setting]
+) -> ServiceNode:
+    """Copy the service's files below `directory`, and read its settings. `overrides` are those of `--set`."""
     service, start = known.service, known.script.start
-    files = ContainerFiles(service, directory / f"{service.name}.files", known.script.files)
-    with mistakes_of(service.name, files):
-        if service.replicas != "1":
-            raise ConfigError(f"has {service.replicas} replicas. Give each broker a service of its own.")
-        for folder in _SETTINGS_FOLDERS:
-            files.copy_folder(folder)
-        exported = {name: it for name, it in (start.variables if start else {}).items() if UNKNOWN not in it}
-        variables = service.environment | exported
-        container = read_container(_request(start, files), _environment(variables, files))
-        given = _resolved(container.start.given, variables, files)
-        given = _with_needed_files({key: it for key, it in given.items() if find_broker_key(key)}, files)
-        ignored = [_name_of(key, it) for key, it in container.start.given.items() if not _is_known(key)]
-        given |= overrides
-        mechanisms = bitnami.scram_mechanisms(given)
-        return ServiceNode(
-            service,
-            files,
-            given,
-            _node_id(given),
-            parse_roles(text_of(given, "process.roles") or "broker,controller"),
-            container.zookeeper,
-            parse_topics(variables),
-            [initial_user(*user, each) for user in container.users.items() for each in mechanisms],
-            ignored,
-            tuple(map(files.inside, container.warnings)),
-            tuple(map(files.inside, container.monitoring)),
-        )
+    node = ServiceNode(service, ContainerFiles(service, directory, known.script.files))
+    if service.replicas != "1":
+        node.problems.append(f"it has {service.replicas} replicas. Give each broker a service of its own.")
+    variables = {name: _with_host(text, node) for name, text in known.variables.items()}
+    node.ignored = ignored_variables(vendor_of(service.image), variables)
+    variables = {name: text for name, text in variables.items() if name not in node.ignored}
+    unread = [*unread_commands(known), *unread_files(known, node.files, others)]
+    try:
+        request = _request(start, node, unread)
+        unread += _unknown_values(variables, request, overrides, node)
+        known_overrides = {key: it for key, it in request.overrides.items() if UNKNOWN not in it.text}
+        _read_settings(node, replace(request, overrides=known_overrides), _known_only(variables), overrides)
+    except (ConfigError, ValueError) as error:
+        node.problems += node.files.explained(error)
+        node.given = from_environment(_known_only(variables), for_broker=True)
+        node.zookeeper = text_of(node.given, "zookeeper.connect")
+    states_listeners = any(
+        node.given[key].origin != DEFAULT_ORIGIN for key in _LISTENERS if key in node.given
+    )
+    if vendor_of(service.image) is None and not states_listeners:
+        unread.append(f"the settings in the image {service.image}".strip())
+    if parts := ", ".join(dict.fromkeys(unread)):
+        if "listeners" in overrides:
+            node.warnings.append(f"{node.name}: --set stands in for what dev has not read: {parts}")
+        else:
+            node.problems.append(
+                f"dev has not read {parts}. State the listeners, as in --set {node.name}:listeners="
+                "SASL_PLAINTEXT://:9092, and in the same way each other setting that comes from there."
+            )
+    return node
+
+
+def _read_settings(
+    node: ServiceNode, request: StartRequest, variables: Mapping[str, str], overrides: Mapping[str, Setting]
+) -> None:
+    """Raises ConfigError or ValueError."""
+    files = node.files
+    for folder in _CONFIG_FOLDERS:
+        files.copy_folder(folder)
+    # The image's reading fills in logins and stores for the listeners, so it must see those of `--set`.
+    stated = {
+        key: it for key, it in overrides.items() if key in {*_LISTENERS, "listener.security.protocol.map"}
+    }
+    # It would also look for data in the container's directory, which may exist on this machine.
+    nowhere = dict.fromkeys(_DIRECTORIES, Setting(str(files.root / "data"), "dev"))
+    request = replace(request, overrides={**request.overrides, **stated, **nowhere})
+    container = read_container(request, _environment(variables, files))
+    given = {key: it for key, it in container.start.given.items() if key not in overrides}
+    given = with_resolved_references(given, variables, files)
+    node.ignored += [_name_of(key, it) for key, it in given.items() if not _is_known(key)]
+    node.given = with_own_paths({key: it for key, it in given.items() if _is_known(key)}, files) | dict(
+        overrides
+    )
+    node.zookeeper = container.zookeeper
+    node.node_id = _node_id(node.given)
+    node.roles = parse_roles(text_of(node.given, "process.roles") or "broker,controller")
+    node.topics = parse_topics(variables)
+    mechanisms = bitnami.scram_mechanisms(node.given)
+    node.users = [initial_user(*user, each) for user in container.users.items() for each in mechanisms]
+    node.warnings += map(files.inside, container.warnings)
+    node.monitoring += map(files.inside, container.monitoring)
+
+
+def _with_host(text: str, node: ServiceNode) -> str:
+    """A listener's host may be `$(hostname -i)`. That needs no reading, since `dev` replaces each host."""
+    return _UNKNOWN_HOST.sub(node.name, text)
+
+
+def _known_only(variables: Mapping[str, str]) -> dict[str, str]:
+    """Java's options keep their known words. They name only files, and a missing file opens nothing."""
+    options = " ".join(each for each in variables.get("KAFKA_OPTS", "").split() if UNKNOWN not in each)
+    return {name: text for name, text in variables.items() if UNKNOWN not in text} | {"KAFKA_OPTS": options}
+
+
+def _unknown_values(
+    variables: Mapping[str, str], request: StartRequest, overrides: Mapping[str, Setting], node: ServiceNode
+) -> Iterator[str]:
+    """Add a problem for each key that only a run could tell. Yields the unknown variables without a key."""
+    unknown = {key: f"--override {key}" for key, each in request.overrides.items() if UNKNOWN in each.text}
+    for name in (name for name, text in variables.items() if UNKNOWN in text):
+        unknown |= dict.fromkeys(keys_of(name), name)
+        if bitnami.is_own_variable(name) or re.fullmatch(r"KAFKA_(SSL_\w+_(FILENAME|CREDENTIALS))", name):
+            yield f"the value of {name}"
+    for key, origin in unknown.items():
+        if (
+            key not in {*overrides, *_DIRECTORIES, "cluster.id"}
+            and (it := find_broker_key(key))
+            and it.obeyed
+        ):
+            remedy = f"State it with --set {node.name}:{key}=VALUE."
+            node.problems.append(f"only a run of its command could tell {origin}. {remedy}")
 
 
 def _environment(variables: Mapping[str, str], files: ContainerFiles) -> dict[str, str]:
     """The variables for the image's reading, which itself opens the files with passwords."""
     environment = {**variables, IMAGE_ROOT: str(files.root)}
     for name, text in variables.items():
-        if name.endswith("_CREDENTIALS"):
-            files.copy(f"{_SECRETS}/{text}")
-        elif bitnami.is_own_variable(name) and name.endswith("_FILE") and text:
-            if (copy := files.copy(text)) is None:
-                raise ConfigError(f"{name}: {files.absence(text)}")
-            environment[name] = str(copy)
+        if text and re.fullmatch(r"KAFKA_SSL_\w+_(FILENAME|CREDENTIALS)", name):
+            files.copy(path := container_path(f"{_SECRETS}/{text}"))
+            environment[name] = posixpath.relpath(path, _SECRETS)
+        elif text and bitnami.is_own_variable(name) and name.endswith("_FILE"):
+            environment[name] = str(files.locate(text, name))
     return environment
 
 
-def _with_copies(text: str, files: ContainerFiles) -> str:
-    """The value, with each path of a mounted file replaced by the path of its copy."""
-    return _PATH_IN_VALUE.sub(lambda path: str(files.copy(path[0]) or path[0]), text)
-
-
-def _request(start: Command | None, files: ContainerFiles) -> StartRequest:
-    """The file and the overrides of `kafka-server-start`. A file that is not mounted is a stock file."""
-    # The image would look for data in the container's directory, which may also exist on this machine.
-    nowhere = {key: Setting(str(files.root / "data"), "dev") for key in ("log.dirs", "metadata.log.dir")}
+def _request(start: Command | None, node: ServiceNode, unread: list[str]) -> StartRequest:
+    """The file and the overrides of `kafka-server-start`. Adds to `unread` what only a run could tell."""
     if start is None or start.program != "kafka-server-start":
-        return StartRequest(overrides=nowhere)
-    overrides = flags_of(start.arguments).get("override", [])
-    if unknown := next((each for each in overrides if UNKNOWN in each), None):
-        key = unknown.partition("=")[0]
-        raise ConfigError(f"--override {key}: only its command could compute the value. Write the value.")
-    paths = [each for each in start.arguments if each.endswith(".properties") and "=" not in each]
-    copy = files.copy(paths[0]) if paths else None
-    file = copy or files.root / _STOCK_FILE
-    return StartRequest(str(file), from_assignments(overrides, "--override") | nowhere)
-
-
-def _resolved(
-    given: Mapping[str, Setting], variables: Mapping[str, str], files: ContainerFiles
-) -> dict[str, Setting]:
-    """The settings with the values of config providers, which need the container's variables and files."""
-    reader = SettingsReader(
-        {key: replace(it, text=_with_copies(it.text, files)) for key, it in given.items()}
-    )
-    resolve_references(reader, variables)
-    reader.finish()
-    return reader.unread
-
-
-def _with_needed_files(given: dict[str, Setting], files: ContainerFiles) -> dict[str, Setting]:
-    """Refuse a store or a JAAS file that is missing, unless no listener needs it. Raises ConfigError."""
-    protocols = listener_protocols(given).values()
-    for key, setting in list(given.items()):
-        if not (key == JAAS_FILE or key.endswith("store.location")) or not setting.text:
-            continue
-        path = files.inside(setting.text)
-        if copy := files.copy(path):
-            given[key] = replace(setting, text=str(copy))
-        elif any(each.uses_sasl if key == JAAS_FILE else each.uses_tls for each in protocols):
-            raise ConfigError(f"{setting.origin}: {files.absence(path)}")
-        else:
-            del given[key]
-    return given
+        return StartRequest()
+    arguments = [_with_host(each, node) for each in start.arguments if each != "-daemon"]
+    written, *flags = arguments or [UNKNOWN]
+    if any(UNKNOWN in each.partition("=")[0] for each in flags):
+        unread.append("some arguments of kafka-server-start")
+    assignments = [
+        each for each in flags_of(flags).get("override", []) if UNKNOWN not in each.partition("=")[0]
+    ]
+    overrides = from_assignments(assignments, "--override")
+    vendor = vendor_of(node.service.image)
+    directory = "/opt/kafka" if vendor is Vendor.STRIMZI and not start.directory else start.directory
+    path = posixpath.join(directory, written)
+    if path.startswith("/") and UNKNOWN not in path:
+        path = container_path(path)
+        if copy := node.files.copy(path):
+            return StartRequest(str(copy), overrides)
+        is_of_image = vendor is not None and mount_point(node.service, path) is None
+        if is_of_image and (path in SETTINGS_FILES or _STOCK_FILE.fullmatch(path)):
+            return StartRequest(overrides=overrides)
+    unread.append(f"the file {path.replace(UNKNOWN, '…')}")
+    return StartRequest(overrides=overrides)
 
 
 def _is_known(key: str) -> bool:
-    return key.startswith("config.providers") or find_broker_key(key) is not None
+    """Kafka ignores any other key, also after the prefix of a listener."""
+    return (found := find_broker_key(key)) is not None and found.type is not ConfigType.UNKNOWN
 
 
 def _name_of(key: str, setting: Setting) -> str:

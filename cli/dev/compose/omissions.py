@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
 from cli.dev.compose.kinds import Kind, KnownService
@@ -30,6 +30,15 @@ def omission_lines(services: Sequence[KnownService], nodes: Sequence[ServiceNode
     if unset := sorted(name for each in nodes for name in each.service.unset):
         yield f"variables not set, and therefore empty: {_listed(unset)}"
     yield from dict.fromkeys(warning for each in nodes for warning in each.warnings)
+
+
+def unserved_ports(services: Sequence[KnownService], named: Collection[int]) -> Iterator[str]:
+    """The published ports of Kafka's services, other than the `named` ports that are served or closed."""
+    of_kafka = [each.service for each in services if each.kind is not Kind.OTHER]
+    if ports := [
+        f"{port} ({it.name})" for it in of_kafka for port in it.published_ports if port not in named
+    ]:
+        yield f"published ports that nothing serves: {_listed(ports)}"
 
 
 def _listed(names: Iterable[str]) -> str:

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 from cli.dev.assignments import Assignments, read_assignments
+from cli.dev.compose.closing import try_cluster
 from cli.dev.compose.cluster_draft import ClusterDraft
-from cli.dev.compose.clusters import ServiceCluster, cluster_at, form_clusters
+from cli.dev.compose.clusters import cluster_at, form_clusters
 from cli.dev.compose.file.project import read_project
 from cli.dev.compose.http_services import HttpService, read_http_service
 from cli.dev.compose.kinds import Kind, KnownService, active_services
 from cli.dev.compose.listeners import HostPorts
 from cli.dev.compose.nodes import read_node
-from cli.dev.compose.omissions import omission_lines
+from cli.dev.compose.omissions import omission_lines, unserved_ports
 from cli.dev.options import DEFAULT_PORT, DevOptions
+from cli.dev.planning import check_container_host
 from cli.dev.prepared import PreparedCluster
 from cli.dev.report import Say
 from cli.image.java import monitoring_warnings
@@ -30,18 +32,22 @@ from kraft.server.config.unknown_keys import report_unknown
 from metadata.configs.foreign_keys import find_broker_key
 
 _MOST_REPETITIONS: Final = 3
+_FLAGS: Final = {Kind.REGISTRY: "--registry-port", Kind.PROXY: "--rest-port"}
 _OWN_KEYS: Final = frozenset({"controller.quorum.voters", "node.listener", "log.dir", "log.dirs"})
 
 
 def prepare_compose(options: DevOptions, directory: Path, say: Say) -> list[PreparedCluster]:
     """Check the files against the ports and the kept data. Raises ConfigError, StartError or OSError."""
     _refuse_other_layouts(options)
+    if options.container_host is not None:
+        check_container_host(options.container_host, {})
     if has_kafka_logs(str(directory)) or is_taken_over(str(directory)):
         raise ConfigError(f"{directory}: holds the data of Apache Kafka. Choose another --data-dir.")
     try:
         services, variables, repetitions = read_project(options.compose, options.env_files, os.environ)
         profiles = options.profiles or variables.get("COMPOSE_PROFILES", "").replace(",", " ").split()
-        prepared = _prepare(active_services(services, profiles), options, directory.absolute(), say)
+        active = active_services(services, profiles, options.services)
+        prepared = _prepare(active, options, directory.absolute(), say)
     except OperationError as error:
         raise ConfigError(str(error)) from None
     for line in list(dict.fromkeys(repetitions))[:_MOST_REPETITIONS]:
@@ -55,7 +61,6 @@ def _refuse_other_layouts(options: DevOptions) -> None:
         "--controllers": options.controllers != 1,
         "--secure": options.secure,
         "--take-over": options.take_over,
-        "--container-host": options.container_host is not None,
         f"--port {options.port}": options.port not in {0, DEFAULT_PORT},
     }
     for flag in filter(given.__getitem__, given):
@@ -67,32 +72,63 @@ def _prepare(
 ) -> list[PreparedCluster]:
     of_nodes = [each for each in services if each.kind is Kind.NODE]
     if len(of_nodes) > MAX_NODES:
-        raise ConfigError(f"the file has more than {MAX_NODES} Kafka services. Choose some with profiles.")
+        raise ConfigError(f"the file has more than {MAX_NODES} Kafka services. Choose some with --service.")
     assignments = read_assignments(options.assignments, [each.service.name for each in of_nodes], _OWN_KEYS)
-    nodes = [read_node(each, directory, _overrides(assignments, each.service.name)) for each in of_nodes]
+    nodes = [read_node(it, services, directory, _overrides(assignments, it.service.name)) for it in of_nodes]
     clusters = form_clusters(nodes, [each.service for each in services if each.kind is Kind.ZOOKEEPER])
-    ports = HostPorts(are_fixed=options.port != 0)
-    drafts = [ClusterDraft(each, ports) for each in clusters]
-
-    def draft_of(cluster: ServiceCluster) -> ClusterDraft:
-        return next(each for each in drafts if each.cluster is cluster)
-
+    hosts = {name for each in services for name in each.service.host_names}
+    verdicts = [try_cluster(each, hosts) for each in clusters]
+    closed = [line for each in verdicts for line in each.closed]
     notes = list(omission_lines(services, nodes))
+    if all(each.listeners is None for each in verdicts):
+        for line in notes:
+            say(line)
+        raise ConfigError(*closed)
+    ports = HostPorts(are_fixed=options.port != 0)
+    drafts = [
+        ClusterDraft(cluster, verdict.listeners, ports, options.container_host)
+        for cluster, verdict in zip(clusters, verdicts, strict=True)
+        if verdict.listeners is not None
+    ]
+
+    def draft_at(address: str) -> ClusterDraft | None:
+        return next((each for each in drafts if each.cluster is cluster_at(address, clusters)), None)
+
+    named_ports = [port for each in verdicts for port in each.ports]
     for http in _http_services(services, options):
-        notes += draft_of(cluster_at(http.cluster_address, clusters)).add_http_service(http)
+        named_ports.append(http.published)
+        if (draft := draft_at(http.cluster_address) if http.port or http.obstacle else drafts[0]) is None:
+            closed.append(http.closed_line("its cluster is closed."))
+        elif http.obstacle and not http.is_flagged:
+            closed.append(http.closed_line(f"{http.obstacle} {_FLAGS[http.kind]} opens it without logins."))
+        else:
+            notes += draft.add_http_service(http)
     for service, kind, script in services:
         for address, resource in script.declared:
-            own_address = service.name if kind is Kind.NODE else address
-            draft_of(cluster_at(own_address, clusters)).declare(resource)
+            if draft := draft_at(service.name if kind is Kind.NODE else address):
+                draft.declare(resource)
     prepared = [
         each.finish(directory, is_applied=each is drafts[0] and bool(options.files)) for each in drafts
     ]
     first = f"http://{HOST}:{prepared[0].cluster.plan.nodes[0].node_port}/metrics"
     instead = first if len(nodes) == 1 else f"{first}, and that path at each node's http address,"
     notes += monitoring_warnings((name for each in nodes for name in each.monitoring), instead)
-    for line in notes:
+    notes += unserved_ports(services, named_ports)
+    warnings = [*(line for each in verdicts for line in each.warnings), *closed]
+    if options.container_host is not None:
+        warnings += _container_lines(drafts)
+    for line in (*notes, *(f"warning: {each}" for each in warnings)):
         say(line)
     return prepared
+
+
+def _container_lines(drafts: Sequence[ClusterDraft]) -> Iterator[str]:
+    if opened := ", ".join(port for each in drafts for port in each.opened):
+        yield f"--container-host: anyone who can reach this machine can reach these ports: {opened}"
+    else:
+        yield "--container-host: opens no port, since the file has no listener that containers could use here"
+    if kept := ", ".join(dict.fromkeys(part for each in drafts for part in each.kept_local)):
+        yield f"--container-host: these stay on loopback, since they would admit anybody: {kept}"
 
 
 def _overrides(assignments: Assignments, name: str) -> Mapping[str, Setting]:
@@ -109,17 +145,15 @@ def _overrides(assignments: Assignments, name: str) -> Mapping[str, Setting]:
 def _http_services(services: Sequence[KnownService], options: DevOptions) -> list[HttpService]:
     """The file's registries and proxies. A flag moves the first of its kind, or adds one."""
     found = []
-    for kind, flag, given in (
-        (Kind.REGISTRY, "--registry-port", options.registry_port),
-        (Kind.PROXY, "--rest-port", options.rest_port),
-    ):
+    for kind, flag in _FLAGS.items():
         of_kind = [read_http_service(each) for each in services if each.kind is kind]
         is_missing = kind is Kind.REGISTRY and options.has_schemas and not of_kind
+        given = options.registry_port if kind is Kind.REGISTRY else options.rest_port
         port = 0 if given is None and is_missing else given
         if port is not None:
             if port not in range(65536):
                 raise ConfigError(f"port {port}: out of range. Choose a {flag} up to 65535.")
-            first = of_kind[0] if of_kind else HttpService(flag, kind, "", port, False, "", "")
-            of_kind[:1] = [first._replace(published=port, is_secured=False)]
+            first = of_kind[0] if of_kind else HttpService(flag, kind, "", port)
+            of_kind[:1] = [first._replace(published=port, is_flagged=True)]
         found += of_kind
-    return found
+    return sorted(found, key=lambda each: not each.published)  # fixed ports are claimed first

@@ -19,7 +19,7 @@ _START_SCRIPT: Final = re.compile(
     r"|(/opt/bitnami/scripts/kafka)?/run\.sh"
 )
 _ENTRY_POINT: Final = re.compile(r"(/opt/bitnami/scripts/kafka)?/(__cacert_)?entrypoint\.sh")
-_WAITING_AND_PRINTING: Final = re.compile(
+WAITING_AND_PRINTING: Final = re.compile(
     r"echo|printf|sleep|wait|set|true|false|exit|break|continue|trap|cd|test|\[+|:|nc|grep|tail|cub|dub|ub"
     r"|ls|chmod|chown|mkdir|kafka-broker-api-versions|kafka-cluster|configure|ensure|bash-config"
 )
@@ -38,6 +38,8 @@ class Script(msgspec.Struct):
     """`start` is the command that starts a broker. `left_out` names the programs whose work is not done."""
 
     start: Command | None = None
+    before_start: list[Command] = []
+    has_several_starts: bool = False
     files: list[WrittenFile | CopiedFiles] = []
     declared: list[Declared] = []
     left_out: list[str] = []
@@ -48,14 +50,20 @@ def read_script(commands: Sequence[Command]) -> Script:
     script = Script()
     for command in commands:
         paths = command.arguments[:1] or ["/run.sh"] if _ENTRY_POINT.fullmatch(command.path) else []
-        if any(map(_START_SCRIPT.fullmatch, (command.path, *paths))):
+        if paths[:1] and _START_SCRIPT.fullmatch(paths[0]):
+            command = command._replace(path=paths[0], arguments=command.arguments[1:])  # noqa: PLW2901
+        if _START_SCRIPT.fullmatch(command.path):
+            script.has_several_starts |= script.start is not None
             script.start = command
-        elif (file := _written_file(command)) is not None:
+            continue
+        if script.start is None:
+            script.before_start.append(command)
+        if (file := _written_file(command)) is not None:
             script.files.append(file)
             script.left_out += [command.program] if file.text is None else []
         elif copies := _copied_files(command):
             script.files += copies
-        elif not _WAITING_AND_PRINTING.fullmatch(command.program):
+        elif not WAITING_AND_PRINTING.fullmatch(command.program):
             flags = flags_of(command.arguments)
             address = _last(flags, "bootstrap-server") or _last(flags, "zookeeper")
             try:
@@ -63,6 +71,11 @@ def read_script(commands: Sequence[Command]) -> Script:
             except ValueError:
                 script.left_out.append(command.program.replace(UNKNOWN, "…"))
     return script
+
+
+def is_understood(command: Command) -> bool:
+    """Whether `Script.files` has all that the command does."""
+    return _written_file(command) is not None or bool(_copied_files(command))
 
 
 def _written_file(command: Command) -> WrittenFile | None:
@@ -87,7 +100,8 @@ def _written_file(command: Command) -> WrittenFile | None:
             text = command.redirections.get("<<", UNKNOWN)
         case _:
             text = UNKNOWN
-    return WrittenFile(path, None if UNKNOWN in text else text, is_appended=">>" in command.redirections)
+    is_known = command.is_certain and UNKNOWN not in text
+    return WrittenFile(path, text if is_known else None, is_appended=">>" in command.redirections)
 
 
 def _copied_files(command: Command) -> list[CopiedFiles]:
@@ -96,7 +110,7 @@ def _copied_files(command: Command) -> list[CopiedFiles]:
     is_recursive = any(re.fullmatch(r"-\w*[raR]\w*", each) for each in command.arguments)
     if command.program not in {"cp", "ln"} or not are_known or is_recursive:
         return []
-    return [CopiedFiles(each, paths[-1]) for each in paths[:-1]]
+    return [CopiedFiles(each, paths[-1], command.is_certain) for each in paths[:-1]]
 
 
 def _unescaped(text: str) -> str:

@@ -18,6 +18,10 @@ def kafka(variables: str = "", more: str = "") -> str:
     return f"{{image: apache/kafka, environment: {{{variables}}}, {more}}}"
 
 
+def plain(*listeners: str) -> str:
+    return f"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: '{','.join(f'{each}:PLAINTEXT' for each in listeners)}'"
+
+
 def layout(clusters):
     return [[(it.name, it.node_id, it.roles) for it in each.cluster.plan.nodes] for each in clusters]
 
@@ -68,7 +72,8 @@ def test_nodes_belong_together_if_they_name_the_same_zookeeper_or_controller(tmp
 def test_listeners_move_to_loopback(tmp_path):
     published, proxied = reserve_port(), reserve_port()
     advertised = f"IN://kafka:9092,PROXIED://localhost:{proxied},OUT://192.0.2.1:{proxied + 1}"
-    node = kafka(f"KAFKA_ADVERTISED_LISTENERS: '{advertised}'", f"ports: ['{published}:{proxied + 1}']")
+    variables = f"KAFKA_ADVERTISED_LISTENERS: '{advertised}', {plain('IN', 'PROXIED', 'OUT')}"
+    node = kafka(variables, f"ports: ['{published}:{proxied + 1}']")
     (prepared,), _ = planned(tmp_path, f"services: {{kafka: {node}}}", port=9092)
     settings = prepared.cluster.plan.nodes[0].settings
     inner, *others = settings["listeners"].split(",")
@@ -122,7 +127,7 @@ def test_the_jaas_file_that_bitnami_generates_needs_no_mount(tmp_path):
     node = kafka(
         "KAFKA_CFG_LISTENERS: 'SASL_PLAINTEXT://:9092', KAFKA_CLIENT_USERS: ann, KAFKA_CLIENT_PASSWORDS: x, "
         "KAFKA_OPTS: -Djava.security.auth.login.config=/opt/bitnami/kafka/config/kafka_jaas.conf"
-    )
+    ).replace("apache/", "bitnami/")
     (prepared,), _ = planned(tmp_path, f"services: {{k: {node}}}")
     settings = prepared.cluster.plan.nodes[0].settings
     assert '"user_ann"="x"' in settings["listener.name.sasl_plaintext.plain.sasl.jaas.config"]
@@ -136,8 +141,9 @@ def test_the_last_of_a_repeated_key_counts(tmp_path):
 
 
 def test_clients_bootstrap_at_a_listener_that_every_broker_has(tmp_path):
-    a = kafka("KAFKA_ZOOKEEPER_CONNECT: z, KAFKA_LISTENERS: 'OUT://:1,IN://:2'", "ports: ['1:1']")
-    b = kafka("KAFKA_ZOOKEEPER_CONNECT: z, KAFKA_LISTENERS: 'IN://:2'")
+    shared = f"KAFKA_ZOOKEEPER_CONNECT: z, {plain('IN', 'OUT')}"
+    a = kafka(f"{shared}, KAFKA_LISTENERS: 'OUT://:1,IN://:2'", "ports: ['1:1']")
+    b = kafka(f"{shared}, KAFKA_LISTENERS: 'IN://:2'")
     (prepared,), _ = planned(tmp_path, f"services: {{a: {a}, b: {b}}}")
     for node in prepared.cluster.plan.nodes:
         assert f"IN://localhost:{node.kafka_port}" in node.settings["listeners"].split(",")
@@ -164,7 +170,8 @@ def test_omissions_are_named_once(tmp_path):
         "commands not run: kafka-acls (init)",
         "unknown settings, ignored: KAFKA_CONFLUENT_X",
         "variables not set, and therefore empty: NO_SUCH_RACK",
-        "registry: left out, since it has its own TLS or logins. --registry-port opens it to all",
+        "warning: registry stays closed: SCHEMA_REGISTRY_OPTS names no JAAS file. "
+        "--registry-port opens it without logins.",
     ]
 
 
@@ -191,23 +198,29 @@ SASL = "KAFKA_LISTENERS: 'SASL_PLAINTEXT://:1', KAFKA_OPTS: '-Djava.security.aut
     [
         ("db: {image: postgres}", "no service runs Apache Kafka; the services are: db. dev knows"),
         (f"k: {kafka('', 'profiles: [big]')}", "k: runs only in the profile big. Add --profile big."),
-        (f"k: {kafka('KAFKA_NUM_PARTITIONS: many')}", "k: KAFKA_NUM_PARTITIONS: num.partitions=many: "),
-        (f"k: {kafka('KAFKA_LISTENERS: nine')}", "k: KAFKA_LISTENERS: nine is not a listener. Write"),
-        (f"k: {kafka('KAFKA_NODE_ID: x')}", "k: KAFKA_NODE_ID: not a node id. Use"),
+        (
+            f"k: {kafka('KAFKA_NUM_PARTITIONS: many')}",
+            "k stays closed: KAFKA_NUM_PARTITIONS: num.partitions=many: ",
+        ),
+        (
+            f"k: {kafka('KAFKA_LISTENERS: nine')}",
+            "k stays closed: KAFKA_LISTENERS: nine is not a listener. Write",
+        ),
+        (f"k: {kafka('KAFKA_NODE_ID: x')}", "k stays closed: KAFKA_NODE_ID: not a node id. Use"),
         (f"k: {kafka('', 'ports: [70000]')}", "compose.yaml:1: k: '70000' is not a port. Write"),
         (f"k: {kafka('', 'env_file: no.env')}", "no.env: No such file or directory. Check"),
-        (f"k: {kafka(SASL)}", "k: KAFKA_OPTS: /s/jaas is not mounted from this machine"),
+        (f"k: {kafka(SASL)}", "of k stays closed: KAFKA_OPTS: /s/jaas is not mounted from this machine"),
         (
             f"k: {kafka(SASL, 'volumes: [./s:/s]')}",
             "jaas, which is not a readable file. Create the file first",
         ),
         (
             "k: " + kafka("KAFKA_PROCESS_ROLES: broker, KAFKA_CONTROLLER_QUORUM_VOTERS: '1@gone:9093'"),
-            "k: its cluster has no controller among the services. Check",
+            "k stays closed: the cluster has no controller among the services. Check",
         ),
         (
             "a: &a " + kafka("KAFKA_BROKER_ID: 1, KAFKA_ZOOKEEPER_CONNECT: z") + ", b: *a",
-            "b: has the id 1, as a has. Change one id.",
+            "a, b stay closed: b has the id 1, as a has. Change one id.",
         ),
     ],
 )

@@ -1,7 +1,9 @@
-"""Reads the base image, the variables and the copied files of a Dockerfile's last stage. Runs nothing."""
+"""Reads the base image, variables, files and command of a Dockerfile's last stage. Runs nothing."""
 
 from __future__ import annotations
 
+import copy
+import json
 import posixpath
 import re
 import shlex
@@ -17,33 +19,70 @@ from kraft.admin.operations.errors import OperationError
 
 
 class BuiltImage(msgspec.Struct):
-    """`copies` has paths of this machine, by their paths in the image."""
+    """`copies` has paths of this machine, by their paths in the image, or None for another stage's files.
+
+    `steps` has the scripts of `RUN`, and `unread` names the instructions that were not understood.
+    """
 
     base: str = ""
     environment: dict[str, str] = {}
-    copies: dict[str, Path] = {}
+    copies: dict[str, Path | None] = {}
+    directory: str = ""
+    entrypoint: list[str] = []
+    command: list[str] = []
+    steps: list[str] = []
+    unread: list[str] = []
 
 
 def read_dockerfile(text: str, context: Path, given: Mapping[str, str]) -> BuiltImage:
     """The image that is built in `context`, with the `given` build arguments."""
-    image, directory = BuiltImage(), "/"
+    image = BuiltImage()
+    stages: dict[str, BuiltImage] = {}
     arguments: dict[str, str] = {}
     for instruction, rest in re.findall(r"(?m)^\s*(\w+)[ \t]+(.*)", re.sub(r"(?m)^\s*#.*\n|\\\n", "", text)):
         words = _words(rest, arguments | image.environment)
         match instruction.upper(), [each for each in words if not each.startswith("--")]:
+            case ("RUN" | "COPY" | "ADD") as name, _ if "<<" in rest:
+                image.unread.append(f"a here-document of {name} in its Dockerfile")
+            case "RUN", _:
+                image.steps.append(shlex.join(_command(re.sub(r"^(--\S+\s+)+", "", rest))))
+            case "ENTRYPOINT", _:
+                image.entrypoint = _command(rest)
+            case "CMD", _:
+                image.command = _command(rest)
             case "ARG", [*assignments]:
                 arguments |= dict(_assigned(assignments)) | dict(given)
-            case "FROM", [base, *_]:
-                image, directory = BuiltImage(base), "/"
+            case "FROM", [base, *alias]:
+                image = copy.deepcopy(stages.get(base.lower(), BuiltImage(base)))
+                stages |= {each.lower(): image for each in alias[1:]}
             case "WORKDIR", [path]:
-                directory = posixpath.join(directory, path)
+                image.directory = posixpath.join(image.directory or "/", path)
             case "ENV", [name, *value] if "=" not in name:
                 image.environment[name] = " ".join(value)
+            case "ENV", []:
+                image.unread.append("an ENV in its Dockerfile")
             case "ENV", [*assignments]:
                 image.environment.update(_assigned(assignments))
-            case "COPY" | "ADD", [*origins, target] if not any(it.startswith("--from") for it in words):
-                image.copies.update(_copies(context, origins, posixpath.join(directory, target)))
+            case "COPY" | "ADD", [*origins, target]:
+                is_staged = any(each.startswith("--from") for each in words)
+                image.copies.update(
+                    _copies(
+                        None if is_staged else context,
+                        origins,
+                        posixpath.join(image.directory or "/", target),
+                    )
+                )
+            case "COPY" | "ADD" as name, []:
+                image.unread.append(f"a {name} in its Dockerfile")
     return image
+
+
+def _command(text: str) -> list[str]:
+    """The words of a JSON list, or else a call of the shell."""
+    with suppress(ValueError, RecursionError):
+        if isinstance(words := json.loads(text), list):
+            return [str(each) for each in words]
+    return ["sh", "-c", text]
 
 
 def _words(text: str, variables: Mapping[str, str]) -> list[str]:
@@ -58,8 +97,11 @@ def _assigned(words: list[str]) -> Iterator[tuple[str, str]]:
     return ((name, text) for name, equals, text in (each.partition("=") for each in words) if equals)
 
 
-def _copies(context: Path, origins: list[str], target: str) -> Iterator[tuple[str, Path]]:
-    for origin in (each.lstrip("/") for each in origins):
+def _copies(context: Path | None, origins: list[str], target: str) -> Iterator[tuple[str, Path | None]]:
+    for origin in (posixpath.normpath(f"/{each.lstrip('/')}").lstrip("/") for each in origins):  # no way out
+        if context is None:
+            yield posixpath.join(target, posixpath.basename(origin)) if target.endswith("/") else target, None
+            continue
         has_pattern = "*" in origin and "**" not in origin
         for path in sorted(context.glob(origin)) if has_pattern else [context / origin]:
             # Without a slash, only the base image knows whether the target is a folder. Its name tells.

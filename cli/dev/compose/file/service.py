@@ -14,10 +14,11 @@ from typing import Final, NamedTuple
 from cli.dev.compose.file.dockerfile import BuiltImage, read_dockerfile
 from cli.dev.compose.file.variables import interpolate, read_env_file, text_of_file
 from kraft.admin.operations.as_code.yaml_tree import Node
+from kraft.admin.operations.errors import OperationError
 
 _RANGE: Final = r"(\d{1,5})(?:-(\d{1,5}))?"
 _PORT: Final = re.compile(rf"(?:(?:.*:)?(?:{_RANGE})?:)?{_RANGE}(?:/(\w+))?", re.ASCII)
-_VOLUME: Final = re.compile(r"((?:[A-Za-z]:[\\/])?[^:]+):(/[^:]*)(?::[^:]*)?")
+_VOLUME: Final = re.compile(r"((?:[A-Za-z]:[\\/])?[^:]+):(/[^:]*)(?::([^:]*))?")
 _HOST_PATH: Final = re.compile(r"[./~\\]|[A-Za-z]:")
 
 
@@ -48,6 +49,12 @@ Mount = Path | str | None
 """A path of this machine, the content of a file, or None for a volume, which begins empty."""
 
 
+class _Volume(NamedTuple):
+    origin: Path | str
+    target: str
+    is_read_only: bool
+
+
 class Service:
     """A service. `unset` collects the variables that the values read so far refer to in vain."""
 
@@ -59,7 +66,7 @@ class Service:
     @cached_property
     def image(self) -> str:
         """The image, or the base of the image that is built."""
-        return self._built.base or self.text("image")
+        return self.built.base or self.text("image")
 
     @cached_property
     def profiles(self) -> set[str]:
@@ -86,7 +93,7 @@ class Service:
     @cached_property
     def environment(self) -> dict[str, str]:
         """The container's variables: `environment` wins over `env_file`, and that over the Dockerfile."""
-        variables = dict(self._built.environment)
+        variables = dict(self.built.environment)
         for node, source in self._items("env_file"):
             path = source.path(self._field(node, source, "path") or self._text(node, source))
             if path.exists() or self._field(node, source, "required").lower() != "false":
@@ -103,6 +110,22 @@ class Service:
     def published(self, port: int) -> list[int]:
         """The ports of this machine that lead to a port of the container. 0 is any free port."""
         return [port] if self.has_host_network else self._ports.get(port, [])
+
+    @property
+    def published_ports(self) -> list[int]:
+        """The fixed ports of this machine that lead to the container."""
+        return [port for each in self._ports.values() for port in each if port]
+
+    @cached_property
+    def needs(self) -> list[str]:
+        """The services that Compose starts with this service."""
+        names = [self._text(*each).partition(":")[0] for each in self._items("links")]
+        for node, source in self._values("depends_on"):
+            is_long = isinstance(node.value, dict)
+            names += (
+                node.entries("depends_on") if is_long else [self._text(it, source) for it in node.items()]
+            )
+        return names
 
     @cached_property
     def _ports(self) -> dict[int, list[int]]:
@@ -125,16 +148,8 @@ class Service:
     @cached_property
     def mounts(self) -> dict[str, Mount]:
         """The files and folders that the container gets, by their paths in the container."""
-        mounts: dict[str, Mount] = dict(self._built.copies)
-        for node, source in self._items("volumes"):
-            if isinstance(node.value, dict):
-                origin, target = (self._field(node, source, key) for key in ("source", "target"))
-                is_bound = self._field(node, source, "type") == "bind"
-            elif found := _VOLUME.fullmatch(self._text(node, source)):
-                origin, target, is_bound = found[1], found[2], bool(_HOST_PATH.match(found[1]))
-            else:
-                continue
-            mounts[target] = source.path(origin) if is_bound else None
+        mounts: dict[str, Mount] = dict(self.built.copies)
+        mounts |= {it.target: it.origin if isinstance(it.origin, Path) else None for it in self._volumes}
         for section, folder in (("configs", "/"), ("secrets", "/run/secrets")):
             for node, source in self._items(section):
                 name = self._field(node, source, "source") or self._text(node, source)
@@ -143,21 +158,61 @@ class Service:
         return {container_path(target): mount for target, mount in mounts.items()}
 
     @cached_property
+    def origins(self) -> dict[str, Path | str]:
+        """The folder of this machine, or the name of the volume, at each mount point."""
+        return {each.target: each.origin for each in self._volumes if each.origin}
+
+    def writes_to(self, origin: Path | str) -> bool:
+        """Whether the container may write to one of another container's `origins`."""
+        try:
+            return any(each.origin == origin and not each.is_read_only for each in self._volumes)
+        except OperationError:  # Compose would not start this service
+            return False
+
+    @cached_property
+    def _volumes(self) -> list[_Volume]:
+        volumes = []
+        for node, source in self._items("volumes"):
+            if isinstance(node.value, dict):
+                origin, target = (self._field(node, source, key) for key in ("source", "target"))
+                is_bound = self._field(node, source, "type") == "bind"
+                is_read_only = self._field(node, source, "read_only").lower() == "true"
+            elif found := _VOLUME.fullmatch(self._text(node, source)):
+                origin, target, is_bound = found[1], found[2], bool(_HOST_PATH.match(found[1]))
+                is_read_only = "ro" in (found[3] or "").split(",")
+            else:
+                continue
+            volumes.append(
+                _Volume(source.path(origin) if is_bound else origin, container_path(target), is_read_only)
+            )
+        return volumes
+
+    @cached_property
     def command_line(self) -> list[str]:
-        """The words of `entrypoint` and `command`. Empty if the image's own command runs."""
-        words = []
-        for key in ("entrypoint", "command"):
-            for node, source in list(self._values(key))[-1:]:
-                if isinstance(node.value, list):
-                    words += [self._text(each, source) for each in node.value]
-                elif node.value:
-                    try:
-                        words += shlex.split(self._text(node, source))
-                    except ValueError:
-                        raise node.place.mistake(
-                            f"{self.name}: {key} has an open quote", "Close it."
-                        ) from None
-        return [each for each in words if each]
+        """The words of the entry point and the command. Empty if those of the base image run."""
+        entrypoint, command = self._words("entrypoint"), self._words("command")
+        if entrypoint is None:  # the file's entry point also clears the image's command
+            entrypoint, command = self.built.entrypoint, self.built.command if command is None else command
+        return [each for each in (*entrypoint, *(command or ())) if each]
+
+    @cached_property
+    def directory(self) -> str:
+        """The working directory, or an empty text for that of the base image."""
+        return self.text("working_dir") or self.built.directory
+
+    def _words(self, key: str) -> list[str] | None:
+        for node, source in list(self._values(key))[-1:]:
+            if isinstance(node.value, list):
+                return [self._text(each, source) for each in node.value]
+            try:
+                return None if node.value is None else shlex.split(self._text(node, source))
+            except ValueError:
+                raise node.place.mistake(f"{self.name}: {key} has an open quote", "Close it.") from None
+        return None
+
+    def has(self, key: str) -> bool:
+        """Whether any definition has the key."""
+        return bool(list(self._values(key)))
 
     def text(self, key: str) -> str:
         """The value of a key that has a single value, or an empty text."""
@@ -165,7 +220,8 @@ class Service:
         return values[-1] if values else ""
 
     @cached_property
-    def _built(self) -> BuiltImage:
+    def built(self) -> BuiltImage:
+        """What the service's Dockerfile adds to its base image."""
         context, file, inline = None, "Dockerfile", ""
         arguments: dict[str, str | None] = {}
         for node, source in self._values("build"):
@@ -177,8 +233,10 @@ class Service:
                 file = self._field(node, source, "dockerfile") or file
                 inline = self._field(node, source, "dockerfile_inline") or inline
                 arguments |= self._assignments(iter([(fields["args"], source)] if "args" in fields else []))
-        if context is None or not (inline or (context / file).is_file()):
+        if context is None:
             return BuiltImage()
+        if not inline and not (context / file).is_file():
+            return BuiltImage(unread=[f"the file {context / file}"])
         given = {name: text for name, text in arguments.items() if text is not None}
         return read_dockerfile(inline or text_of_file(context / file), context, given)
 
