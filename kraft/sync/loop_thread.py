@@ -14,7 +14,7 @@ import copy
 import inspect
 import threading
 import weakref
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from contextvars import ContextVar
 from functools import partial
@@ -174,10 +174,10 @@ class LoopThread:
 
         return self.call(run)
 
-    def next_of(self, iterator: AsyncIterator[T]) -> T:
-        """The next item of an asynchronous iterator; raises StopIteration."""
+    def next_of(self, step: Callable[[], Awaitable[T]]) -> T:
+        """Call the `__anext__` of an asynchronous iterator; raises StopIteration."""
         try:
-            return self.call(iterator.__anext__)
+            return self.call(step)
         except StopAsyncIteration:
             raise StopIteration from None
 

@@ -95,7 +95,7 @@ class SyncQueue(Generic[K, V]):
         return watched(tasks, tasks.__next__, current_thread(), None, observer.loop if observer else None)
 
     def __next__(self) -> QueueTask[K, V]:
-        return self._loop.next_of(self._twin)
+        return self._loop.next_of(self._twin.__anext__)
 
     def poll(self, max_wait: Duration = 1.0, max_tasks: int = 1) -> list[QueueTask[K, V]]:
         """Take up to `max_tasks` tasks, or none after `max_wait`. Each task is held until its outcome."""

@@ -10,7 +10,7 @@ from functools import partial
 from threading import current_thread
 from typing import TYPE_CHECKING, Generic, Literal, Self, TypeVar
 
-from kraft.sdk.reading.holders import BlockStart, FailedLoop
+from kraft.sdk.reading.holders import BlockStart
 from kraft.sdk.reading.loops import LoopEndings, LoopTracer, watched
 from kraft.sdk.typed_topic import K, V
 from kraft.sync.background import BackgroundHandler, start_in_background
@@ -20,7 +20,6 @@ from kraft.sync.loop_thread import IN_CALLBACK, LoopThread
 if TYPE_CHECKING:
     from kraft.client.consuming.offset_lookup import TopicPartition
     from kraft.sdk.flows.durations import Duration
-    from kraft.sdk.reading.handout import Handout
     from kraft.sdk.reading.options import ReadOptions
     from kraft.sdk.reading.reader import TopicReader
     from kraft.sdk.reading.records import ConsumerRecord, ConsumerRecords
@@ -39,10 +38,10 @@ def with_blocking_callbacks(loop: LoopThread, options: ReadOptions) -> ReadOptio
     return options
 
 
-def _fail(runtime: ClientRuntime, busy: Lock, handout: Handout[K, V], loop: FailedLoop) -> None:
+def _locked(runtime: ClientRuntime, busy: Lock, change: Callable[..., None], *args: object) -> None:
     if not runtime.is_forked:
         with busy:
-            handout.fail(loop)
+            change(*args)
 
 
 class SyncReader(Generic[K, V]):
@@ -56,7 +55,8 @@ class SyncReader(Generic[K, V]):
         self._loop = loop
         self._twin = twin
         self._endings = twin._endings
-        self._endings.on_failure = partial(_fail, twin.runtime, loop.busy, twin._handout)
+        self._endings.on_failure = partial(_locked, twin.runtime, loop.busy, twin._handout.fail)
+        self._endings.confirm = partial(_locked, twin.runtime, loop.busy, twin._handout.confirm)
         self._closing: asyncio.Task[None] | None = None
         self._block = BlockStart()
 
@@ -85,26 +85,33 @@ class SyncReader(Generic[K, V]):
         self._closing = self._closing or asyncio.create_task(self._twin.close())
 
     def __iter__(self) -> Iterator[ConsumerRecord[K, V]]:
-        items = self._in_own_block(lambda: self) if self._twin._opens_itself else self
-        return watched(items, items.__next__, current_thread(), self._endings, self._twin._feed.trace_loop)
+        step = self._in_own_block(self._step).__next__ if self._twin._opens_itself else self._step
+        return watched(self, step, current_thread(), self._endings, self._twin._feed.trace_loop)
 
-    def _in_own_block(self, items: Callable[[], Iterator[T]]) -> Iterator[T]:
+    def _in_own_block(self, step: Callable[[], T]) -> Iterator[T]:
+        self._twin._job.has_block = False
         with self:
-            yield from iter(items().__next__, None)
+            yield from iter(step, None)
 
     def __next__(self) -> ConsumerRecord[K, V]:
+        self._endings.note_request()
+        return self._step()
+
+    def _step(self) -> ConsumerRecord[K, V]:
         if not self._twin.runtime.is_forked:
             with self._loop.busy:
                 if (record := self._twin._take_ready(current_thread())) is not None:
                     return record
-        return self._loop.next_of(self._twin)
+        return self._loop.next_of(self._twin._step)
 
     def batches(self, max_records: int | None = None) -> Iterator[ConsumerRecords[K, V]]:
         """Iterate over batches of up to `max_records` records, each from one partition."""
+        most = self._twin._limit(max_records, least=1)
+        step: Callable[[], ConsumerRecords[K, V]] = partial(
+            self._loop.next_of, partial(self._twin._batch_step, most)
+        )
         if self._twin._opens_itself:
-            step = self._in_own_block(partial(self.batches, max_records)).__next__
-        else:
-            step = partial(self._loop.next_of, self._loop.apply(self._twin.batches, max_records))
+            step = self._in_own_block(step).__next__
         return _Batches(step, self._endings, self._twin._feed.trace_loop)
 
     def poll(self, max_wait: float = 1.0, max_records: int | None = None) -> list[ConsumerRecord[K, V]]:
@@ -254,6 +261,7 @@ class _Batches(Generic[K, V]):
         return watched(self, self._next_batch, current_thread(), self._endings, self._trace)
 
     def __next__(self) -> ConsumerRecords[K, V]:
+        self._endings.note_request()
         return self._next_batch()
 
 

@@ -105,7 +105,7 @@ class SyncProcessor(Generic[K, V]):
             yield from iter(self.__next__, None)
 
     def __next__(self) -> RecordTransaction[K, V]:
-        return RecordTransaction(self._loop, self._loop.next_of(self._twin), self._block)
+        return RecordTransaction(self._loop, self._loop.next_of(self._twin.__anext__), self._block)
 
     def handle(
         self,

@@ -260,7 +260,7 @@ BUGS = {
     ),
     "close-does-not-wait": PlantedEdit(
         "kraft.sdk.reading.reader:TopicReader._close",
-        "not self._handout.is_in_use",
+        "not self._is_in_use",
         "True",
         "sdk/simulated/test_simulated_lifespans.py",
         "test_a_closed_reader_repeats_no_record",

@@ -122,7 +122,7 @@ class FeedUntilEnd(Generic[K, V]):
         if any(each in behind for each in assigned):
             return False
         # Members that commit after their loops would wait for each other.
-        commits_later = not member.auto_commit or self._feed.handout.collected.unfinished()
+        commits_later = not member.auto_commit or self._feed.handout.has_unconfirmed
         if not behind or (assigned and commits_later):
             return True
         if assigned:

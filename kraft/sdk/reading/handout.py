@@ -16,8 +16,8 @@ from kraft.client.consuming.fetcher import Fetched, Fetcher
 from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.sdk.errors import DeserializationError
-from kraft.sdk.reading.collected import CollectedRecords
 from kraft.sdk.reading.holders import FailedLoop, RecordHolder, failure_of, is_running
+from kraft.sdk.reading.jobs import JobProgress
 from kraft.sdk.reading.records import ConsumerRecord, ConsumerRecords
 from kraft.sdk.typed_topic import K, StoredParts, TypedTopic, V
 
@@ -36,7 +36,7 @@ class Handout(Generic[K, V]):
         self.waiting: deque[Fetched] = deque()
         self.ready: deque[ConsumerRecord[K, V]] = deque()
         self.in_hand: dict[RecordHolder, Sequence[ConsumerRecord[K, V] | ConsumerRecords[K, V]]] = {}
-        self.collected = CollectedRecords(self.in_hand)
+        self.job = JobProgress()
         self.first_offsets: dict[TopicPartition, int] = {}
         """The offset of each partition's first record since the partition was assigned."""
         self._fetcher = fetcher
@@ -46,13 +46,15 @@ class Handout(Generic[K, V]):
         """Take over records from the fetcher."""
         self.waiting += runs
         for run in runs:
-            if run.partition not in self.first_offsets:
-                self.first_offsets[run.partition] = _records(run).offset(0)
+            first = _records(run).offset(0)
+            self.first_offsets.setdefault(run.partition, first)
+            self.job.add(run.partition, first)
 
     def restart(self, partitions: Collection[TopicPartition]) -> None:
         """Forget an earlier assignment of these partitions."""
         for partition in partitions:
             self.first_offsets.pop(partition, None)
+            self.job.starts.pop(partition, None)
         self._take_away(partitions, list(self.in_hand))
 
     @property
@@ -76,6 +78,15 @@ class Handout(Generic[K, V]):
         if held := self.in_hand.get(loop.owner):
             self.in_hand[loop] = held
             del self.in_hand[loop.owner]
+        if held and loop.is_plain and not self.job.is_mixed:
+            self.confirm()
+        elif loop.is_plain:
+            self.job.is_mixed = True
+
+    def confirm(self) -> None:
+        """Let a job commit the records that are handled."""
+        if self.job.is_job:
+            self.job.confirm(chain(_starts(chain(*self.in_hand.values())), self._not_handed_out()))
 
     def skip_failed(self, owner: RecordHolder) -> None:
         """Count the records of the owner's failed loops as handled. A cancellation is no record's fault."""
@@ -85,7 +96,7 @@ class Handout(Generic[K, V]):
 
     def finish_before(self, offsets: Mapping[TopicPartition, int]) -> None:
         """Count the records before these offsets as handled, whoever holds the records."""
-        self.collected.forget(lambda each: _last_offset(each) < offsets.get(each.topic_partition, 0))
+        self.job.starts |= {each: offsets[each] for each in self.job.starts if each in offsets}
         for holder, held in list(self.in_hand.items()):
             if kept := [each for each in held if _last_offset(each) >= offsets.get(each.topic_partition, 0)]:
                 self.in_hand[holder] = kept
@@ -93,10 +104,11 @@ class Handout(Generic[K, V]):
                 del self.in_hand[holder]
 
     def read_again(self, held: Sequence[ConsumerRecord[K, V] | ConsumerRecords[K, V]], reason: str) -> None:
-        """Rewind the partitions of unfinished records."""
+        """Rewind the partitions of unfinished records. A job also repeats its unconfirmed records."""
         positions = self.positions()
         _log.warning("%r is read again: %s", held[0], reason)
-        for partition, offset in _lowered(dict(positions), _starts(held)).items():
+        unfinished = chain(_starts(held), self.job.starts.items())
+        for partition, offset in _lowered(dict(positions), unfinished).items():
             if offset != positions[partition]:
                 self.discard([partition])
                 self._fetcher.seek(partition, offset)
@@ -110,7 +122,6 @@ class Handout(Generic[K, V]):
                 self._fetcher.seek(partition, offsets[partition])
 
     def _take_away(self, partitions: Collection[TopicPartition], holders: Sequence[RecordHolder]) -> None:
-        self.collected.forget(lambda each: each.topic_partition in partitions)
         for holder in holders:
             if kept := [each for each in self.in_hand.pop(holder) if each.topic_partition not in partitions]:
                 self.in_hand[holder] = kept
@@ -121,8 +132,16 @@ class Handout(Generic[K, V]):
 
     def handled(self) -> dict[TopicPartition, int]:
         """The offset of each partition's first record that is not handled."""
-        unfinished = chain(self.collected.unfinished(), *self.in_hand.values())
-        return _lowered(self.positions(), _starts(unfinished))
+        return _lowered(self.positions(), _starts(chain(*self.in_hand.values())))
+
+    def committable(self) -> dict[TopicPartition, int]:
+        """Like `handled`, but a job stops before its unconfirmed records."""
+        return _lowered(self.handled(), self.job.starts.items())
+
+    @property
+    def has_unconfirmed(self) -> bool:
+        """Whether a job has handled records that it may not commit yet."""
+        return bool(self.job.starts) and self.committable() != self.handled()
 
     def discard(self, partitions: Collection[TopicPartition]) -> None:
         """Forget the partitions' records that were not handed out."""

@@ -34,11 +34,17 @@ WAITING_THREAD = ContextVar[threading.Thread | None]("kraft.waiting_thread", def
 
 
 class FailedLoop:
-    """A loop that has not finished its last record. `owner` is the task or thread that ran the loop."""
+    """A loop that has not finished its last record. `owner` is the task or thread that ran the loop.
 
-    def __init__(self, owner: RecordHolder, reason: str, *, was_cancelled: bool = False) -> None:
+    The loop `is_plain` if it is a `for` statement directly over the reader.
+    """
+
+    def __init__(
+        self, owner: RecordHolder, reason: str, *, is_plain: bool = False, was_cancelled: bool = False
+    ) -> None:
         self.owner = owner
         self.reason = reason
+        self.is_plain = is_plain
         self.was_cancelled = was_cancelled
 
 

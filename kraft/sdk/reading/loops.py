@@ -14,7 +14,6 @@ from inspect import CO_ASYNC_GENERATOR, CO_GENERATOR
 from types import FrameType
 from typing import Any, Final, Protocol, TypeAlias, TypeVar, cast
 
-from kraft.sdk.reading.collected import CollectedRecords
 from kraft.sdk.reading.holders import (
     FailedLoop,
     RecordHolder,
@@ -23,6 +22,7 @@ from kraft.sdk.reading.holders import (
     failure_of,
     is_running,
 )
+from kraft.sdk.reading.jobs import JobProgress
 from kraft.sdk.reading.unwinding import WatchedLoop, begins_loop, caller_state
 
 T = TypeVar("T")
@@ -48,17 +48,20 @@ class LoopEndings:
     """The endings of the loops over one reader or processor.
 
     `hand_of` gives a holder's unfinished records, as an object that is replaced with each new record.
+    `confirm` confirms the handled records of a `job`.
     """
 
     def __init__(
         self,
         hand_of: Callable[[RecordHolder], object],
         on_failure: Callable[[FailedLoop], None],
-        collected: CollectedRecords[Any] | None = None,
+        job: JobProgress | None = None,
+        confirm: Callable[[], None] = lambda: None,
     ) -> None:
         self.on_failure = on_failure
+        self.confirm = confirm
         self._hand_of = hand_of
-        self._collected = collected or CollectedRecords({})
+        self._job = job or JobProgress()
         self._hand_at_break: object = None
         self._hand_when_used_up: object = None
         self._unseen: dict[RecordHolder, None] = {}
@@ -72,8 +75,7 @@ class LoopEndings:
 
     def note_start(self, owner: RecordHolder, *, shows_failure: bool) -> None:
         """Note a new loop, and fail the earlier loops that have ended unseen."""
-        self._collected.take_in_hand()
-        self._collected.finish(owner)
+        self._job.is_mixed |= bool(self._in_statement)
         for earlier in [each for each in self._unseen.copy() if each is owner or not is_running(each)]:
             self._unseen.pop(earlier, None)
             has_failed = earlier is not owner and failure_of(earlier)  # its own failure is the better reason
@@ -90,16 +92,18 @@ class LoopEndings:
         self._in_statement.discard(owner)
         if is_break:
             self._hand_at_break = self._hand_of(owner)
+            if self._job.has_block or self._job.is_mixed:
+                self._job.is_mixed = True
+            else:
+                self.confirm()
 
-    def note_request(self, owner: RecordHolder) -> None:
-        """Note that a wrapper asks for more. Another task or thread may run the wrapper by now."""
-        self._collected.add(owner if self._hand_of(owner) else current_holder())
+    def note_request(self) -> None:
+        """Note that the application asks for a record, but not by a plain loop."""
+        self._job.is_mixed = True
 
-    def note_release(self, owner: RecordHolder, *, is_used_up: bool) -> None:
-        """Note that a wrapper has let go of its iterator."""
-        self._collected.take_in_hand()
-        if is_used_up:
-            self._hand_when_used_up = self._hand_of(owner)
+    def note_used_up(self, owner: RecordHolder) -> None:
+        """Note that a wrapper has given its last record."""
+        self._hand_when_used_up = self._hand_of(owner)
 
 
 def watched(
@@ -135,7 +139,7 @@ def watched(
         was_cancelled = cancellations_of(owner) > before
         if endings is not None:
             reason = f"{'a timeout or cancellation' if was_cancelled else 'an exception'} has left the loop"
-            endings.on_failure(FailedLoop(owner, reason, was_cancelled=was_cancelled))
+            endings.on_failure(FailedLoop(owner, reason, is_plain=True, was_cancelled=was_cancelled))
         if traced is not None:  # an iterator cannot see the exception
             traced.end("CancelledError" if was_cancelled else "_OTHER")
 
@@ -159,15 +163,14 @@ class _HandedIterator:
         self._last_request: object = None
 
     def __next__(self) -> Any:
-        if self._last_request is not None:
-            self._endings.note_request(self._owner)
+        self._endings.note_request()
         self._last_request = caller_state()
         return self._step()
 
     def __del__(self) -> None:
         """A wrapper that is used up lets go in the place in which it gave its last record."""
-        if self._last_request is not None:
-            self._endings.note_release(self._owner, is_used_up=caller_state() == self._last_request)
+        if self._last_request is not None and caller_state() == self._last_request:
+            self._endings.note_used_up(self._owner)
 
     def __iter__(self) -> _HandedIterator:
         return watched(self, self.__next__, current_holder(), self._endings, self._trace)

@@ -9,7 +9,6 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Generic
-from weakref import ref
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.cluster import ClusterClient
@@ -38,6 +37,7 @@ _NOT_OWNER = (
 _ADVICE = (
     "The partitions' next owner reads the records again. Continue reading, or raise max_poll_interval_ms."
 )
+_JOB_ADVICE = "read to the end inside a `with` block, or call commit() when the work is written"
 
 
 class ReadingMember(Generic[K, V]):
@@ -74,7 +74,7 @@ class ReadingMember(Generic[K, V]):
         self._in_order = asyncio.Lock()
         self._timer: asyncio.Task[None] | None = None
         self._commit_on_revoke = self._try_commit
-        self._oldest: ref[object] | None = None
+        self._oldest: object = None
         self._warn_at = math.inf
         self._has_warned_of_threads = False
 
@@ -100,6 +100,8 @@ class ReadingMember(Generic[K, V]):
         self.close_limit.begin()
         for held in self.handout.in_hand.values():
             _log.info("%r is unfinished, so group %s reads it again", held[0], self._group)
+        if not failing and self.auto_commit and self.handout.has_unconfirmed:
+            _log.warning("group %s gets this job's records again; %s", self._group, _JOB_ADVICE)
         self._commit_on_revoke = self._try_commit_briefly if failing else self.commit
         try:
             await self.consumer.close()
@@ -136,7 +138,8 @@ class ReadingMember(Generic[K, V]):
         self._committed.update(offsets)
 
     def _progress(self) -> dict[TopicPartition, int]:
-        return {each: at for each, at in self.handout.handled().items() if at != self._committed.get(each)}
+        offsets = self.handout.committable()
+        return {each: at for each, at in offsets.items() if at != self._committed.get(each)}
 
     def _exists(self, partition: TopicPartition) -> bool:
         topic = self.consumer.cluster.topics.get(partition.topic)
@@ -155,7 +158,7 @@ class ReadingMember(Generic[K, V]):
 
     def warn_of_unfinished(self, holder: RecordHolder) -> None:
         """Warn if the last automatic commit stops before records that the holder may have handled."""
-        if self.auto_commit and (held := self.handout.in_hand.get(holder)):
+        if self.auto_commit and not self.handout.has_unconfirmed and (held := self.handout.in_hand.get(holder)):
             text = "group %s gets %r again; to finish the records that you took last, call commit()"
             _log.warning(text, self._group, held[0])
 
@@ -170,8 +173,8 @@ class ReadingMember(Generic[K, V]):
     def _watch_hands(self) -> None:
         """Warn of records that stay in a hand while other tasks read on. No commit can pass such records."""
         now, held = asyncio.get_running_loop().time(), next(iter(self.handout.in_hand.values()), None)
-        if not held or self._oldest is None or self._oldest() is not held[0]:
-            self._oldest = ref(held[0]) if held else None  # a strong reference would keep it unfinished
+        if not held or self._oldest is not held[0]:
+            self._oldest = held[0] if held else None
             self._warn_at = now + self.consumer.options.rebalance_timeout
         elif now > self._warn_at:
             self._warn_at = math.inf

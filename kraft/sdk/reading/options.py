@@ -44,8 +44,8 @@ class ReadOptions(ProcessOptions, total=False):
 
     - `group` shares the partitions with other readers, and stores the progress.
     - `partitions` selects partition numbers, without a group.
-    - `until_end` ends the iteration after the records that exist when the reader opens. A loop over such a
-      reader needs no `with` block.
+    - `until_end` ends the iteration after the records that exist when the reader opens. A `for` loop over
+      such a reader needs no `with` block. With a group, the end of the block or of that loop commits.
     - `wait_for_topics` waits for missing topics instead of raising UnknownTopicError. By default, only a
       background handler waits: after its start, and with a lazy client also at its start.
     - `on_assigned` runs before the first record of new partitions, and may seek.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from datetime import datetime
 from functools import partial
 from time import monotonic
@@ -43,8 +43,11 @@ class TopicReader(Generic[K, V]):
 
     A record counts as handled when the task that took the record asks for more, calls `commit`, or leaves its
     `for` loop over the reader with `break` and then the block without an exception. Any other record is read
-    again. Methods take partitions as `TopicPartition` or as numbers, and apply to all assigned partitions if
-    none is given.
+    again. With `until_end`, handled records are committed only by `commit`, when the block ends without an
+    exception, or when the body of a plain `for` loop raises.
+
+    Methods take partitions as `TopicPartition` or as numbers, and apply to all assigned partitions if none is
+    given.
     """
 
     def __init__(
@@ -57,13 +60,15 @@ class TopicReader(Generic[K, V]):
         self.runtime = runtime
         self.options = options = reader_options(options)
         self._feed = RecordFeed(runtime, topics, topic_named, options)
-        self._handout = self._feed.handout
-        self._endings = LoopEndings(self._handout.in_hand.get, self._handout.fail, self._handout.collected)
+        self._handout = handout = self._feed.handout
+        self._job = handout.job
+        self._endings = LoopEndings(handout.in_hand.get, handout.fail, self._job, handout.confirm)
         self._fetcher = self._feed.consumer.fetcher
         self.settings = self._feed.settings
         self._policy = FailurePolicy(options, topics, self.group)
         self._needs_handler = not FAILURE_OPTIONS.isdisjoint(options)
         self._until_end = FeedUntilEnd(runtime, self._feed) if options.get("until_end") else None
+        self._job.is_job = self._until_end is not None and self._feed.member is not None
         self._handling: KeyedHandling[K, V] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._closing: asyncio.Task[None] | None = None
@@ -89,7 +94,7 @@ class TopicReader(Generic[K, V]):
         End with `close`, or with the client. Neither finishes the records that you took last: `commit` does.
         """
         await self.__aenter__()
-        self._has_block = False
+        self._has_block = self._job.has_block = False
         return self
 
     def __aexit__(
@@ -103,8 +108,8 @@ class TopicReader(Generic[K, V]):
                 del self._handout.in_hand[caller]
             elif self._feed.member is not None:
                 self._feed.member.warn_of_unfinished(caller)
-            if caller not in self._handout.in_hand:
-                self._handout.collected.finish(caller)
+            if self._job.has_block and not self._handout.in_hand:
+                self._handout.confirm()
         try:
             await (self._handling or self._feed).close(failing=failing)
         finally:
@@ -129,16 +134,25 @@ class TopicReader(Generic[K, V]):
             await self._handling.stop()
         elif feed.is_closing:  # a callback must not wait for itself
             return
-        elif feed.member is None or not self._handout.is_in_use or self._is_last_call(caller):
+        elif feed.member is None or not self._is_in_use or self._is_last_call(caller):
             await feed.close(failing=False)
         else:
             feed.stop()
             if feed.is_stopped:
                 self._closing = self._closing or asyncio.create_task(self._close_after_use())
-                if caller not in self._handout.in_hand:
+                if caller not in self._handout.in_hand and not self._awaits_block:
                     await asyncio.wait([self._closing], timeout=feed.drain_timeout)
                 if self._closing.done() and not self._closing.cancelled():
                     self._closing.result()
+
+    @property
+    def _awaits_block(self) -> bool:
+        """Whether only the end of a job's block can tell what the reader may commit."""
+        return self._job.has_block and self._handout.has_unconfirmed
+
+    @property
+    def _is_in_use(self) -> bool:
+        return self._handout.is_in_use or self._awaits_block
 
     def _is_last_call(self, caller: RecordHolder) -> bool:
         """Whether the caller holds records that no end of a block will finish."""
@@ -148,27 +162,33 @@ class TopicReader(Generic[K, V]):
         clock = asyncio.get_running_loop().time
         deadline = clock() + self.settings.get("max_poll_interval_ms", 300_000) / 1000
         # The end of a thread cannot be awaited.
-        while self._feed.is_stopped and self._handout.is_in_use and clock() < deadline:  # noqa: ASYNC110
+        while self._feed.is_stopped and self._is_in_use and clock() < deadline:  # noqa: ASYNC110
             await asyncio.sleep(_CHECK_INTERVAL)
         await self._feed.close(failing=False)
 
     # -- records ----------------------------------------------------------------------------------
 
     def __aiter__(self) -> AsyncIterator[ConsumerRecord[K, V]]:
-        items = self._in_own_block(self) if self._opens_itself else self
-        return watched(items, items.__anext__, current_holder(), self._endings, self._feed.trace_loop)
+        step = self._in_own_block(self._step).__anext__ if self._opens_itself else self._step
+        return watched(self, step, current_holder(), self._endings, self._feed.trace_loop)
 
     @property
     def _opens_itself(self) -> bool:
         return self._until_end is not None and self._loop is None
 
-    async def _in_own_block(self, items: AsyncIterator[T]) -> AsyncIterator[T]:
+    async def _in_own_block(self, step: Callable[[], Awaitable[T]]) -> AsyncIterator[T]:
         """Close the reader when the loop is left: the event loop finalizes an abandoned generator."""
+        self._job.has_block = False
         async with self:
-            while (item := await anext(items, None)) is not None:
-                yield item
+            with suppress(StopAsyncIteration):
+                while True:
+                    yield await step()
 
     def __anext__(self) -> Coroutine[Any, Any, ConsumerRecord[K, V]]:
+        self._endings.note_request()
+        return self._step()
+
+    def _step(self) -> Coroutine[Any, Any, ConsumerRecord[K, V]]:
         task: Any = asyncio.current_task(self._loop)  # `current_holder` would cost a system call
         return self._next(task if task in self._handout.in_hand else current_holder())
 
@@ -197,21 +217,20 @@ class TopicReader(Generic[K, V]):
 
         The default is `max_poll_records`. A batch counts as handled as a whole.
         """
-        most = self._limit(max_records, least=1)
+        step: Any = partial(self._batch_step, self._limit(max_records, least=1))
+        if self._opens_itself:
+            step = self._in_own_block(step).__anext__
+        return _Batches(step, self._endings, self._feed.trace_loop)
 
-        async def next_batch(caller: RecordHolder) -> ConsumerRecords[K, V]:
-            if self._handout.ready:
-                self._handout.put_back(set(self.assignment))
-            if not await self._wait(caller, math.inf, most):
-                raise StopAsyncIteration
-            return self._handout.take_batch(caller, most)
+    def _batch_step(self, most: int) -> Coroutine[Any, Any, ConsumerRecords[K, V]]:
+        return self._next_batch(current_holder(), most)
 
-        trace = self._feed.trace_loop
-        batches = _Batches(next_batch, self._endings, trace)
-        if not self._opens_itself:
-            return batches
-        bare: Any = self._in_own_block(batches)
-        return _Batches(lambda _: bare.__anext__(), self._endings, trace)
+    async def _next_batch(self, caller: RecordHolder, most: int) -> ConsumerRecords[K, V]:
+        if self._handout.ready:
+            self._handout.put_back(set(self.assignment))
+        if not await self._wait(caller, math.inf, most):
+            raise StopAsyncIteration
+        return self._handout.take_batch(caller, most)
 
     def poll(
         self, max_wait: float = 1.0, max_records: int | None = None
@@ -220,6 +239,7 @@ class TopicReader(Generic[K, V]):
 
         With `max_records=0`, the reader only takes part in its group.
         """
+        self._endings.note_request()
         return self._poll(current_holder(), max_wait, max_records)
 
     async def _poll(
@@ -357,7 +377,9 @@ class TopicReader(Generic[K, V]):
             if most and (handout.ready or handout.waiting):
                 return True
             if clock() >= deadline:
-                break
+                return False
+        if not self._job.has_block and not self._job.is_mixed:
+            handout.confirm()
         return False
 
     def _limit(self, max_records: int | None, *, least: int) -> int:
@@ -511,7 +533,7 @@ class TopicReader(Generic[K, V]):
             if site is CallSite.HANDLING:
                 self._handout.skip_failed(caller)
             self._finish(caller)
-            self._handout.collected.finish(caller)
+            self._handout.confirm()
             member.warn_of_other_threads()
         await member.commit(offsets)
         if offsets is not None:
@@ -540,7 +562,7 @@ class _Batches(AsyncIterator[ConsumerRecords[K, V]]):
 
     def __init__(
         self,
-        next_batch: Callable[[RecordHolder], Coroutine[Any, Any, ConsumerRecords[K, V]]],
+        next_batch: Callable[[], Coroutine[Any, Any, ConsumerRecords[K, V]]],
         endings: LoopEndings,
         trace: LoopTracer | None,
     ) -> None:
@@ -549,10 +571,11 @@ class _Batches(AsyncIterator[ConsumerRecords[K, V]]):
         self._endings = endings
 
     def __aiter__(self) -> AsyncIterator[ConsumerRecords[K, V]]:
-        return watched(self, self.__anext__, current_holder(), self._endings, self._trace)
+        return watched(self, self._next_batch, current_holder(), self._endings, self._trace)
 
     def __anext__(self) -> Coroutine[Any, Any, ConsumerRecords[K, V]]:
-        return self._next_batch(current_holder())
+        self._endings.note_request()
+        return self._next_batch()
 
 
 def _matching(

@@ -28,7 +28,7 @@ _SHOWN = 200
 """Characters of a key or value that a notebook shows."""
 
 
-class ConsumerRecord(msgspec.Struct, Generic[K, V], eq=False, weakref=True):
+class ConsumerRecord(msgspec.Struct, Generic[K, V], eq=False):
     """A record that was read. `timestamp` is milliseconds since 1970; `headers` are (name, bytes) pairs.
 
     `raw_key` and `raw_value` are the stored bytes. A record can be pickled, as for a process pool, if its key

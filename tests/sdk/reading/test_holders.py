@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import signal
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack, ExitStack, nullcontext, suppress
+from contextlib import AsyncExitStack, ExitStack, suppress
 from itertools import islice
 
 import pytest
@@ -550,62 +549,6 @@ def test_the_body_of_a_loop_may_take_further_records(blocking, caplog) -> None:
         for head in records:
             parts += [[each.value for each in (head, *islice(records, 4))]]
     assert (parts, caplog.text) == ([[0, 1, 2, 3, 4], [5, 6, 7, 8, 9]], "")
-
-
-def batched(items, size: int) -> Iterator[tuple]:
-    """The recipe of `itertools.batched`, which Python 3.11 lacks."""
-    rest = iter(items)
-    while batch := tuple(islice(rest, size)):
-        yield batch
-
-
-def own_batches(items, size: int) -> Iterator[list]:
-    batch = []
-    for item in items:
-        batch.append(item)
-        if len(batch) == size:
-            yield batch
-            batch = []
-    yield batch
-
-
-each_batching = pytest.mark.parametrize("batching", [getattr(itertools, "batched", batched), own_batches])
-
-
-@each_batching
-@pytest.mark.parametrize("way", ["escapes", "caught", "without a block"])
-def test_no_record_of_a_failed_batch_is_committed(blocking, batching, way: str) -> None:
-    reader = blocking.read(group=blocking.name, until_end=True)
-    block = nullcontext(reader) if way == "without a block" else reader
-    with suppress(LookupError), block as records, suppress(LookupError) if way == "caught" else nullcontext():
-        for batch in batching(records, 3):
-            if batch[0].offset == 3:
-                fail()
-    assert next_offset(blocking) == 3
-
-
-@each_batching
-def test_the_next_loop_gets_a_failed_batch_that_the_program_has_dropped(blocking, batching) -> None:
-    def work() -> None:
-        for batch in batching(records, 3):
-            if batch[0].offset == 3:
-                fail()
-
-    with blocking.read(group=blocking.name, until_end=True) as records:
-        with suppress(LookupError):
-            work()
-        assert [record.offset for record in records] == [*range(3, 10)]
-
-
-@each_batching
-def test_an_automatic_commit_stops_before_the_batch_in_work(blocking, batching, caplog) -> None:
-    with blocking.read(group=blocking.name, until_end=True, auto_commit_interval_ms=10) as records:
-        for batch in batching(records, 4):
-            if batch[0].offset == 4:
-                eventually(lambda: max(records.committed().values(), default=0) >= 4)
-                assert [*records.committed().values()] == [4]
-    blocking.send(10)
-    assert (caplog.text, next_offset(blocking)) == ("", 10)
 
 
 def test_a_wrapped_loop_that_waits_has_finished_its_last_record(blocking) -> None:

@@ -27,7 +27,8 @@ async def test_later_records_are_left_to_the_next_run(numbers: Numbers, member: 
         assert await rest(records) == list(range(10))
         assert await records.poll(PATIENCE * 100) == []
     assert await stored(numbers) == 10
-    assert sorted(await rest(numbers.read(until_end=True, **member))) == [10, 11]
+    async with numbers.read(until_end=True, **member) as records:
+        assert sorted(await rest(records)) == [10, 11]
     assert await rest(numbers.read(until_end=True, **member)) == []
 
 

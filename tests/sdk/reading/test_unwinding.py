@@ -143,3 +143,9 @@ async def test_only_a_finally_clause_is_taken_for_one(clauses: str, inside: str,
         f"try: {{}}[0]\nfinally:\n{nested}",
     ):
         assert await results_of(body) == [is_finally] * RUNS, body
+
+
+@pytest.mark.parametrize("loop", ["for", "async for"])
+async def test_a_comprehension_is_no_plain_loop(loop: str) -> None:
+    """A job would commit the records whose values the comprehension has dropped."""
+    assert await results_of(f"[{{}}[x] {loop} x in items]") == []

@@ -1,4 +1,4 @@
-"""The records that an async wrapper collects stay unfinished until the application has processed them."""
+"""No automatic commit and no rebalance commits the records that a job has only collected."""
 
 from __future__ import annotations
 
@@ -33,12 +33,13 @@ async def test_no_commit_passes_the_batch_in_work(sim: Simulation) -> None:
         await numbers.create(partitions=1)
         await numbers.send_many(range(10))
         with suppress(LookupError):
-            async with numbers.read(group="g") as records:
+            async with numbers.read(group="g", until_end=True) as records:
                 async for batch in in_threes(records):
                     await sim.elapse(6)
                     assert [*(await records.committed()).values()] == [batch[0].offset]
                     if batch[0].offset == 3:
                         raise LookupError
+                    await records.commit()
         assert [each.value async for each in numbers.read(group="g", until_end=True)] == [*range(3, 10)]
 
 

@@ -99,6 +99,8 @@ class GroupScan(TopicsScan):
                     records = await self._matching(polled)
                     self.matched += len(records)
                     yield records
+                    if not query.follow:  # an interrupted job would commit nothing
+                        await reader.commit()
                 await reader.commit()
         for scan in self.scans:
             scan.is_over = True
