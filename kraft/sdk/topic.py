@@ -274,14 +274,17 @@ class AsyncTopic(TypedTopic[K, V]):
         group: str | None = None,
         origins: Iterable[str] | None = None,
         again: bool = False,
+        all_groups: bool = False,
     ) -> int:
-        """Send each dead letter of this topic back once, and return the number of records sent.
+        """Send each failed record of this topic back once, and return the number of records sent.
 
-        A record goes to the partition in which it failed, or else `to` another topic. `group` remembers the
-        replayed records, and is by default "kraft-replay." and this topic's name, as for the commands and
-        the console. `again` also sends the replayed records. With `origins`, dead letters from other topics
-        wait for a later replay. A cluster with ACLs needs `origins`, unless this topic is named after the
-        dead letters' origin, or after a queue whose only topic is that origin.
+        A record goes to the partition in which it failed, or else `to` another topic. In its own topic, the
+        SDK's groups in which the record has not failed skip it, unless `all_groups` is set.
+
+        `group` remembers the replayed records, and is by default "kraft-replay." and this topic's name, as
+        for the commands and the console. `again` also sends the replayed records. With `origins`, dead
+        letters from other topics wait for a later replay. A cluster with ACLs needs `origins`, unless this
+        topic is named after the dead letters' origin, or after a queue whose only topic is that origin.
         """
         from kraft.sdk.flows.replay.marks import replay_group
         from kraft.sdk.flows.replay.whole_topic import replay_topic
@@ -294,6 +297,7 @@ class AsyncTopic(TypedTopic[K, V]):
             None if to is None else checked_name(to),
             None if origins is None else [checked_name(each) for each in origins],
             again=again,
+            all_groups=all_groups,
         )
 
     async def deliver_delayed(self) -> None:

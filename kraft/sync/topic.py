@@ -168,9 +168,12 @@ class SyncTopic(SyncTypedTopic[K, V]):
         group: str | None = None,
         origins: Iterable[str] | None = None,
         again: bool = False,
+        all_groups: bool = False,
     ) -> int:
-        """Send each dead letter of this topic back once, and return the number of records sent."""
-        return self._loop.call(self.twin.replay, to=to, group=group, origins=origins, again=again)
+        """Send each failed record of this topic back once, and return the number of records sent."""
+        return self._loop.call(
+            self.twin.replay, to=to, group=group, origins=origins, again=again, all_groups=all_groups
+        )
 
     def deliver_delayed(self) -> None:
         """Deliver the records of `send(after=...)` when they are due, until Ctrl-C or the client's end."""

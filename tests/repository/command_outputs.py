@@ -33,8 +33,8 @@ topics create: drafts --partitions 1 --replication-factor 1
 topics alter: drafts --config retention.ms=7d
 produce: drafts --file binary.jsonl --input records
 consume: drafts --exit --format json --key-format json
-replay: drafts --last 1
-replay: drafts --last 1 --execute
+replay: drafts --to drafts --last 1
+replay: drafts --to drafts --last 1 --execute
 copy: drafts --as backup
 copy: drafts --as backup --execute
 export: drafts

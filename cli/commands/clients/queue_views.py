@@ -232,6 +232,8 @@ def replay_view(plan: LetterReplay, *, executed: bool) -> Iterator[Block]:
         yield f"{plan.topic} has no dead letter to replay"
     for topic, tasks in plan.destinations.items():
         yield f"{send} {counted(tasks, 'task')} to {topic} again"
+    if plan.audience and not executed:
+        yield plan.audience
     if plan.replayed and not plan.again:
         yield f"{counted(plan.replayed, 'dead letter')} replayed before; --again repeats a replay"
     if plan.removed:

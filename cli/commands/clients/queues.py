@@ -20,7 +20,7 @@ from cli.commands.clients.queue_views import (
     replay_view,
     scheduled_view,
 )
-from cli.commands.records.options import AgainOption
+from cli.commands.records.options import AgainOption, AllGroupsOption
 from cli.commands.records.rendering import SCREEN_TEXT
 from cli.commands.records.written import counted_when_interrupted
 from cli.frame.changes import Impact
@@ -376,6 +376,7 @@ async def replay(
     limit: Annotated[int | None, typer.Option(metavar="N", help="Only the oldest N dead letters")] = None,
     keep: Annotated[bool, typer.Option("--keep", help="Leave the dead letters in their topic")] = False,
     again: AgainOption = False,
+    all_groups: AllGroupsOption = False,
     topics: Annotated[
         list[str] | None,
         typer.Option(
@@ -394,7 +395,13 @@ async def replay(
         await dead_letters.require_one_topic(session.target, queue)
     plan = session.previewed(
         await dead_letters.plan_dead_letter_replay(
-            session.target, queue, limit=limit, keeps_letters=keep, again=again, only=topics or ()
+            session.target,
+            queue,
+            limit=limit,
+            keeps_letters=keep,
+            again=again,
+            all_groups=all_groups,
+            only=topics or (),
         )
     )
     session.warn(*plan.notes)

@@ -109,6 +109,9 @@ KeyFormatOption = Annotated[
 AgainOption = Annotated[
     bool, typer.Option("--again", help="Also send the dead letters that were replayed before")
 ]
+AllGroupsOption = Annotated[
+    bool, typer.Option("--all-groups", help="Return dead letters to all groups, not only where they failed")
+]
 PartitionerOption = Annotated[
     str | None,
     typer.Option(

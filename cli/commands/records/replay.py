@@ -31,7 +31,7 @@ _Destination = Annotated[
     typer.Option(
         "--to",
         metavar="TOPIC",
-        help="The topic to write to (default: a dead letter's origin, or else the same topic)",
+        help="The topic to write to (default: each dead letter's origin)",
         autocompletion=complete_topics,
     ),
 ]
@@ -63,8 +63,8 @@ _Added = Annotated[
     changes=True,
     previews=True,
     examples=[
-        "kraft replay orders --from '1h ago' --field status=paid",
-        "kraft replay orders --last 1 --execute",
+        "kraft replay orders --to orders --from '1h ago' --field status=paid",
+        "kraft replay orders --to orders --last 1 --execute",
         "kraft replay orders.failed --execute  # needs a topic of dead letters",
     ],
 )
@@ -90,10 +90,11 @@ async def replay(
     added: _Added = None,
     rate: options.RateOption = None,
     again: options.AgainOption = False,
+    all_groups: options.AllGroupsOption = False,
 ) -> None:
     """Send records again, with the same keys, values and headers. Shows a preview without --execute.
 
-    Dead letters return to their origin, without the headers of their failure, and each dead letter only once.
+    A failed record returns to its origin once, for the groups in which it failed. Other records need --to.
     """
     refuse_empty("--to", destination)
     refuse_empty("--value", *value or ())
@@ -121,6 +122,7 @@ async def replay(
             partitioner=None if partitioner is None else parse_partitioner(partitioner),
             header_changes=changes,
             again=again,
+            all_groups=all_groups,
             on_progress=lambda scan: bar.update(scan.done, scan.total),
         )
     await _preview_or_apply(session, session.previewed(plan), rate)
@@ -173,6 +175,10 @@ def _preview(plan: ReplayPlan) -> Iterator[Block]:
             "headers": ", ".join(changes) or "kept",
         }
     )
+    if plan.letters and plan.letters.merged:
+        yield f"{counted(plan.letters.merged, 'further dead letter')} will count as replayed too."
+    if plan.letters and plan.letters.audience:
+        yield plan.letters.audience
     text = RecordLayout(None).value
     rows = [
         (format_time(each.timestamp), each.partition, each.offset, text(each.key), text(each.value))

@@ -15,7 +15,7 @@ from cli.top.drawing.columns import Column, digits
 from cli.top.drawing.lines import line, spread
 from cli.top.prompt import InputLine
 from cli.top.views.base import KeyAction, Navigator, TableView, brief_time, draft
-from cli.top.views.record import REPLAY_ADVICE, RecordView, replay_action
+from cli.top.views.record import REPLAY_ADVICE, RecordView, replay_action, replay_draft
 from cli.top.views.search_words import SEARCH_ADVICE, SearchWords
 from kraft.admin.operations.records.decoding.values import DecodedValue
 from kraft.admin.operations.records.search import FoundRecord, SearchStep, search_records
@@ -127,7 +127,7 @@ class MessagesView(TableView[FoundRecord]):
             yield KeyAction("m", "more", self._more)
         if record:
             yield replay_action(go, record)
-            replay = draft("replay", topic, flags=search.flags)
+            replay = replay_draft(record, search.flags)
             yield KeyAction("R", "replay all", lambda: go.propose(replay, REPLAY_ADVICE))
             save = draft("consume", topic, flags=f"{search.flags}--file ")
             yield KeyAction(

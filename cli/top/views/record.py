@@ -10,7 +10,7 @@ from textual.strip import Strip
 from cli.commands.records.rendering import RecordLayout, header_lines
 from cli.terminal.tables import Styled
 from cli.top.drawing.lines import BLANK, folded, line
-from cli.top.views.base import KeyAction, Navigator, TextView, draft, facts
+from cli.top.views.base import CommandDraft, KeyAction, Navigator, TextView, draft, facts
 from cli.top.views.search_words import SearchWords
 from kraft.admin.operations.records.decoding.values import DecodedValue
 from kraft.admin.operations.records.search import FoundRecord, read_record
@@ -19,14 +19,18 @@ from kraft.admin.operations.units import format_size, format_time
 
 MAX_TEXT: Final = 100_000
 """Characters of a key or a value that are shown. All headers together have the same limit."""
-REPLAY_ADVICE: Final = "Into the same topic or the origin, or add --to TOPIC. A preview comes first."
+REPLAY_ADVICE: Final = "Without --to, dead letters return to their origin. A preview comes first."
 
 
 def replay_action(go: Navigator, record: FoundRecord) -> KeyAction:
     """The key that sends one record again."""
-    return KeyAction(
-        "r", "replay", lambda: go.propose(draft("replay", record.topic, flags=_range(record)), REPLAY_ADVICE)
-    )
+    return KeyAction("r", "replay", lambda: go.propose(replay_draft(record, _range(record)), REPLAY_ADVICE))
+
+
+def replay_draft(record: FoundRecord, flags: str) -> CommandDraft:
+    """A replay of records like this one: to their origin, or else into the same topic."""
+    destination = "" if record.origin else f"--to={record.topic} "
+    return draft("replay", record.topic, flags=destination + flags)
 
 
 class RecordView(TextView):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
-from typing import overload
+from typing import cast, overload
 
 from kafkawire.aliases import Buffer
 from kafkawire.batches.columns import Columns, has_every_offset, read_columns
@@ -15,7 +15,7 @@ from kafkawire.records import BatchHeader, DecodedRecord
 class FetchedBatch:
     """A decompressed batch with a valid checksum. `first` numbers its first record within the response."""
 
-    __slots__ = ("_columns", "first", "header", "offsets", "payload", "position")
+    __slots__ = ("_columns", "_searched", "first", "header", "offsets", "payload", "position")
 
     def __init__(self, header: BatchHeader, payload: Buffer, first: int, position: int | None = None) -> None:
         self.header = header
@@ -24,6 +24,7 @@ class FetchedBatch:
         """If known, the start of a payload that is a view, within the object that it views."""
         self.first = first
         self._columns: Columns | None = None
+        self._searched = b"", True
         self.offsets: Sequence[int] = range(header.base_offset, header.next_offset)
         if not has_every_offset(header):
             self.offsets = self.columns().offsets
@@ -33,6 +34,16 @@ class FetchedBatch:
         if self._columns is None:
             self._columns = read_columns(self.payload, self.header, self.position)
         return self._columns
+
+    def contains(self, text: bytes) -> bool:
+        """Whether the records' bytes have `text` anywhere. The latest answer is remembered."""
+        if self._searched[0] != text:
+            data, start = self.payload, 0
+            if isinstance(data, memoryview):  # a view cannot be searched
+                is_placed = self.position is not None and isinstance(data.obj, bytes)
+                data, start = (cast(bytes, data.obj), self.position or 0) if is_placed else (bytes(data), 0)
+            self._searched = text, data.find(text, start, start + len(self.payload)) >= 0
+        return self._searched[1]
 
 
 def batch_error(header: BatchHeader, error: KafkaError) -> KafkaError:

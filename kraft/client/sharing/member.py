@@ -23,6 +23,7 @@ from contextlib import suppress
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.cluster import ClusterClient, Leader
+from kraft.client.consuming.addresses import is_for_others
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.events import GROUPS
 from kraft.client.sharing.capacity import allot
@@ -244,14 +245,18 @@ class ShareMember:
             self._soon = self._loop.call_soon(self._step, context=self._context)
 
     def delivered(self, session: ShareSession, deliveries: list[Delivery]) -> None:
-        """Pass on a session's new deliveries."""
+        """Pass on a session's new deliveries, and accept those that are addressed to other groups."""
         self._unsettled.update(dict.fromkeys(deliveries, session))
         self._precedence.delivered(session)
         if self._is_closing:
             for each in deliveries:
                 self.settle(each, Outcome.GIVE_BACK)
-        else:
-            self._on_records(deliveries)
+            return
+        for each in deliveries:
+            if each.headers and is_for_others(each.headers, each.partition.topic, self.options.group_id):
+                self.settle(each, Outcome.ACCEPT)
+        if own := [each for each in deliveries if each.outcome is None]:
+            self._on_records(own)
 
     def lost(self, deliveries: list[Delivery], reason: str) -> None:
         """Pass on a session's lost deliveries."""

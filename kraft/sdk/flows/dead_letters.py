@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from kafkawire.records import DecodedRecord
+from kraft.client.consuming.addresses import ADDRESS_PREFIX
 from kraft.client.producing.outbox import HeaderList
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.reading.records import ConsumerRecord
@@ -49,11 +50,13 @@ def dead_letter(
 
 
 class Origin(NamedTuple):
-    """The place of a failed record, as its dead letter's headers name it."""
+    """The place of a failed record, its group and its timestamp, as its dead letter's headers name them."""
 
     topic: str
     partition: int
     offset: int | None
+    group: str | None = None
+    timestamp: int | None = None
 
 
 def origin_of(headers: _Headers) -> Origin | None:
@@ -64,7 +67,10 @@ def origin_of(headers: _Headers) -> Origin | None:
     topic, partition = found.get(prefix + "topic"), header_number(found.get(prefix + "partition"))
     if not topic or not _TOPIC_NAME.fullmatch(topic) or partition is None:
         return None
-    return Origin(topic.decode(), partition, header_number(found.get(prefix + "offset")))
+    offset, timestamp = (header_number(found.get(prefix + name)) for name in ("offset", "timestamp"))
+    group = (found.get(prefix + "group") or b"").decode(errors="replace")
+    is_whole = 0 < len(group) < _LONGEST_TEXT
+    return Origin(topic.decode(), partition, offset, group if is_whole else None, timestamp)
 
 
 def header_number(text: bytes | str | None) -> int | None:
@@ -79,5 +85,5 @@ def is_bare(dead_letter: DecodedRecord) -> bool:
 
 
 def own_headers(headers: _Headers) -> HeaderList:
-    """The headers without those that a dead letter adds."""
-    return [(name, content) for name, content in headers if not name.startswith((_PREFIX, QUEUE_PREFIX))]
+    """The headers without those that a dead letter or a replay adds."""
+    return [each for each in headers if not each[0].startswith((_PREFIX, QUEUE_PREFIX, ADDRESS_PREFIX))]

@@ -321,13 +321,17 @@ class KeyedHandling(RecordFlow[K, V]):
             offset, passed = self._queues.finish(job)
         self.finish(job.partition, offset, list(chain.from_iterable(passed)) if passed else ())
 
+    @property
+    def _in_group(self) -> str:
+        """Words for a log line, which tell two handlers of one topic apart."""
+        return f" in group {group}" if (group := self._feed.settings.get("group_id")) else ""
+
     def _settle_failure(self, attempt: Attempt[K, V], error: BaseException) -> None:
         job, policy, observer = attempt.job, self._policy, self._feed.observer
         if attempt.argument is not None and job.attempts <= policy.retries:
             pause, most = policy.pause(job.attempts), policy.retries + 1
-            _log.warning(
-                "attempt %d of %d for %r failed, retry in %g s: %r", job.attempts, most, attempt, pause, error
-            )
+            text = "attempt %d of %d for %r%s failed, retry in %g s: %r"
+            _log.warning(text, job.attempts, most, attempt, self._in_group, pause, error)
             self._queues.retry(job, self._loop.time() + pause)
             if observer is not None and attempt.span is not None:
                 observer.retried(attempt.span)
@@ -358,7 +362,7 @@ class KeyedHandling(RecordFlow[K, V]):
                 raise HandlerError(
                     f"{record!r} was rejected, and is not committed. {advice}", record
                 ) from error
-            _log.warning("%r goes to %s: %r", record, topic, error, exc_info=error)
+            _log.warning("%r%s goes to %s: %r", record, self._in_group, topic, error, exc_info=error)
             letters.append(dead_letter(topic, record, self._feed.settings["group_id"], job.attempts, error))
             if observer is not None and attempt.span is not None:
                 observer.set_aside(attempt.span, topic, error)

@@ -223,7 +223,9 @@ class TaskHandling(Generic[K, V]):
                 observer.set_aside(attempt.span, feed.group.dead_letter, error)
         else:
             level, most = logging.INFO if error is None else logging.WARNING, feed.group.attempts or "several"
-            _log.log(level, "attempt %d of %s for %r failed: %s", count, most, task, reason)
+            _log.log(
+                level, "attempt %d of %s for %r in queue %s failed: %s", count, most, task, feed.name, reason
+            )
             if observer is not None and attempt.span is not None:
                 observer.retried(attempt.span)
 

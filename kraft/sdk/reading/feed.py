@@ -7,13 +7,16 @@ import logging
 import math
 import re
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack
 from enum import Enum, auto
 from functools import cache, cached_property
-from typing import TYPE_CHECKING, Generic
+from typing import TYPE_CHECKING, Generic, cast
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.client.consuming.addresses import parts_for
+from kraft.client.consuming.fetcher import Fetched
+from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.client.consuming.topic_consumer import TopicConsumer
 from kraft.client.consuming.watched_topics import TopicSelection
 from kraft.client.group_consumer import GroupConsumer
@@ -327,11 +330,19 @@ class RecordFeed(Generic[K, V]):
             if type(error) is not KafkaError or error.code not in _ADVICE:
                 raise
             raise KafkaError(error.code, f"{error.message}. {_ADVICE[error.code]}") from error
+        if self.member is not None:
+            fetched = list(_addressed_to(self.settings["group_id"], fetched))
         self.handout.add(fetched)
         if self.observer is not None:
             self.observer.fetched(fetched)
         if self.member is not None and self.member.consumer.is_holding_back:
             self.handout.put_back(set(self.member.consumer.assignment))
+
+
+def _addressed_to(group: str, runs: list[Fetched]) -> Iterator[Fetched]:
+    for run in runs:
+        for part in parts_for(cast(LazyRecords, run.records), run.partition.topic, group):
+            yield run if part is run.records else Fetched(run.partition, part, run.high_watermark)
 
 
 @cache

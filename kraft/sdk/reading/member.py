@@ -158,7 +158,11 @@ class ReadingMember(Generic[K, V]):
 
     def warn_of_unfinished(self, holder: RecordHolder) -> None:
         """Warn if the last automatic commit stops before records that the holder may have handled."""
-        if self.auto_commit and not self.handout.has_unconfirmed and (held := self.handout.in_hand.get(holder)):
+        if (
+            self.auto_commit
+            and not self.handout.has_unconfirmed
+            and (held := self.handout.in_hand.get(holder))
+        ):
             text = "group %s gets %r again; to finish the records that you took last, call commit()"
             _log.warning(text, self._group, held[0])
 

@@ -139,7 +139,9 @@ async def test_dead_letters_are_shown_and_move_back_once(cli, target, queue):
         assert len(await stored(target, queue)) == 6
         assert (await cli.run_json("queues replay --execute", queue))["removed"] == 1
         assert (await cli.run_json("queues replay --execute", queue))["count"] == 0
-        assert (await stored(target, queue))[6:] == [("key-1", "task-1", ["trace"])]
+        assert (await stored(target, queue))[6:] == [
+            ("key-1", "task-1", ["trace", "kraft.replay.topic", "kraft.replay.group"])
+        ]
         assert (await working.take(3))[-1].value == b"task-1"
     assert (await cli.run("queues dead-letters", queue)).stderr == "no dead letters\n"
 
@@ -171,7 +173,6 @@ async def test_a_replay_reads_bare_dead_letters_from_the_topic_and_removes_only_
     assert [note.split(" will ")[0] for note in rest["notes"]] == [
         "1 record of other queues",
         "2 dead letters",
-        "1 other group",
     ]
     assert [value for _, value, _ in (await stored(target, queue))[5:]] == ["task-3", "task-4", "copied"]
     assert len(await stored(target, dead_letter_topic)) == 4

@@ -77,8 +77,8 @@ async def test_each_way_leaves_out_what_another_way_has_replayed(cli, target, na
 
 async def test_a_replay_says_that_its_limit_leaves_records_out(cli, target, name):
     await fill(target, name, [RecordDraft(b"%d" % number) for number in range(3)])
-    assert "the rest is not replayed" in (await cli.run(f"replay {name} --limit 1")).stderr
-    assert "warning" not in (await cli.run(f"replay {name}")).stderr
+    assert "the rest is not replayed" in (await cli.run(f"replay {name} --to {name} --limit 1")).stderr
+    assert "warning" not in (await cli.run(f"replay {name} --to {name}")).stderr
 
 
 async def test_a_replay_warns_only_of_a_dead_letter_whose_task_is_gone(cli, target, name):
@@ -94,7 +94,7 @@ async def test_dead_letters_are_never_written_back_among_the_dead_letters_unaske
     of_connect = RecordDraft(b"1", headers=(("__connect.errors.exception.message", b"no"),))
     await fill(target, f"{name}-2")
     await fill(target, name, [dead_letter(f"{name}-2", 0), of_connect, RecordDraft(b"2")])
-    for flags in ("", "--from 1 --until 2"):
+    for flags in ("", "--from 1 --until 2", "--from 2"):
         assert "--to" in (await cli.run(f"replay {name} --execute {flags}", status=2)).stderr
     for _ in range(2):
         await cli.run(f"replay {name} --to {name}-2 --execute")

@@ -188,7 +188,11 @@ async def test_consume_filters_all_formats_of_a_real_registry(cli, target, name,
 
 async def test_a_filter_warns_of_the_values_that_it_cannot_decode(cli, target, name, small):
     await fill(target, name, [RecordDraft(prefix_of(1) + b"\x0e")])
-    for command in ("consume --exit", "replay", f"copy --as {name}-2 --execute --skip-undecodable"):
+    for command in (
+        "consume --exit",
+        f"replay --to {name}",
+        f"copy --as {name}-2 --execute --skip-undecodable",
+    ):
         output = await cli.run(f"{command} {name} --field id=7 -X {REGISTRY_URL}={small.url}")
         assert "the filter may miss records: schema 1: the registry does not have" in output.stderr
     page = await find_records(target, RecordQuery(name, filter=RecordFilter(fields=("id=7",))))

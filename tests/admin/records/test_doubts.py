@@ -113,7 +113,7 @@ async def test_a_condition_without_effect_is_named(cli, target, name):
     }
     for flags, warning in warnings.items():
         assert warning in (await cli.run(f"consume {name} --exit {flags}")).stderr
-    assert "the field nn" in (await cli.run(f"replay {name} --field nn=1")).stderr
+    assert "the field nn" in (await cli.run(f"replay {name} --to {name} --field nn=1")).stderr
     for flags in ("--field n=7", "--field 'n>0 and odd=0'", "--last 1 --field n", "--until 500"):
         assert (await cli.run(f"consume {name} --exit {flags}")).stderr == ""
 

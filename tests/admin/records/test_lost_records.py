@@ -58,7 +58,8 @@ async def test_a_copy_does_not_pass_records_that_its_filter_cannot_decode(cli, t
 
 
 @pytest.mark.parametrize(
-    "stray", [f"produce {JOURNAL_TOPIC} x", f"replay {JOURNAL_TOPIC} --limit 1 --execute"]
+    "stray",
+    [f"produce {JOURNAL_TOPIC} x", f"replay {JOURNAL_TOPIC} --to {JOURNAL_TOPIC} --limit 1 --execute"],
 )
 async def test_other_records_in_the_journal_neither_stop_nor_repeat_a_copy(own_cluster, offline_cli, stray):
     target, _ = await own_cluster()
@@ -71,7 +72,7 @@ async def test_other_records_in_the_journal_neither_stop_nor_repeat_a_copy(own_c
 async def test_a_replay_warns_of_a_compacted_destination(cli, target, name):
     await fill(target, name, numbered([0]), cleanup_policy="compact")
     await fill(target, f"{name}-2")
-    assert "is compacted" in (await cli.run(f"replay {name}")).stderr
+    assert "is compacted" in (await cli.run(f"replay {name} --to {name}")).stderr
     assert "is compacted" not in (await cli.run(f"replay {name} --to {name}-2")).stderr
 
 

@@ -120,7 +120,7 @@ async def test_a_protected_cluster_asks_before_records_are_overwritten_or_load_i
     await cli.run("context add prod --protected -b", target.address)
     for line in (
         f"produce {name} -k k0 --tombstone",
-        f"replay {name} --execute",
+        f"replay {name} --to {name} --execute",
         f"copy {name} --as {name}-2 --execute",
         "bench",
     ):
@@ -153,14 +153,14 @@ async def test_a_protected_cluster_asks_before_a_tombstone_of_the_input(protecte
 
 async def test_an_empty_flag_neither_redirects_nor_widens_a_replay(cli, target, name):
     await fill(target, name, [RecordDraft(b"a")])
-    for flag in ("--to", "--until", "--value"):
+    for flag in ("--to", f"--to {name} --until", f"--to {name} --value"):
         await cli.run(f"replay {name} --execute {flag}", "", status=2)
 
 
 async def test_a_replay_changes_headers(cli, target, name):
     headers = (("trace", b"1"), ("try.error", b"Timeout"), ("try.count", b"3"))
     await fill(target, name, [RecordDraft(b"order", b"k", headers, 0, EPOCH)])
-    replay = f"replay {name} --drop-header 'try.*' --add-header retry=1"
+    replay = f"replay {name} --to {name} --drop-header 'try.*' --add-header retry=1"
     assert "without try.*, with retry=1" in (await cli.run(replay)).stdout
     assert (await cli.run(f"{replay} --execute")).stderr == ""
     assert (await stored(target, name))[0][1].headers == [("trace", b"1"), ("retry", b"1")]

@@ -99,7 +99,8 @@ async def test_a_dead_letter_is_replayed_once(k, orders, name) -> None:
         await anext(dead_letters)  # waits for the marker, which follows the commit
     assert [await failed.replay(), await failed.replay()] == [1, 0]
     found = [(each.key, each.value, list(each.headers)) for each in await stored(orders)]
-    assert found == [("a", 0, [("trace", b"t")])] * 2
+    address = [("kraft.replay.topic", orders.name.encode()), ("kraft.replay.group", name.encode())]
+    assert found == [("a", 0, [("trace", b"t")]), ("a", 0, [("trace", b"t"), *address])]
 
 
 async def test_a_record_without_an_origin_needs_a_target(orders, invoices) -> None:

@@ -178,7 +178,7 @@ async def test_a_stop_lets_running_tasks_finish_within_a_bound(ending: str, sim:
             await (queue if ending == "close" else k).close()
         (result,) = await asyncio.gather(handling, return_exceptions=True)
         assert sim.now - before == pytest.approx(4, abs=0.3)
-    assert "offset 0> failed: the worker has stopped, and has cancelled the handler" in caplog.text
+    assert " failed: the worker has stopped, and has cancelled the handler" in caplog.text
     kinds = {"cancel": asyncio.CancelledError, "client": kraft.ClientClosedError}
     assert isinstance(result, kinds.get(ending, type(None)))
     left = {}

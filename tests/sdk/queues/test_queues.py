@@ -82,11 +82,17 @@ async def test_failing_rejected_and_unreadable_tasks_become_dead_letters(
     else:
         assert all(each.startswith("Offset ") for each in errors.values())
     assert f"<Task {name}-0 at offset 3> does not fit its type, and goes to dlq.{name}" in caplog.text
-    assert f"attempt 1 of 3 for <Task {name}-0 at offset 0> failed: ZeroDivisionError" in caplog.text
+    assert (
+        f"attempt 1 of 3 for <Task {name}-0 at offset 0> in queue {name} failed: ZeroDivisionError"
+        in caplog.text
+    )
     assert await k.topic(queue.dead_letter).replay() == 3
     replayed = (await dead_letters_of(k, name, 7))[4:]
     assert {each.value for each in replayed} == {each.value for each in dead_letters}
-    assert not any(each.headers for each in replayed)
+    assert {name for each in replayed for name, _ in each.headers} == {
+        "kraft.replay.topic",
+        "kraft.replay.group",
+    }
 
 
 async def test_a_loop_gives_each_task_its_outcome(jobs: kraft.Topic, name: str) -> None:

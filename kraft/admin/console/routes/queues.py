@@ -78,6 +78,9 @@ class _LetterReplay(_OneQueue, frozen=True):
     )
     keep: Annotated[bool, msgspec.Meta(description="Leave the dead letters in their topic.")] = False
     again: Annotated[bool, msgspec.Meta(description="Also dead letters that were replayed before.")] = False
+    all_groups: Annotated[
+        bool, msgspec.Meta(description="Not only for the groups in which a record failed.")
+    ] = False
 
 
 class _SomeTopics(_OneQueue, frozen=True):
@@ -187,6 +190,7 @@ async def preview_letter_replay(call: ApiCall, given: _LetterReplay) -> PlanPrev
             limit=given.limit,
             keeps_letters=given.keep,
             again=given.again,
+            all_groups=given.all_groups,
             max_seconds=SCAN_SECONDS,
         )
     call.require_on_topics(AclOperation.WRITE, plan.destinations, "queue")

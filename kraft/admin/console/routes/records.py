@@ -121,6 +121,7 @@ class _OneRecord(_Decoded, frozen=True, kw_only=True):
 class _Replay(RecordSelection, frozen=True, kw_only=True):
     destination: Annotated[ResourceName, Meta(description="By default a dead letter's origin.")] | None = None
     again: Annotated[bool, Meta(description="Also dead letters that were replayed before.")] = False
+    all_groups: Annotated[bool, Meta(description="Not only for the groups in which a record failed.")] = False
     keep_partitions: bool = False
     keep_timestamps: bool = False
     partitioner: Partitioner | None = None
@@ -210,6 +211,7 @@ async def preview_replay(call: ApiCall, given: _Replay) -> PlanPreview[ReplayPla
             partitioner=given.partitioner,
             header_changes=HeaderChanges(drop=given.drop_headers, add=given.add_headers),
             again=given.again,
+            all_groups=given.all_groups,
         )
     for topic in [plan.destination] if plan.letters is None else plan.letters.destinations:
         call.require(ResourceAction(AclOperation.WRITE, "TOPIC", topic))

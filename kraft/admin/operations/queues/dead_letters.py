@@ -16,7 +16,6 @@ from kafkawire.errors import ErrorCode
 from kafkawire.records import DecodedRecord
 from kraft.admin.operations.configs.reading import ConfigScope, describe_configs
 from kraft.admin.operations.errors import FailureKind, OperationError, denial, invalid
-from kraft.admin.operations.groups.listing import list_groups
 from kraft.admin.operations.queues.listing import share_group
 from kraft.admin.operations.queues.settings import DEAD_LETTER_TOPIC
 from kraft.admin.operations.records.decoding.values import DecodedValue
@@ -45,6 +44,8 @@ from kraft.admin.operations.visibility import has_acls, lacks_on_topic
 from kraft.client.producing.outbox import ignore
 from kraft.client.sharing.priorities import split_priority
 from kraft.sdk.flows.dead_letters import QUEUE_PREFIX, Origin, header_number, is_bare, origin_of
+from kraft.sdk.flows.replay.destinations import ReplayDestinations, audience_text
+from kraft.sdk.flows.replay.failed_records import FailedRecords
 
 GROUP_HEADER: Final = f"{QUEUE_PREFIX}group"
 
@@ -82,7 +83,7 @@ class LetterReplay(msgspec.Struct, frozen=True):
 
     `destinations` has the count for each of the chosen `topics`. `cursor` fixes the offsets, so dead letters
     that arrive after the preview stay. `replayed` counts the dead letters of earlier replays, which are only
-    removed, unless the replay is `again`.
+    removed, unless the replay is `again`. `audience` says who reads the tasks.
     """
 
     queue: str
@@ -97,6 +98,8 @@ class LetterReplay(msgspec.Struct, frozen=True):
     topics: tuple[str, ...]
     replayed: int
     again: bool
+    all_groups: bool = False
+    audience: str | None = None
 
 
 async def dead_letter_topic(target: Target, queue: str) -> str:
@@ -214,6 +217,7 @@ async def plan_dead_letter_replay(
     limit: int | None = None,
     keeps_letters: bool = False,
     again: bool = False,
+    all_groups: bool = False,
     max_seconds: float | None = None,
     only: Collection[str] = (),
 ) -> LetterReplay:
@@ -235,6 +239,7 @@ async def plan_dead_letter_replay(
     scan = await TopicScan.prepare(target, RecordQuery(topic.name, max_seconds=max_seconds))
     require_online(topic.name, scan.resolved.offline)
     marks, destinations, replayed = await read_marks(target, topic.name), Counter[str](), 0
+    failed, checks = FailedRecords(), ReplayDestinations(target.cluster, all_groups=all_groups)
     async with aclosing(scan.matches()) as steps:
         async for matches in steps:
             for partition, dead_letter in matches:
@@ -245,12 +250,14 @@ async def plan_dead_letter_replay(
                 if origin is not None:
                     is_replayed = dead_letter.offset in marks.get(partition, ())
                     replayed += is_replayed
-                    if again or not is_replayed:
+                    if (again or not is_replayed) and failed.add(partition, dead_letter):
                         destinations[origin.topic] += 1
             if destinations.total() == limit:
                 break
     removed = 0 if keeps_letters else sorter.removable
-    notes = [*sorter.notes(), *await _other_readers(target, queue, destinations)]
+    for destination in destinations:
+        await checks.check(destination)
+    notes = [*sorter.notes(), *checks.notes]
     if not marks and removed < destinations.total():
         notes.append(unmarked_note(topic.name))
     if scan.cursor and destinations.total() != limit:
@@ -268,6 +275,8 @@ async def plan_dead_letter_replay(
         tuple(chosen),
         replayed,
         again,
+        all_groups,
+        audience_text([checks.addressees(each, [queue]) for each in destinations]),
     )
 
 
@@ -276,14 +285,12 @@ def _is_named(topic: str, pattern: str) -> bool:
     return fnmatchcase(topic, pattern) or fnmatchcase(split_priority(topic)[0], pattern)
 
 
-async def _other_readers(target: Target, queue: str, topics: Mapping[str, int]) -> list[str]:
-    others = (await list_groups(target, where=lambda each: each.group_id != queue)).groups if topics else ()
-    readers = sum(not topics.keys().isdisjoint(each.topics) for each in others)
-    return (
-        [f"{counted(readers, 'other group')} will read the tasks again too; see `kraft groups list --topic`"]
-        if readers
-        else []
-    )
+async def _choose(sender: LetterSender, sorter: _Sorter) -> None:
+    async with aclosing(sender.letters()) as steps:
+        async for letters in steps:
+            for letter in letters:
+                if origin := sorter.origin_of(letter.record):
+                    await sender.choose(letter, origin.topic)
 
 
 async def apply_dead_letter_replay(
@@ -293,10 +300,12 @@ async def apply_dead_letter_replay(
     if plan.cursor is None or not (plan.count or plan.removed):
         return plan
     topics = await fetch_topics(target, plan.topics)
-    sorter = _Sorter(plan.queue, (await list_offsets(target, topics, EARLIEST)).complete())
+    starts = (await list_offsets(target, topics, EARLIEST)).complete()
+    sorter = _Sorter(plan.queue, starts)
     query = RecordQuery(plan.topic, cursor=plan.cursor)
-    sender = LetterSender(target, query, plan.topic_id, may_mark=may_mark)
+    sender = LetterSender(target, query, plan.topic_id, may_mark=may_mark, all_groups=plan.all_groups)
     async with sender, aclosing(sender.letters()) as steps:
+        await _choose(sender, _Sorter(plan.queue, starts))
         async for letters in steps:
             for letter in letters:
                 origin = sorter.origin_of(letter.record)

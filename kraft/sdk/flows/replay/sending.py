@@ -1,10 +1,14 @@
-"""Sends dead letters again, each one once. Each transaction has records, and the marks of their dead letters.
+"""Sends failed records again, each one once. A transaction has records, and the marks of their dead letters.
 
 All replays of a group use one transactional id, so that they exclude each other:
 
 1. A replay takes over the id. This ends the open transaction of any other replay, also of a killed one.
 2. The replay reads the marks, and leaves out the dead letters that have a mark by now.
 3. The replay commits. If another replay has taken over since step 1, the commit fails, and step 1 follows.
+
+A record that has failed in several groups has several dead letters. The first of them takes the others along:
+their marks are in the same transaction, and the record is addressed to their groups too. Marks beyond the
+replay's position need room in the commit. Without that room, each dead letter returns for its own group.
 """
 
 from __future__ import annotations
@@ -13,11 +17,13 @@ import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
+from itertools import chain
 from typing import Final, NamedTuple
 
 from kafkawire.errors import KafkaError
 from kafkawire.records import DecodedRecord
 from kraft.client.cluster import describe_topics
+from kraft.client.consuming.addresses import address_headers
 from kraft.client.consuming.membership import GroupMetadata
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.coordinators import Coordinator, CoordinatorType
@@ -25,7 +31,9 @@ from kraft.client.errors import OutcomeUnknownError, SecurityError
 from kraft.client.producing.lanes import Acknowledged
 from kraft.client.retries import Backoff
 from kraft.sdk.errors import UnknownTopicError, UsageError, explained
-from kraft.sdk.flows.dead_letters import Origin, is_bare, own_headers
+from kraft.sdk.flows.dead_letters import Origin, is_bare, origin_of, own_headers
+from kraft.sdk.flows.replay.destinations import ReplayDestinations
+from kraft.sdk.flows.replay.failed_records import FailedRecords, Failure
 from kraft.sdk.flows.replay.marks import MAX_METADATA, ReplayMarks, fetch_marks
 from kraft.sdk.flows.replay.tasks import TaskReader
 from kraft.sdk.flows.writer import (
@@ -52,22 +60,27 @@ class Letter(NamedTuple):
 
 
 class QueuedLetter(NamedTuple):
-    """The arguments of `DeadLetterReplay.send`."""
+    """The arguments of `DeadLetterReplay.send`, and the `others` that the dead letter takes along."""
 
     letter: Letter
     outgoing: EncodedRecord
     again: bool
+    others: tuple[Failure, ...] = ()
 
 
 class DeadLetterReplay:
-    """One pass over a dead letter topic. The methods raise KafkaError, after `patience` seconds of retries.
+    """One replay of a dead letter topic. The methods raise KafkaError, after `patience` seconds of retries.
 
-    Call `open` and `begin`. Then pass each record of a partition to `see` in order, and the chosen dead
-    letters to `send`. End with `finish` and `close`.
+    Call `open`, and read the topic twice. Each time call `begin`, and pass each record of a partition to
+    `see` in order. Pass the chosen dead letters first to `choose`, and the second time to `send`. End with
+    `finish` and `close`.
     """
 
-    def __init__(self, runtime: ClientRuntime, topic: str, group: str, patience: float) -> None:
+    def __init__(
+        self, runtime: ClientRuntime, topic: str, group: str, patience: float, *, all_groups: bool = False
+    ) -> None:
         self.topic = topic
+        self.destinations = ReplayDestinations(runtime.cluster, all_groups=all_groups)
         self.marks: dict[int, ReplayMarks] = {}
         self.sent = Counter[str]()
         """The number of committed records for each topic."""
@@ -86,6 +99,9 @@ class DeadLetterReplay:
         self._empty_spans: dict[int, list[range]] = defaultdict(list)
         self._queued: list[QueuedLetter] = []
         self._size = 0
+        self._failed = FailedRecords()
+        self._sent_letters: set[tuple[int, int]] = set()
+        """The partitions and offsets of the dead letters that have shared a committed record."""
 
     def _writer_for(self, prefix: str) -> TransactionWriter:
         name, on_acknowledged = f"{prefix}-replay", self._acknowledged.append
@@ -106,6 +122,7 @@ class DeadLetterReplay:
     def begin(self, positions: Mapping[int, int], log_starts: Mapping[int, int]) -> None:
         """Name the offsets from which the partitions are read, and the offsets at which their logs start."""
         self._positions = dict(positions)
+        self._empty_spans.clear()
         for partition, start in log_starts.items():
             self._empty_spans[partition].append(range(start))
 
@@ -135,10 +152,16 @@ class DeadLetterReplay:
             origin.topic, record.value, record.key, own_headers(record.headers), origin.partition
         )
 
+    async def choose(self, letter: Letter, destination: str) -> None:
+        """Announce a dead letter that `send` will get, and check its destination."""
+        self._failed.add(letter.partition, letter.record)
+        await self.destinations.check(destination)
+
     async def send(self, letter: Letter, outgoing: EncodedRecord, *, again: bool = False) -> None:
         """Queue the record for a dead letter. Without `again`, a replayed dead letter is left out."""
         if self._size > BURST_BYTES:
             await self.flush()
+        await self.destinations.check(outgoing.topic)
         self._queued.append(QueuedLetter(letter, outgoing, again))
         self._size += encoded_size(outgoing)
 
@@ -170,9 +193,11 @@ class DeadLetterReplay:
                 await self._fetch_marks(len(self.marks))
                 if may_be_committed and all(self.is_replayed(each.letter) for each in chosen):
                     break
-                chosen = [each for each in queued if each.again or not self.is_replayed(each.letter)]
+                chosen = self._merged(queued)
+                if any(each.others for each in chosen) and not self._has_room(queued, chosen):
+                    chosen = self._merged(queued, takes_along=False)
                 is_writing, may_be_committed = True, False
-                await self._commit(chosen)
+                await self._commit(queued, chosen)
                 break
             except KafkaError as error:
                 may_be_committed |= is_writing and isinstance(error, OutcomeUnknownError)
@@ -182,7 +207,64 @@ class DeadLetterReplay:
                 if isinstance(error, UnknownTopicError) or not is_transient(error) or now() > deadline:
                     raise explain_failure(error, f"Cannot replay {self.topic!r}. ") from None
             await backoff.pause(_LEAST_PAUSE, until=deadline)
+        return self._note_sent(chosen)
+
+    def _merged(self, queued: list[QueuedLetter], *, takes_along: bool = True) -> list[QueuedLetter]:
+        """One dead letter for each record that is still to be sent, with the record's address."""
+        chosen: list[QueuedLetter] = []
+        taken: set[tuple[int, int]] = set()
+
+        def is_due(failure: Failure, *, again: bool) -> bool:
+            is_marked = failure.offset in self.marks.get(failure.partition, ())
+            return (
+                (again or not is_marked)
+                and failure[:2] not in taken
+                and failure[:2] not in self._sent_letters
+            )
+
+        for letter, outgoing, again, _ in queued:
+            own = Failure.of_letter(letter.partition, letter.record)
+            if is_due(own, again=again):
+                candidates = self._failed.others(letter.partition, letter.record) if takes_along else ()
+                others = tuple(each for each in candidates if is_due(each, again=again))
+                taken.update(each[:2] for each in (own, *others))
+                chosen.append(
+                    QueuedLetter(letter, self._addressed(letter, outgoing, (own, *others)), again, others)
+                )
+        return chosen
+
+    def _addressed(
+        self, letter: Letter, outgoing: EncodedRecord, failures: tuple[Failure, ...]
+    ) -> EncodedRecord:
+        """Only a record that returns to its origin gets an address: another topic has other groups."""
+        origin, topic = origin_of(letter.record.headers), outgoing.topic
+        if origin is None or origin.topic != topic:
+            return outgoing
+        groups = self.destinations.addressees(topic, [each.group for each in failures])
+        address = address_headers(topic, groups) if groups else ()
+        return outgoing._replace(headers=[*(outgoing.headers or ()), *address])
+
+    def _note_sent(self, chosen: list[QueuedLetter]) -> list[EncodedRecord]:
+        for letter, _, _, others in chosen:
+            if others:
+                self._sent_letters |= {
+                    (letter.partition, letter.record.offset),
+                    *(each[:2] for each in others),
+                }
         return [each.outgoing for each in chosen]
+
+    def _marks_after(self, queued: list[QueuedLetter], chosen: list[QueuedLetter]) -> dict[int, ReplayMarks]:
+        spans = {partition: [*self._empty_spans[partition]] for partition in self.marks}
+        for each in queued:
+            spans[each.letter.partition].append(each.letter.span)
+        for partition, offset, _ in chain.from_iterable(each.others for each in chosen):
+            spans[partition].append(range(offset, offset + 1))
+        return {partition: marks.with_spans(spans[partition]) for partition, marks in self.marks.items()}
+
+    def _has_room(self, queued: list[QueuedLetter], chosen: list[QueuedLetter]) -> bool:
+        """Half of the room stays free, so that the replay's later commits fit too."""
+        marks = self._marks_after(queued, chosen).values()
+        return all(len(each.metadata()) <= MAX_METADATA // 2 for each in marks)
 
     async def _take_over(self) -> None:
         """A client that may use only the ids of its own `transactional_id` gets one of those."""
@@ -195,13 +277,10 @@ class DeadLetterReplay:
             self._writer, self._other_prefix = self._writer_for(f"{self._other_prefix}-{self._group}"), None
             await self._writer.prepare()
 
-    async def _commit(self, chosen: list[QueuedLetter]) -> None:
-        spans = {partition: [*self._empty_spans[partition]] for partition in self.marks}
-        for each in chosen:
-            spans[each.letter.partition].append(each.letter.span)
+    async def _commit(self, queued: list[QueuedLetter], chosen: list[QueuedLetter]) -> None:
         offsets, metadata = {}, {}
-        for index, old in self.marks.items():
-            marks, partition = old.with_spans(spans[index]), TopicPartition(self.topic, index)
+        for index, marks in self._marks_after(queued, chosen).items():
+            partition = TopicPartition(self.topic, index)
             if len(text := marks.metadata()) <= MAX_METADATA:
                 offsets[partition], metadata[partition] = marks.first_unmarked, text
             elif not all(each.again for each in chosen):

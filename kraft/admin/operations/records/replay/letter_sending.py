@@ -99,10 +99,23 @@ class LetterSender(DeadLetterReplay):
     """
 
     def __init__(
-        self, target: Target, query: RecordQuery, topic_id: str, *, may_mark: bool, rate: float | None = None
+        self,
+        target: Target,
+        query: RecordQuery,
+        topic_id: str,
+        *,
+        may_mark: bool,
+        all_groups: bool,
+        rate: float | None = None,
     ) -> None:
         self._pacer = None if rate is None else Pacer(rate)
-        super().__init__(target.client.runtime, query.topic, replay_group(query.topic), target.timeout)
+        super().__init__(
+            target.client.runtime,
+            query.topic,
+            replay_group(query.topic),
+            target.timeout,
+            all_groups=all_groups,
+        )
         self.is_marking = may_mark
         self._orphans = 0
         self._target = target
@@ -169,11 +182,12 @@ class LetterSender(DeadLetterReplay):
                 return await super()._write(queued)
             except KafkaError as error:
                 self._go_on_if_denied(error)
+        chosen = self._merged(queued)
         producer = IdempotentProducer(
             self._target.cluster, writing_options(self._target), on_acknowledged=self._acknowledged.append
         )
         try:
-            for topic, value, key, headers, partition, timestamp in (each.outgoing for each in queued):
+            for topic, value, key, headers, partition, timestamp in (each.outgoing for each in chosen):
                 await producer.send(
                     topic, value, key=key, partition=partition, timestamp_ms=timestamp, headers=headers
                 )
@@ -184,7 +198,7 @@ class LetterSender(DeadLetterReplay):
             raise
         finally:
             await close_quietly(producer)
-        return [each.outgoing for each in queued]
+        return self._note_sent(chosen)
 
     def _go_on_if_denied(self, error: KafkaError) -> None:
         if error.code not in _DENIALS:

@@ -25,17 +25,20 @@ from kraft.admin.operations.records.scanning.merge import Match
 from kraft.admin.operations.records.scanning.ranges import format_cursor, require_online
 from kraft.admin.operations.records.scanning.scan import TopicScan, payload_size
 from kraft.admin.operations.records.write_checks import WriteCheck
-from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import refuse_internal, select_partitions
 from kraft.client.producing.outbox import ignore
 from kraft.client.producing.partitioners import Partitioner
 from kraft.sdk.flows.dead_letters import is_bare
+from kraft.sdk.flows.replay.destinations import ReplayDestinations, audience_text
+from kraft.sdk.flows.replay.failed_records import FailedRecords
 from kraft.sdk.flows.replay.marks import ReplayMarks
 from kraft.sdk.flows.replay.origins import ReplayOrigins
 
 SAMPLE_RECORDS: Final = 5
 _SAMPLE_TEXT: Final = 500
+_MOST_GROUPS: Final = 100
+"""The groups of one topic that a preview names."""
 
 
 class _Selection:
@@ -47,15 +50,15 @@ class _Selection:
         self.count = self.size = 0
         self.idle_patterns = list(dropped)
 
+    def include(self, match: Match) -> None:
+        partition, offset = match[0], match[1].offset
+        known = self.ranges.get(partition, range(offset, offset))
+        self.ranges[partition] = range(min(known.start, offset), max(known.stop, offset + 1))
+
     def add(self, matches: list[Match]) -> None:
         self.sample += matches[: SAMPLE_RECORDS - len(self.sample)]
         self.count += len(matches)
         self.size += payload_size(matches)
-        for partition, record in matches:
-            known = self.ranges.get(partition, range(record.offset, record.offset))
-            self.ranges[partition] = range(
-                min(known.start, record.offset), max(known.stop, record.offset + 1)
-            )
         if self.idle_patterns:
             names = {name for _, record in matches for name, _ in record.headers}
             self.idle_patterns = [
@@ -72,6 +75,7 @@ class _Destinations:
 
     def __init__(self, target: Target, route: ReplayRoute) -> None:
         self.counts = Counter[str]()
+        self.shared = ReplayDestinations(target.cluster, all_groups=route.all_groups)
         self._target = target
         self._route = route
         self._checks: dict[str, WriteCheck] = {}
@@ -81,10 +85,15 @@ class _Destinations:
         if topic not in self._checks:
             refuse_internal(await known_topic(self._target, topic))
             self._checks[topic] = await WriteCheck.prepare(self._target, topic, self._route.hashing)
+            await self.shared.check(topic)
         return self._checks[topic]
 
     async def add(self, match: Match) -> None:
         route = self._route
+        if route.to is None and route.return_of(match[1]) is None:
+            reason = f"the record at offset {match[1].offset} of {route.topic}-{match[0]} names no origin"
+            advice = f"Name the destination with --to. `--to {route.topic}` writes to the same topic again."
+            raise invalid(reason, advice)
         topic, draft = route.draft(match)
         check = await self.check_for(topic)
         self.counts[topic] += 1
@@ -96,10 +105,10 @@ class _Destinations:
 
     async def notes(self) -> tuple[str, ...]:
         """Raises OperationError for a partition that a topic lacks."""
-        notes: tuple[str, ...] = ()
+        notes = tuple(self.shared.notes)
         for topic, check in self._checks.items():
             select_partitions(await known_topic(self._target, topic), self._partitions[topic])
-            notes += _notes_on_compaction(check, topic) + await check.finish()
+            notes += await check.finish()
         return notes
 
 
@@ -112,11 +121,13 @@ class _Letters:
         self._target = target
         self._route = route
         self._again = again
-        self._returning = self._replayed = 0
+        self._returning = self._replayed = self._merged = 0
+        self._failed = FailedRecords()
+        self._groups: dict[str, set[str | None]] = defaultdict(set)
         self._reads_tasks = False
 
     async def admit(self, match: Match) -> bool:
-        """Whether a match is to be replayed."""
+        """Whether a match is a part of the replay."""
         partition, record = match
         if not self._route.is_letter(record):
             return True
@@ -126,20 +137,32 @@ class _Letters:
             self._replayed += 1
             if not self._again:
                 return False
-        if self._route.return_of(record) is not None:
-            self._returning += 1
-            self._reads_tasks |= is_bare(record)
         return True
 
-    def choice(self, destinations: Counter[str]) -> LetterChoice | None:
-        """Raises OperationError if the replay would write other records back among the dead letters."""
+    def is_first(self, match: Match) -> bool:
+        """Count an admitted match. Returns False if an earlier dead letter returns the same record."""
+        record = match[1]
+        is_first = not self._route.is_letter(record) or self._failed.add(*match)
+        self._merged += not is_first
+        if (origin := self._route.return_of(record)) is not None:
+            self._returning += is_first
+            self._reads_tasks |= is_bare(record)
+            if len(groups := self._groups[origin.topic]) < _MOST_GROUPS or origin.group is None:
+                groups.add(origin.group)
+        return is_first
+
+    def choice(self, destinations: _Destinations) -> LetterChoice | None:
         if self.marks is None:
             return None
-        if self._route.to is None and (others := destinations[self._route.topic]):
-            reason = f"the matches include dead letters, and {counted(others, 'record')} without an origin"
-            raise invalid(reason, "Name the destination with --to, or choose the records with --header.")
+        addressees = [destinations.shared.addressees(*each) for each in self._groups.items()]
         return LetterChoice(
-            dict(destinations), self._returning, self._replayed, self._again, self._reads_tasks
+            dict(destinations.counts),
+            self._returning,
+            self._replayed,
+            self._again,
+            self._reads_tasks,
+            self._merged,
+            audience_text(addressees),
         )
 
 
@@ -153,12 +176,13 @@ async def plan_replay(
     partitioner: Partitioner | None = None,
     header_changes: HeaderChanges = UNCHANGED,
     again: bool = False,
+    all_groups: bool = False,
     on_progress: Callable[[TopicScan], None] = ignore,
 ) -> ReplayPlan:
-    """Count the matches. Without a `destination`, they return to their origin, or else to their own topic."""
+    """Count the matches. Without a `destination`, each match must be a dead letter that names its origin."""
     if keep_partitions and partitioner:
         raise invalid("kept partitions and a partitioner cannot be used together", "Pass one of them.")
-    route = ReplayRoute(query.topic, destination, keep_partitions, keep_timestamps, partitioner)
+    route = ReplayRoute(query.topic, destination, keep_partitions, keep_timestamps, partitioner, all_groups)
     destinations, letters = _Destinations(target, route), _Letters(target, route, again=again)
     if destination is not None:
         await destinations.check_for(destination)
@@ -174,7 +198,9 @@ async def plan_replay(
             for each in matches:
                 if found.count + len(chosen) == query.limit:
                     break
-                if await letters.admit(each):
+                if is_admitted := await letters.admit(each):
+                    found.include(each)
+                if is_admitted and letters.is_first(each):
                     chosen.append(each)
                     await destinations.add(each)
                 else:
@@ -183,7 +209,7 @@ async def plan_replay(
             on_progress(scan)
             if found.count == query.limit:
                 break
-    choice = letters.choice(destinations.counts)
+    choice = letters.choice(destinations)
     notes = scan.resolved.notes + scan.warnings + found.notes + await destinations.notes()
     if letters.marks == {}:
         notes += (unmarked_note(query.topic),)
@@ -209,13 +235,6 @@ def _notes_on_rest(scan: TopicScan) -> tuple[str, ...]:
     if not scan.cursor or scan.matched == scan.decoder.query.last:
         return ()
     return (f"the search stopped after {scan.done:,} of {scan.total:,} offsets; the rest is not replayed",)
-
-
-def _notes_on_compaction(check: WriteCheck, name: str) -> tuple[str, ...]:
-    effect = "each replayed record replaces the newest value of its key"
-    if not check.configs:
-        return (f"the configs of {name} cannot be read; in a compacted topic, {effect}",)
-    return (f"{name} is compacted: {effect}",) if check.is_compacted else ()
 
 
 async def require_known_origins(target: Target, plan: ReplayPlan) -> None:

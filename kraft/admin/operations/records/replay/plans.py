@@ -46,6 +46,7 @@ class ReplayRoute(msgspec.Struct, frozen=True):
     keep_partitions: bool
     keep_timestamps: bool
     partitioner: Partitioner | None
+    all_groups: bool = False
 
     @property
     def hashing(self) -> Partitioner:
@@ -74,6 +75,8 @@ class ReplayRoute(msgspec.Struct, frozen=True):
         topic, is_kept = self.to or self.topic, self.keep_partitions
         if origin := self.return_of(match[1]):
             topic, partition = origin.topic, origin.partition
+        if self.keep_timestamps and self.is_letter(match[1]) and (failed := origin_of(headers)):
+            timestamp = timestamp if failed.timestamp is None else failed.timestamp
         if origin or topic == self.topic:
             is_kept = not self.partitioner
         time = timestamp if self.keep_timestamps else None
@@ -86,6 +89,9 @@ class LetterChoice(msgspec.Struct, frozen=True):
     `returning` counts those that go back to their origin, without the headers of their failure. `replayed`
     counts those that were replayed before, which are left out unless the replay is `again`. With
     `reads_tasks`, some dead letters lack their task, which is then read from its topic.
+
+    `merged` counts the dead letters whose record another dead letter returns. `audience` says who reads
+    the records that return to their origin.
     """
 
     destinations: dict[str, int]
@@ -93,6 +99,8 @@ class LetterChoice(msgspec.Struct, frozen=True):
     replayed: int
     again: bool
     reads_tasks: bool
+    merged: int
+    audience: str | None
 
 
 class ReplayPlan(msgspec.Struct, frozen=True):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 
 from msgspec.structs import replace
@@ -18,6 +18,7 @@ from kraft.admin.operations.records.scanning.scan import TopicScan
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import id_text
 from kraft.client.producing.outbox import ignore
+from kraft.sdk.flows.replay.sending import Letter
 from kraft.sdk.outgoing import EncodedRecord
 
 
@@ -35,7 +36,10 @@ async def apply_replay(
         return ProduceReport(plan.destination, 0, ())
     if plan.letters is not None:
         topic_id = id_text(bytes.fromhex(plan.topic_id))
-        async with LetterSender(target, query, topic_id, may_mark=may_mark, rate=rate) as sender:
+        sender = LetterSender(
+            target, query, topic_id, may_mark=may_mark, all_groups=plan.route.all_groups, rate=rate
+        )
+        async with sender:
             await _send_letters(target, plan, sender, on_progress)
         return sender.report(plan.destination)
     scan = await TopicScan.prepare(target, query)
@@ -61,9 +65,10 @@ async def apply_replay(
     return writer.report
 
 
-async def _send_letters(
-    target: Target, plan: ReplayPlan, sender: LetterSender, on_progress: Callable[[int], None]
-) -> None:
+async def _chosen_letters(
+    target: Target, plan: ReplayPlan, sender: LetterSender
+) -> AsyncGenerator[tuple[Letter, bool], None]:
+    """Read the plan's dead letters. Each comes with whether it is sent in spite of a mark."""
     assert plan.letters is not None
     route, matcher = plan.route, RecordMatcher(await RecordDecoder.load(target, plan.query))
     async with aclosing(sender.letters()) as steps:
@@ -71,23 +76,34 @@ async def _send_letters(
             matching = set(map(id, await matcher.matches([each.record for each in letters])))
             for letter in (each for each in letters if id(each.record) in matching):
                 again = plan.letters.again or not route.is_letter(letter.record)
-                if sender.is_replayed(letter) and not again:
+                is_previewed = route.draft((letter.partition, letter.record))[0] in plan.letters.destinations
+                if is_previewed and (again or not sender.is_replayed(letter)):
+                    yield letter, again
+
+
+async def _send_letters(
+    target: Target, plan: ReplayPlan, sender: LetterSender, on_progress: Callable[[int], None]
+) -> None:
+    route = plan.route
+    async with aclosing(_chosen_letters(target, plan, sender)) as letters:
+        async for letter, _ in letters:
+            if route.is_letter(letter.record):
+                await sender.choose(letter, route.draft((letter.partition, letter.record))[0])
+    async with aclosing(_chosen_letters(target, plan, sender)) as letters:
+        async for letter, again in letters:
+            topic, draft = route.draft((letter.partition, letter.record))
+            outgoing = EncodedRecord(topic, draft.value, draft.key, list(draft.headers))
+            if origin := route.return_of(letter.record):
+                if (restored := await sender.restored(letter.record, origin)) is None:
                     continue
-                topic, draft = route.draft((letter.partition, letter.record))
-                if topic not in plan.letters.destinations:  # the preview has not shown this dead letter
-                    continue
-                outgoing = EncodedRecord(topic, draft.value, draft.key, list(draft.headers))
-                if origin := route.return_of(letter.record):
-                    if (restored := await sender.restored(letter.record, origin)) is None:
-                        continue
-                    outgoing = restored
-                partition = draft.partition
-                if partition is None and outgoing.key is not None:
-                    count = await target.client.runtime.lookup.partition_count(topic)
-                    partition = plan.partitioner.partition_of(outgoing.key, count)
-                headers = list(plan.header_changes.applied(outgoing.headers or ()))
-                outgoing = outgoing._replace(
-                    headers=headers, partition=partition, timestamp_ms=draft.timestamp
-                )
-                await sender.send(letter, outgoing, again=again)
-            on_progress(sender.sent.total())
+                outgoing = restored
+            partition = draft.partition
+            if partition is None and outgoing.key is not None:
+                count = await target.client.runtime.lookup.partition_count(topic)
+                partition = plan.partitioner.partition_of(outgoing.key, count)
+            headers = list(plan.header_changes.applied(outgoing.headers or ()))
+            outgoing = outgoing._replace(headers=headers, partition=partition, timestamp_ms=draft.timestamp)
+            before = sender.sent.total()
+            await sender.send(letter, outgoing, again=again)
+            if sender.sent.total() > before:
+                on_progress(sender.sent.total())

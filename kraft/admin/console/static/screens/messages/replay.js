@@ -37,6 +37,7 @@ export function openReplay(topic, selection, shown) {
       const options = {
         destination: values.destination?.trim(),
         again: Boolean(values.again),
+        all_groups: Boolean(values.all_groups),
         keep_partitions: Boolean(values.keep_partitions),
         keep_timestamps: Boolean(values.keep_timestamps),
         partitioner: values.partitioner || undefined,
@@ -95,6 +96,7 @@ function fields(origins, hasLetters, values) {
       !isReturning && checkbox("Keep partitions", { name: "keep_partitions" }),
       checkbox("Keep timestamps", { name: "keep_timestamps" }),
       hasLetters && checkbox("Repeat earlier replays", { name: "again" }),
+      isReturning && checkbox("For all groups", { name: "all_groups" }),
     ),
     h(
       "div.fields.roomy",
@@ -114,6 +116,7 @@ function planView(plan) {
   return [
     figures(["Records", count(plan.count)], ["Size", size(plan.size)], ...replayed),
     destinations.length > 0 && facts(destinations.map(([topic, n]) => [`To ${topic}`, plural(n, "record")])),
+    plan.letters?.audience && h("p", {}, plan.letters.audience),
     plan.count > 0 &&
       table(plan.sample, { label: "Sample", prefix: "preview_", columns: COLUMNS, key: recordId }),
     plan.count > plan.sample.length &&

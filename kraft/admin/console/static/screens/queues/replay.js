@@ -1,6 +1,7 @@
 /** The dialog that moves a queue's dead letters back into the queue. */
 
 import { apiUrl, post } from "../../core/api.js";
+import { h } from "../../core/dom.js";
 import { count, plural, visibleName } from "../../core/format.js";
 import { optionalNumber } from "../../core/typed_text.js";
 import { openChange } from "../../parts/change.js";
@@ -21,12 +22,14 @@ export function openDeadLetterReplay(queue) {
       ),
       checkbox("Keep the dead letters in their topic", { name: "keep" }),
       checkbox("Repeat earlier replays", { name: "again" }),
+      checkbox("For all groups", { name: "all_groups" }),
     ],
     async preview(values, signal) {
       const options = {
         limit: optionalNumber(values.limit),
         keep: Boolean(values.keep),
         again: Boolean(values.again),
+        all_groups: Boolean(values.all_groups),
       };
       /** @type {{ id: string, plan: Api.LetterReplay }} */
       const { id, plan } = await post(apiUrl("queues", { queue }, "replay"), options, signal);
@@ -36,6 +39,7 @@ export function openDeadLetterReplay(queue) {
           ["Replayed before", count(plan.replayed)],
           ["Dead letters to remove", count(plan.removed)],
         ),
+        plan.audience && h("p", {}, plan.audience),
         plan.notes.map((note) => notice("warn", prose(sentence(note)))),
       ];
       /** @param {Api.LetterReplay} done */
