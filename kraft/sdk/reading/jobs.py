@@ -13,8 +13,10 @@ commit cannot leave those records out.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
-from kraft.client.consuming.offset_lookup import TopicPartition
+if TYPE_CHECKING:
+    from kraft.client.consuming.offset_lookup import TopicPartition
 
 
 class JobProgress:
