@@ -42,6 +42,10 @@ class ProducePurgatory(Generic[P]):
     def __len__(self) -> int:
         return len(self._waits)
 
+    def waiters(self) -> list[DelayedProduce[P]]:
+        """The waiting requests."""
+        return [wait.waiter for wait in self._waits]
+
     def add(self, offset: int, deadline: float, waiter: DelayedProduce[P]) -> None:
         """Wait until the high watermark is at least `offset`, or `deadline` (monotonic seconds) is over."""
         self._waits.append(_Wait(offset, deadline, waiter))

@@ -106,6 +106,8 @@ class ReplicaFetcher:
         self.partitions: dict[TopicIdPartition, LocalReplica] = {}
         self.uncompared: list[LocalReplica] = []
         """The replicas of the latest request that need a comparison first (see `reused_epochs`)."""
+        self.received_bytes = 0
+        """The bytes of records in all replies."""
         self._budget = budget
         self._is_in_sync = is_in_sync
         self._has_overdrawn = False
@@ -386,6 +388,7 @@ class ReplicaFetcher:
             raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "a replica fetch reply lacks its declared size")
         self._session_id = reply.session_id
         self._applied += 1
+        self.received_bytes += declared
         session_epoch = reply.session_epoch or self._session_epoch
         position = 0
         in_writing: list[_InWriting] = []

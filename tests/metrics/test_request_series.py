@@ -26,6 +26,8 @@ from tests.waiting import PATIENCE, until
 
 REQUESTS = "kafka_network_requestmetrics_"
 TOPICS = "kafka_server_brokertopicmetrics_"
+DELAYED = "kafka_server_delayedoperationpurgatory_numdelayedoperations"
+CLEANER = "kafka_log_logcleanermanager_"
 SOCKETS = "kafka_server_socket_server_metrics_"
 FETCHERS = "kafka_server_replicafetchermanager_"
 
@@ -155,3 +157,33 @@ async def test_a_scrape_has_its_stated_size_at_10000_partitions_and_1000_clients
     assert text.count("\nkafka_consumergroup_lag{") == 10_000
     assert len(text) < 25_000_000
     assert len(of_node) < 250_000
+
+
+async def test_waiting_requests_and_copied_bytes_are_counted(start) -> None:
+    cluster = await start(1, 2, replica_lag_time_max_ms="600000")
+    await cluster.create("orders", [1, 2])
+    await cluster.produce(1, "orders")
+    await cluster.shows(TOPICS + "replicationbytesin_total", [0, len(BATCH)])
+    await cluster.shows(DELAYED, [0, 0], delayedOperation="Fetch")
+    async with AsyncExitStack() as stack:
+        fetches = []
+        for _ in range(3):  # equal fetches wait as one
+            client = await stack.enter_async_context(ClusterClient(cluster.plan.bootstrap, ClusterOptions()))
+            await client.refresh(["orders"])
+            end = (await cluster.scrape())("kafka_log_log_logendoffset", topic="orders")[0]
+            fetches.append(asyncio.create_task(KnownTraffic(client).fetch(1, "orders", int(end), 100_000)))
+        await cluster.shows(DELAYED, [3, 0], delayedOperation="Fetch")
+        await cluster.produce(1, "orders")
+        await asyncio.gather(*fetches)
+    await cluster.shows(DELAYED, [0, 0], delayedOperation="Fetch")
+
+
+async def test_the_cleaner_shows_a_log_that_is_not_dirty_enough(start) -> None:
+    cluster = await start(log_cleaner_backoff_ms="10")
+    configs = {"cleanup_policy": "compact", "min_cleanable_dirty_ratio": 1, "segment_bytes": 1 << 20}
+    await cluster.create("prices", [1], **configs)
+    await cluster.shows(CLEANER + "max_dirty_percent", [0])
+    for _ in range(2):
+        assert not await cluster.produce(1, "prices", batch=build_batch([(0, b"key", bytes(600_000))]))
+    samples = await cluster.shows(CLEANER + "max_dirty_percent", [100])
+    assert samples(CLEANER + "uncleanable_partitions_count") == [0]

@@ -521,6 +521,7 @@ class BrokerServer:
         bucket = Bucket(self, base, self._replication.syncs, network.open_store, self._overdue_erasures)
         iceberg = Iceberg(self, base, bucket)
         self._maintenance = _maintenance(base, self._replication.syncs, self._find_spared, bucket, iceberg)
+        self.cleaner = self._maintenance.cleaner
         self._eraser = LogEraser(base, self._maintenance.durability)
         self._liveness = _liveness(base, self._replication, self._roles_changed)
         self._coordination = _coordination(base, self._liveness.lease, self._share_states_pending)

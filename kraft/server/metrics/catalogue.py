@@ -6,8 +6,10 @@ from typing import Final
 
 from kraft.server.metrics.naming import (
     MetricSpec,
+    labelled_mbean,
     mbean,
     plain,
+    purgatory,
     raft,
     replica_fetchers,
     respelled,
@@ -152,6 +154,7 @@ class BrokerMetrics:
     )
     ISR_SHRINKS = mbean(f"{_REPLICAS}.IsrShrinksPerSec", "Times that the ISR of a led partition shrank.")
     ISR_EXPANDS = mbean(f"{_REPLICAS}.IsrExpandsPerSec", "Times that the ISR of a led partition grew.")
+    REPLICATION_IN = mbean(f"{_TOPICS}.ReplicationBytesInPerSec", "Bytes of batches copied from leaders.")
     FOLLOWER_LAG = replica_fetchers(
         "MaxLag", "The most committed offsets that a replica lacks. Absent if its leader does not answer."
     )
@@ -176,6 +179,23 @@ class BrokerMetrics:
     CUT_PUSHES = plain(
         "kraft_client_metrics_cut_pushes_total", "Pushes of client metrics that exceeded a limit."
     )
+
+
+class CleanerMetrics:
+    """Compaction.
+
+    Scope `node`, on brokers.
+    """
+
+    DIRTIEST = mbean("log.LogCleanerManager.max-dirty-percent", "Dirty share of the dirtiest log.")
+    SINCE_RUN = mbean("log.LogCleanerManager.time-since-last-run-ms", "Time since the last search for a log.")
+    UNCLEANABLE = labelled_mbean(
+        "log.LogCleanerManager.uncleanable-partitions-count",
+        "Logs whose cleaning has failed.",
+        "logDirectory",
+    )
+    CLEAN_TIME = mbean("log.LogCleaner.max-clean-time-secs", "Duration of the latest cleaning.")
+    DEAD_THREADS = mbean("log.LogCleaner.DeadThreadCount", "Always 0: a failed cleaner stops the node.")
 
 
 class RequestMetrics:
@@ -204,6 +224,8 @@ class RequestMetrics:
     SEND_TIME = mbean(f"{_REQUESTS}.ResponseSendTimeMs", "Time until the socket has all of it.", *_STAGE)
     QUEUED = mbean("network.RequestChannel.RequestQueueSize", "Connections whose request waits for a turn.")
     QUEUED_RESPONSES = mbean("network.RequestChannel.ResponseQueueSize", "Queues of responses that wait.")
+    DELAYED = purgatory("NumDelayedOperations", "Produce and Fetch requests that wait on partitions.")
+    PURGATORY = purgatory("PurgatorySize", "The same requests, counted once for each watched partition.")
     SESSIONS = mbean("server.FetchSessionCache.NumIncrementalFetchSessions", "Consumers' fetch sessions.")
     SESSION_PARTITIONS = mbean(
         "server.FetchSessionCache.NumIncrementalFetchPartitionsCached", "Partitions of those sessions."
@@ -747,6 +769,7 @@ SECTIONS: Final = (
     CertificateMetrics,
     TrafficMetrics,
     BrokerMetrics,
+    CleanerMetrics,
     RequestMetrics,
     ConnectionMetrics,
     LoadMetrics,

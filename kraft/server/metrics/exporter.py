@@ -21,6 +21,7 @@ from kraft.server.metrics.collectors.autopilot import collect_autopilot
 from kraft.server.metrics.collectors.broker import BrokerCollector
 from kraft.server.metrics.collectors.bucket import collect_bucket, collect_remote_logs
 from kraft.server.metrics.collectors.certificates import collect_certificates
+from kraft.server.metrics.collectors.cleaner import collect_cleaner
 from kraft.server.metrics.collectors.clients import collect_clients
 from kraft.server.metrics.collectors.connections import ConnectionCollector
 from kraft.server.metrics.collectors.controller import ControllerCollector, DecisionCollector, collect_cluster
@@ -32,6 +33,7 @@ from kraft.server.metrics.collectors.load import SchedulerCollector, collect_bro
 from kraft.server.metrics.collectors.logins import collect_logins
 from kraft.server.metrics.collectors.mirrors import collect_mirrors
 from kraft.server.metrics.collectors.process import LoopCollector, collect_process
+from kraft.server.metrics.collectors.purgatories import collect_purgatories
 from kraft.server.metrics.collectors.quorum import ObserverCollector, VoterCollector
 from kraft.server.metrics.collectors.quotas import collect_client_rates, collect_quotas
 from kraft.server.metrics.collectors.registry import collect_registry
@@ -99,6 +101,8 @@ class Exporter:
                 BrokerCollector(broker),
                 partial(collect_broker_load, broker),
                 partial(collect_bucket, broker),
+                partial(collect_cleaner, broker),
+                partial(collect_purgatories, broker),
                 partial(collect_coordinators, broker),
                 partial(collect_quotas, broker),
                 partial(collect_replica_totals, broker.replicas),

@@ -50,7 +50,7 @@ def plain(name: str, doc: str, *labels: str) -> MetricSpec:
 def mbean(path: str, doc: str, *labels: str) -> MetricSpec:
     """The MBean `kafka.DOMAIN:type=TYPE,name=NAME`, given as `DOMAIN.TYPE.NAME`."""
     name = "kafka_" + re.sub("[.-]", "_", path).lower()
-    metric = plain(re.sub("percent$", "_percent", re.sub("persec$", "_total", name)), doc, *labels)
+    metric = plain(re.sub("(?<!_)percent$", "_percent", re.sub("persec$", "_total", name)), doc, *labels)
     is_meter = metric.strimzi.type == "counter"
     return replace(metric, confluent=MetricNames(name, "untyped" if is_meter else "gauge", labels))
 
@@ -68,10 +68,20 @@ def raft(attribute: str, doc: str) -> MetricSpec:
     return respelled(plain(name, doc), f"kafka_server_raft_metrics_{attribute}", name)
 
 
+def labelled_mbean(path: str, doc: str, label: str) -> MetricSpec:
+    """An MBean whose label Confluent's rules write in lower case."""
+    metric = mbean(path, doc, label)
+    return replace(metric, confluent=replace(metric.confluent, labels=(label.lower(),)))
+
+
 def replica_fetchers(name: str, doc: str) -> MetricSpec:
-    """An MBean of `ReplicaFetcherManager`. Confluent's rules write its label in lower case."""
-    metric = mbean(f"server.ReplicaFetcherManager.{name}", doc, "clientId")
-    return replace(metric, confluent=replace(metric.confluent, labels=("clientid",)))
+    """An MBean of `ReplicaFetcherManager`."""
+    return labelled_mbean(f"server.ReplicaFetcherManager.{name}", doc, "clientId")
+
+
+def purgatory(name: str, doc: str) -> MetricSpec:
+    """An MBean of `DelayedOperationPurgatory`."""
+    return labelled_mbean(f"server.DelayedOperationPurgatory.{name}", doc, "delayedOperation")
 
 
 def socket_server(attribute: str, doc: str, *labels: str, strimzi: str = "") -> MetricSpec:

@@ -33,7 +33,8 @@ VARYING = re.compile(
     "timems|_rate$|fetchrate|_time|latency|percent|_disk_"  # times and rates
     "|raft|appliedrecord|applied_record"  # the two metadata logs have different records
     "|socketserver|logdirectory(offline|cordoned)"  # the labels name threads and paths
-    "|totalfetchrequests|fetchsessioncache|queuesize"  # Kafka's followers send Fetch requests too
+    "|totalfetchrequests|fetchsessioncache|queuesize|purgatory"  # Kafka's followers send Fetch requests too
+    "|replicationbytesin"  # and copy other internal records
 )
 """The metrics whose values cannot be equal. All others are compared."""
 

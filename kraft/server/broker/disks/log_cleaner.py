@@ -130,6 +130,12 @@ class LogCleaner(Part):
         """The logs that have had their turn in this round."""
         self.backlog_bytes = 0
         """The dirty bytes of all logs that were due when the cleaner last chose a log."""
+        self.dirtiest_ratio = 0.0
+        """The largest dirty ratio of any compacted log at that time."""
+        self.last_search = clock.monotonic()
+        """That time."""
+        self.last_seconds = 0.0
+        """The duration of the latest cleaning."""
         self._configured = asyncio.Event()
         self._events = Events("log")
 
@@ -196,7 +202,7 @@ class LogCleaner(Part):
             if now < ended + max(took, backoff)
         }
         due: dict[LocalReplica, float] = {}
-        backlog_bytes = 0
+        backlog_bytes, dirtiest_ratio = 0, 0.0
         for number, partition in enumerate(self._replicas, 1):
             if number % CLEANER_LOGS_PER_STEP == 0:
                 await asyncio.sleep(0)
@@ -212,10 +218,13 @@ class LogCleaner(Part):
             except KafkaError as error:
                 self._mark_uncleanable(partition, error)
                 continue
-            if cleanable is not None and cleanable.is_due(partition.log.config):
+            if cleanable is None:
+                continue
+            dirtiest_ratio = max(dirtiest_ratio, cleanable.ratio)
+            if cleanable.is_due(partition.log.config):
                 due[partition] = cleanable.ratio
                 backlog_bytes += cleanable.dirty
-        self.backlog_bytes = backlog_bytes
+        self.backlog_bytes, self.dirtiest_ratio, self.last_search = backlog_bytes, dirtiest_ratio, now
         return due
 
     def _cleanable(self, partition: LocalReplica, now_ms: int) -> CleanableRange | Load | None:
@@ -264,7 +273,7 @@ class LogCleaner(Part):
         if not log.config.compacts:  # the log has repeated a missed cleaning
             self._replicas.report_fitness(partition, self._clock.monotonic())
         await save_cleaned_offsets(self._replicas, self._directories, self._clock)
-        seconds = round(self._clock.monotonic() - began, 3)
+        seconds = self.last_seconds = round(self._clock.monotonic() - began, 3)
         cleaned_to = log.compaction.cleaned_to
         self._events.info(
             "log.cleaned", **_name(partition), to=cleaned_to, before=size, after=log.size, seconds=seconds
@@ -321,6 +330,10 @@ class LogCleaner(Part):
     def _check_wanted(self, partition: LocalReplica) -> None:
         if not self._is_wanted(partition):
             raise CleaningAborted
+
+    def uncleanable(self) -> list[LocalReplica]:
+        """The replicas whose cleaning has failed."""
+        return [each for key in self._uncleanable if (each := self._replicas.by_key(key)) is not None]
 
     def retry(self, partition: LocalReplica) -> None:
         """Make an uncleanable log eligible again."""

@@ -42,6 +42,7 @@ class FollowerCollector:
         rates = [self._rates[leader].read(count, now) for leader, count in busy.items()]
         known = [each for each in rates if each is not None]
         out.add(BrokerMetrics.FOLLOWER_FETCH_RATE, min(known, default=None) if rates else 0, _CLIENT_ID)
+        out.add(BrokerMetrics.REPLICATION_IN, sum(each.received_bytes for each in fetchers.values()))
         out.add(BrokerMetrics.FOLLOWER_LAG, await self._largest_lag(out), _CLIENT_ID)
 
     async def _largest_lag(self, out: Exposition) -> int | None:

@@ -326,6 +326,11 @@ class FetchHandler:
         return cast("list[ResponsePart]", (yield from steps))
 
 
+def waiting_fetches(watcher: object) -> tuple[int, int]:
+    """The consumers' fetches for which a partition's watcher stands, and the partitions that each watches."""
+    return watcher.extent() if isinstance(watcher, _DelayedFetch) else (0, 0)
+
+
 class _DelayedFetch:
     """One fetch request, which watches its partitions until it has enough bytes."""
 
@@ -361,6 +366,11 @@ class _DelayedFetch:
         self._remote_loads: RemoteFetchLoads | None = None
         self._joined_for = 0.0
         """The seconds that this fetch has waited for a head."""
+
+    def extent(self) -> tuple[int, int]:
+        """See `waiting_fetches`."""
+        joined = 0 if self._coalesced is None else len(self._coalesced.joined)
+        return 0 if self._slot is None else 1 + joined, max(1, len(self._watched))
 
     def encode(self) -> list[ResponsePart]:
         """Encode the response from the latest results."""

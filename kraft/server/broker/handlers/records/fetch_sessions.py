@@ -170,6 +170,10 @@ class FetchSessionCache:
     def __len__(self) -> int:
         return len(self._sessions)
 
+    def sessions(self) -> list[FetchSession]:
+        """All sessions."""
+        return list(self._sessions.values())
+
     @property
     def partitions(self) -> int:
         """The partitions of all sessions."""
