@@ -29,6 +29,7 @@ _PLUGINS: Final = (
     "KAFKA_REST_RESOURCE_EXTENSION_CLASS",
     "REST_SERVLET_INITIALIZOR_CLASSES",
 )
+_SETTINGS_FILE: Final = re.compile(r"(schema-registry|kafka-rest)\.properties|^/bitnami/schema-registry/etc")
 _FIRST_WITH_WHOLE_VERSIONS: Final = 8
 """Earlier registries answer a registration with the id alone."""
 
@@ -74,7 +75,8 @@ def read_http_service(known: KnownService) -> HttpService:
     unknown = [
         it for it, text in variables.items() if UNKNOWN in text and it.startswith(_PREFIXES[known.kind])
     ]
-    if unread := [*unread_commands(known), *unknown]:
+    mounted = [f"the file {each}" for each in service.mounts if _SETTINGS_FILE.search(each)]
+    if unread := [*unread_commands(known), *unknown, *mounted]:
         obstacle = f"dev has not read {unread[0]}."
     elif not plain_ports:
         obstacle = "it has only TLS."

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
 from typing import Final
 
 from cli.dev.compose.kinds import Kind, KnownService
 from cli.dev.compose.nodes import ServiceNode
+from kraft.admin.operations.errors import OperationError
 
 _MOST_NAMES: Final = 12
 
@@ -34,10 +36,11 @@ def omission_lines(services: Sequence[KnownService], nodes: Sequence[ServiceNode
 
 def unserved_ports(services: Sequence[KnownService], named: Collection[int]) -> Iterator[str]:
     """The published ports of Kafka's services, other than the `named` ports that are served or closed."""
-    of_kafka = [each.service for each in services if each.kind is not Kind.OTHER]
-    if ports := [
-        f"{port} ({it.name})" for it in of_kafka for port in it.published_ports if port not in named
-    ]:
+    ports: list[str] = []
+    for service in (each.service for each in services if each.kind is not Kind.OTHER):
+        with suppress(OperationError):  # such a service does not run here, so its mistakes stop nothing
+            ports += [f"{port} ({service.name})" for port in service.published_ports if port not in named]
+    if ports:
         yield f"published ports that nothing serves: {_listed(ports)}"
 
 

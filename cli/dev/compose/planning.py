@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -76,7 +77,7 @@ def _prepare(
     assignments = read_assignments(options.assignments, [each.service.name for each in of_nodes], _OWN_KEYS)
     nodes = [read_node(it, services, directory, _overrides(assignments, it.service.name)) for it in of_nodes]
     clusters = form_clusters(nodes, [each.service for each in services if each.kind is Kind.ZOOKEEPER])
-    hosts = {name for each in services for name in each.service.host_names}
+    hosts = set(_host_names(services))
     verdicts = [try_cluster(each, hosts) for each in clusters]
     closed = [line for each in verdicts for line in each.closed]
     notes = list(omission_lines(services, nodes))
@@ -120,6 +121,12 @@ def _prepare(
     for line in (*notes, *(f"warning: {each}" for each in warnings)):
         say(line)
     return prepared
+
+
+def _host_names(services: Sequence[KnownService]) -> Iterator[str]:
+    for each in services:
+        with suppress(OperationError):  # a mistake in another service does not concern Kafka
+            yield from each.service.host_names
 
 
 def _container_lines(drafts: Sequence[ClusterDraft]) -> Iterator[str]:

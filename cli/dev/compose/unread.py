@@ -32,11 +32,15 @@ SETTINGS_FILES: Final = (
 _NAMES_SETTINGS: Final = re.compile(
     rf"(?<!client)(?<!log4j)\.properties|\bconfig\b|/etc/kafka/?$|KAFKA_\w+=|{UNKNOWN}"
 )
+_NAMES_LOGINS: Final = re.compile(r"\.conf\b|jaas")
 _WRITES_WHAT_IT_NAMES: Final = re.compile(
     r"sed|awk|cp|ln|mv|rm|tee|touch|tar|unzip|envsubst|dub|ub|curl|wget|keytool|openssl"
-    r"|apt(-get)?|apk|yum|(micro)?dnf|install_packages|pip3?|useradd|groupadd"
+    r"|apt(-get)?|apk|yum|(micro)?dnf|install_packages|rpm|dpkg|gpg|pip3?|useradd|groupadd"
 )
-_WRITES_NOTHING: Final = re.compile(r"kafka-[a-z-]+|zookeeper-[a-z-]+|cat|date|hostname|id|pwd|whoami|ulimit")
+_WRITES_NOTHING: Final = re.compile(
+    r"kafka-[a-z-]+|zookeeper-[a-z-]+|cat|date|hostname|id|pwd|whoami|ulimit"
+    r"|head|cut|tr|wc|stat|sync|which|uname|seq|getent|basename|dirname"
+)
 _SCRIPT_OF_IMAGE: Final = re.compile(
     r"/etc/(confluent|kafka)/docker/(run|launch|configure\w*|ensure|bash-config|kafka\.properties\.template)"
     r"|/opt/bitnami/scripts/.+|/docker-entrypoint-initdb\.d(/.+)?|/(run|entrypoint)\.sh|/usr/bin/start-kafka\.sh"
@@ -90,25 +94,30 @@ def _is_expected(service: Service, path: str, others: Sequence[KnownService]) ->
 def _may_change_settings(command: Command, *, is_read: bool) -> bool:
     """A known program changes only the files that it names. Any other program may change everything.
 
-    A text that is written to a script may assign variables there, even if the text `is_read`.
+    A text that is written to a script of the image will run. Many files add `kafka-storage format` in this
+    way, which only reads the settings.
     """
     target = command.redirections.get(">") or command.redirections.get(">>", "")
-    words = [*command.arguments, command.redirections.get("<<", "")]
     if _SCRIPT_OF_IMAGE.fullmatch(target):
-        return any(
-            re.search(r"KAFKA_\w+=|\.properties[\"']?\s*$", each) and "kafka-storage" not in each
-            for each in words
-        )
+        text = " ".join([*command.arguments, command.redirections.get("<<", "")])
+        assigns = re.search(r"KAFKA_\w+=", text) is not None
+        edits = ".properties" in re.sub(r"kafka-storage(\.sh)? format[^;&|\n]*", "", text)
+        return assigns or edits or not is_read
     if is_read:
         return False
-    if _NAMES_SETTINGS.search(target):
+    if _names_input(target):
         return True
     if _WRITES_WHAT_IT_NAMES.fullmatch(command.program):
-        return any(map(_NAMES_SETTINGS.search, command.arguments))
+        return any(map(_names_input, command.arguments))
     is_harmless = WAITING_AND_PRINTING.fullmatch(command.program) or _WRITES_NOTHING.fullmatch(
         command.program
     )
     return not is_harmless and not _SCRIPT_OF_IMAGE.fullmatch(command.path)
+
+
+def _names_input(word: str) -> bool:
+    """A JAAS file that was edited unseen may have a placeholder, which would then serve as a password."""
+    return bool(_NAMES_SETTINGS.search(word) or _NAMES_LOGINS.search(word))
 
 
 def _shown(word: str) -> str:

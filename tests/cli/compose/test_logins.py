@@ -153,6 +153,12 @@ def test_a_registry_whose_logins_cannot_be_kept_stays_closed(tmp_path, variables
     assert settings_of(prepared)["schema.registry.listener"].startswith("localhost:")
 
 
+def test_a_registry_with_a_file_of_settings_stays_closed(tmp_path):
+    service = {"image": "bitnami/schema-registry", "volumes": ["./s:/bitnami/schema-registry/etc"]}
+    _, (line,) = planned(tmp_path, file_of(k=kafka(), registry=service))
+    assert "registry stays closed: dev has not read the file /bitnami/schema-registry/etc" in line
+
+
 def test_only_listeners_for_containers_get_a_twin_and_tls_keeps_its_name(tmp_path):
     node = kafka(
         {"ports": ["1:1"], "volumes": ["./s:/s"]},

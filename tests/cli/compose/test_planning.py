@@ -156,7 +156,7 @@ def test_omissions_are_named_once(tmp_path):
           a: {node}
           b: {node}
           ui: {{image: kafbat/kafka-ui, environment: {{KAFKA_LISTENERS: x}}}}
-          db: {{image: postgres, env_file: missing.env}}
+          db: {{image: postgres, env_file: missing.env, hostname: "${{NO_SUCH_HOST:?}}"}}
           later: {{image: redis, profiles: [later]}}
           init: {{image: apache/kafka, command: "sh -c 'sleep 1; kafka-acls --add; kafka-acls --add'"}}
           registry:

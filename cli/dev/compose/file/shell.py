@@ -28,7 +28,7 @@ _SUBSTITUTION: Final = r"\$\((?:[^()]|\((?:[^()]|\([^()]*+\))*+\))*+\)|`[^`]*+`|
 _QUOTED: Final = rf"""'[^']*+'|"(?:\\[\s\S]|{_SUBSTITUTION}|[^"\\])*+"|\\[\s\S]"""
 _WORD: Final = rf"(?:{_QUOTED}|{_SUBSTITUTION}|[^\s;&|()<>])++"
 _TOKEN: Final = re.compile(
-    rf"""\\\n|#.*|(?P<redirection>>>?|<<)[ \t]*+(?P<operand>{_WORD})"""
+    rf"""\\\n|#.*|1?(?P<redirection>>>?|<<)[ \t]*+(?P<operand>{_WORD})"""
     rf"""|(?:\d?[<>]++&?|&>>?)[ \t]*+(?:{_WORD})?|(?P<end>&&|\|\||[\n;&|()])|(?P<word>{_WORD})"""
 )
 _HERE_DOCUMENT: Final = re.compile(r"""(?<!<)<<-?[ \t]*+(['"]?)(\w+)\1(.*+)\n((?:.*+\n)*?)[ \t]*+\2\b""")
@@ -149,6 +149,8 @@ class _ScriptReader:
                     self._assign([self._expanded(each) for each in words], is_certain=self._is_certain)
                 case [first, *rest] if first not in _OPENING | _CLOSING:
                     self._call_with_redirections([first, *rest], depth)
+                case [first, *rest] if first in _CLOSING:
+                    self._call_with_redirections(rest, depth)
         self._is_certain = is_reached
 
     def _call_with_redirections(self, words: Sequence[str], depth: int) -> None:
@@ -158,7 +160,8 @@ class _ScriptReader:
                 redirections[sign[0]] = self._expanded(word[sign.end() :])
             else:
                 others.append(word)
-        self.call(self._fields(others), depth, redirections)
+        if others or redirections:  # without a program, the output of a whole block is redirected
+            self.call(self._fields(others or [":"]), depth, redirections)
 
     def _assign(self, words: Sequence[str], *, is_certain: bool = True) -> None:
         for found in filter(None, map(_ASSIGNMENT.fullmatch, words)):
