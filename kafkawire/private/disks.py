@@ -1,4 +1,7 @@
-"""The calls that describe a broker's reserves, damage and stray logs, and remove strays. Sizes are bytes."""
+"""The calls that describe a broker's reserves, damage and stray logs, and remove the last two.
+
+Sizes are bytes.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +14,8 @@ from kafkawire.private.call import Nothing, PrivateCall
 
 MAX_LISTED_STRAYS: Final = 10_000
 MAX_LISTED_DAMAGE: Final = 100
+MAX_ASKED_REPLICAS: Final = 100
+MAX_LISTED_RANGES: Final = 1000
 
 StrayReason = Literal["topic deleted", "replica moved", "replaced", "unknown", "needed"]
 """A `needed` log belongs to a replica of the broker, and is never removed."""
@@ -27,6 +32,39 @@ class DamagedLog(msgspec.Struct, frozen=True):
     offset: int
     readable_from: int
     lacking: tuple[int, ...] = ()
+
+
+class ReplicaName(msgspec.Struct, frozen=True):
+    """The asked broker's replica of a partition."""
+
+    topic: str
+    topic_id: bytes
+    partition: int
+
+
+class DamagedRange(msgspec.Struct, frozen=True):
+    """The offsets from `start` and before `end`. Unless it `is_located`, the range is only a first hint."""
+
+    start: int
+    end: int
+    is_located: bool = True
+
+
+class ReplicaDamage(msgspec.Struct, frozen=True):
+    """A replica's first MAX_LISTED_RANGES damaged ranges. While it `is_barred`, the replica cannot lead."""
+
+    replica: ReplicaName
+    end_offset: int
+    ranges: tuple[DamagedRange, ...] = ()
+    is_barred: bool = False
+
+
+class DiscardDamage(msgspec.Struct, frozen=True):
+    """The offsets from `start` and before `end`, of which those are given up that no repair brings back."""
+
+    replica: ReplicaName
+    start: int
+    end: int
 
 
 class TruncatedLog(msgspec.Struct, frozen=True):
@@ -91,3 +129,11 @@ REMOVE_STRAYS: Final = PrivateCall(
     "disks.remove_strays", RemoveStrays, Strays, AclOperation.ALTER, changes=True
 )
 """The reply has the logs that were removed."""
+DESCRIBE_DAMAGE: Final = PrivateCall(
+    "disks.damage", list[ReplicaName], list[ReplicaDamage], AclOperation.DESCRIBE, changes=False
+)
+"""Takes at most MAX_ASKED_REPLICAS names. The reply omits the replicas whose logs are not open."""
+DISCARD_DAMAGE: Final = PrivateCall(
+    "disks.discard_damage", DiscardDamage, Nothing, AclOperation.ALTER, changes=True
+)
+"""Also needs DELETE on the topic, as DeleteRecords does."""

@@ -15,7 +15,13 @@ from kafkawire.private.backups import (
 )
 from kafkawire.private.call import PrivateCall
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
-from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
+from kafkawire.private.disks import (
+    DESCRIBE_DAMAGE,
+    DESCRIBE_SPACE,
+    DISCARD_DAMAGE,
+    LIST_STRAYS,
+    REMOVE_STRAYS,
+)
 from kafkawire.private.iceberg import ICEBERG_CALLS
 from kafkawire.private.joining import ROTATE_JOIN_TOKEN
 from kafkawire.private.load import DESCRIBE_LOAD
@@ -45,6 +51,8 @@ _CALLS: Final[list[PrivateCall[Any, Any]]] = [
     DESCRIBE_SPACE,
     LIST_STRAYS,
     REMOVE_STRAYS,
+    DESCRIBE_DAMAGE,
+    DISCARD_DAMAGE,
     # load
     DESCRIBE_LOAD,
     # queues

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -50,6 +49,13 @@ async def until_lost(cluster: SmallCluster) -> dict[str, Any]:
     return lost
 
 
+async def discard_lost(cluster: SmallCluster) -> None:
+    """Follow the doctor's advice until its findings end."""
+    command = (await until_lost(cluster))["command"].removeprefix("kraft ")
+    await cluster.kraft(f"{command} --execute")
+    await until(lambda: findings(cluster), lambda found: not found)
+
+
 async def test_damage_heals_while_a_replica_is_intact_and_has_a_step_otherwise(
     tmp_path: Path, read_back: Callable[..., Any]
 ) -> None:
@@ -81,11 +87,8 @@ async def test_damage_heals_while_a_replica_is_intact_and_has_a_step_otherwise(
 
         for path in (led[1], followed[1]):
             path.write_bytes(b"")
-        finding = await until_lost(cluster)
-        await cluster.kraft(finding["command"].removeprefix("kraft ") + " --execute")
-        assert await values() == written[int(led[2].stem) :]
-
-        await until(lambda: findings(cluster), lambda found: not found)
+        await discard_lost(cluster)
+        assert await values() == written[: int(led[1].stem)] + written[int(led[2].stem) :]
 
 
 async def test_a_coordinator_without_an_intact_replica_has_a_step(tmp_path: Path) -> None:
@@ -99,11 +102,7 @@ async def test_a_coordinator_without_an_intact_replica_has_a_step(tmp_path: Path
         assert list(tmp_path.rglob(MARK_FILE)), "a static voter could not tell a damaged journal"
         (segment,) = segments(cluster, broker, "__consumer_offsets")
         segment.write_bytes(b"")
-        assert "move the partition's directories away" in (await until_lost(cluster))["advice"]
-
-        await nodes.processes[broker].terminate()
-        shutil.rmtree(segment.parent)
-        await nodes.processes[broker].start()
+        await discard_lost(cluster)
 
         async def commits() -> bool:
             return (await cluster.kraft(commit, status=None)).status == 0

@@ -41,6 +41,7 @@ export: drafts
 diff: cluster.yaml
 apply: cluster.yaml --execute
 topics truncate: drafts
+topics discard-damaged: drafts
 topics delete: drafts
 schemas register: refunds-value refund.avsc {registry}  # needs a registry
 schemas import: --source {registry_url}

@@ -20,6 +20,7 @@ from cli.frame.patterns import TOPICS, for_each
 from cli.terminal.documents import OutputFormat
 from cli.terminal.tables import Block, Remark, Table
 from kraft.admin.operations.errors import invalid
+from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.topics.limits import MAX_PARTITIONS, MAX_REPLICATION_FACTOR
 from kraft.admin.operations.topics.listing import TopicList, describe_topic, records_text, summarize_topics
 from kraft.admin.operations.topics.lookup import fetch_topics, is_internal, require_topics
@@ -58,6 +59,9 @@ _Partitions = Annotated[
         show_default=False,
         help="Number of partitions (default: the cluster's)",
     ),
+]
+_ChosenPartitions = Annotated[
+    list[int] | None, typer.Option("--partition", "-p", help="Only this partition; can be repeated")
 ]
 _ReplicationFactor = Annotated[
     int,
@@ -334,9 +338,7 @@ def _loss(plan: TopicDeletionPlan) -> str:
 async def truncate(
     session: Invocation,
     name: TopicPattern,
-    partition: Annotated[
-        list[int] | None, typer.Option("--partition", "-p", help="Only this partition; can be repeated")
-    ] = None,
+    partition: _ChosenPartitions = None,
     before: Annotated[
         str | None, typer.Option(metavar="TIME", help="Only records before a time, such as '2h ago'")
     ] = None,
@@ -376,3 +378,52 @@ async def truncate(
     )
     header = ("partition", "start", "new start", "to delete" if session.is_preview else "deleted", "kept")
     session.show(plan, lambda: [Table(header, rows), *session.finished.values()], [name])
+
+
+@noun.command(
+    "discard-damaged",
+    task="discard the damaged records of topic {name!r}",
+    changes=True,
+    previews=True,
+    examples=["kraft topics discard-damaged orders", "kraft topics discard-damaged orders -p 0 --execute"],
+)
+async def discard_damaged(
+    session: Invocation,
+    name: TopicPattern,
+    partition: _ChosenPartitions = None,
+    force: Annotated[
+        bool, typer.Option("--force", help="Even if a replica that does not answer may have the records")
+    ] = False,
+) -> None:
+    """Give up the damaged records of which no replica has an intact copy.
+
+    All other records stay, and keep their offsets. Shows a preview unless --execute is given.
+    """
+    from kraft.admin.operations.topics import damage
+
+    plan = session.previewed(await damage.plan_discard(session.target, name, partition))
+    session.warn(*plan.warnings)
+    if not (force or session.is_preview):
+        damage.refuse_unknown_replicas(plan)
+    ranges = [(each, lost) for each in plan.partitions for lost in each.lost]
+    if ranges and session.proceeds(f"discard {counted(plan.offsets, 'offset')} of {name}", Impact.DESTROYS):
+        discarded = 0
+        for each, lost in ranges:
+            await damage.discard_range(session.target, plan, each.partition, lost)
+            discarded += lost.offsets
+            session.done(f"discarded {counted(discarded, 'offset')} of {name}", key=name)
+    header = ("partition", "first offset", "last offset", "offsets", "unanswered brokers")
+    rows = [
+        (
+            each.partition,
+            lost.start_offset,
+            lost.end_offset - 1,
+            lost.offsets,
+            ",".join(map(str, each.unanswered)) or "-",
+        )
+        for each, lost in ranges
+    ]
+    nothing = f"nothing to discard: no record of {name} is known to lack an intact copy"
+    session.show(
+        plan, lambda: [Table(header, rows), *session.finished.values()] if rows else [nothing], [name]
+    )

@@ -411,6 +411,7 @@ def _context(
         controller=base.controller,
         log_directories=base.directories,
         log_moves=maintenance.moves,
+        scrubber=maintenance.scrubber,
         durable_starts=DurableStarts(base, maintenance.durability),
         stalls=base.stalls,
         suspected_leaders=SuspectedLeaders(base.broker_links, base.metadata),

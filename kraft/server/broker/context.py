@@ -15,6 +15,7 @@ from kraft.server.broker.coordination.internal_topics import InternalTopics
 from kraft.server.broker.disks.durable_starts import DurableStarts
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_moves import LogMoves
+from kraft.server.broker.disks.log_scrubber import LogScrubber
 from kraft.server.broker.disks.stalls import StallDetector
 from kraft.server.broker.groups.coordinator import GroupCoordinator
 from kraft.server.broker.iceberg.iceberg import Iceberg
@@ -52,6 +53,7 @@ class BrokerContext(AdminContext, frozen=True):
     replicas: Replicas
     log_directories: LogDirectories
     log_moves: LogMoves
+    scrubber: LogScrubber
     durable_starts: DurableStarts
     stalls: StallDetector
     suspected_leaders: SuspectedLeaders

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from kafkawire.frequent.client_versions import BrokerVersions
 from kafkawire.private.clients import UnsupportedClient
-from kafkawire.private.disks import DamagedLog, TruncatedLog
+from kafkawire.private.disks import DamagedLog, DamagedRange, ReplicaDamage, ReplicaName, TruncatedLog
 from kafkawire.private.load import BrokerLoad, LoopLoad
 from kraft.admin.console.api.advice import without_flags
 from kraft.admin.operations.cluster.certificates import BrokerCertificate
@@ -25,6 +25,7 @@ from kraft.admin.operations.groups.listing import GroupDetails, PartitionLag
 from kraft.admin.operations.groups.members import GroupMember, Roster
 from kraft.admin.operations.groups.progress import with_offsets
 from kraft.admin.operations.reassignment.status import PartitionMove
+from kraft.admin.operations.topics.damage import compare_replicas
 from kraft.admin.operations.transactions.hanging import PartitionTransaction
 from tests.admin.cluster.states import NO_QUORUM, brokers, orders, quorum, survey
 
@@ -62,12 +63,23 @@ def group_with(**marks: Any) -> GroupDetails:
     return with_offsets(GROUP, [PartitionLag("orders", 0, 5, 9, 4, **marks)])
 
 
-INTACT = [BrokerDirectory(each, "/d", 0, None, None) for each in (2, 3)]
+INTACT = ReplicaDamage(ReplicaName("orders", bytes(16), 0), 9)
+SHORT = replace(INTACT, end_offset=3)
+DAMAGED = replace(INTACT, ranges=(DamagedRange(3, 5),))
+BARRED = replace(DAMAGED, is_barred=True)
 
 
-def damaged_on(*holders: int, lacking: tuple[int, ...] = ()) -> list[BrokerDirectory]:
-    damaged = (DamagedLog("orders", 0, 0, 0, lacking),)
-    return [BrokerDirectory(each, "/d", 0, None, None, damaged=damaged) for each in holders]
+def damage(*replicas: ReplicaDamage) -> Evidence:
+    """The replicas are those of brokers 1, 2 and 3. Broker 1 leads."""
+    answers = dict(enumerate(replicas, 1))
+    directories = [
+        BrokerDirectory(broker, "/d", 0, None, None, damaged=(DamagedLog("orders", 0, 3, 5),))
+        for broker, each in answers.items()
+        if each.ranges
+    ]
+    return evidence(
+        directories=directories, damage=[compare_replicas("orders", orders()[0].partitions[0], answers)]
+    )
 
 
 CASES = [
@@ -111,10 +123,12 @@ CASES = [
         "note stray-logs",
         evidence(directories=[BrokerDirectory(1, "/d", 0, GIB, GIB, strays=2, stray_size=9)]),
     ),
-    ("warning replica-damaged", evidence(directories=damaged_on(1, 2))),
-    ("critical records-damaged", evidence(directories=damaged_on(1, 2, 3))),
-    ("critical records-damaged", evidence(directories=damaged_on(1, lacking=(2, 3)) + INTACT)),
-    ("warning replica-damaged", evidence(directories=damaged_on(1, lacking=(2, 3)) + INTACT[:1])),
+    ("warning replica-damaged", damage(DAMAGED, BARRED, INTACT)),
+    ("warning replica-damaged", damage(DAMAGED, DAMAGED, replace(INTACT, ranges=(DamagedRange(5, 6),)))),
+    ("warning replica-damaged", damage(DAMAGED, SHORT)),
+    ("critical replica-damaged", damage(BARRED, DAMAGED, INTACT)),
+    ("critical records-damaged", damage(DAMAGED, DAMAGED, DAMAGED)),
+    ("critical records-damaged", damage(BARRED, SHORT, SHORT)),
     (
         "warning records-cut",
         evidence(
@@ -355,7 +369,7 @@ def test_a_certificate_with_more_than_a_month_left_is_no_finding():
     assert apply_rules(evidence(certificates=[BrokerCertificate(1, "CN=b1", 31 * 86_400_000)])) == ()
 
 
-def test_only_followers_that_end_before_the_damage_are_advised_to_go_on_without_the_leader():
-    (stuck,) = apply_rules(evidence(directories=damaged_on(1, lacking=(2, 3)) + INTACT))
-    (everywhere,) = apply_rules(evidence(directories=damaged_on(1, 2, 3)))
-    assert ["kraft elect --unclean" in each.advice for each in (stuck, everywhere)] == [True, False]
+def test_a_leader_that_cannot_lead_is_named():
+    for others in (INTACT, SHORT):
+        (barred,), (leading,) = (apply_rules(damage(each, others, others)) for each in (BARRED, DAMAGED))
+        assert ["keeps broker 1 from leading" in each.summary for each in (barred, leading)] == [True, False]

@@ -13,6 +13,7 @@ import pytest
 from kafkawire.apis import APIS, Api, ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.messages import decode_response, encode_request, request_class
+from kafkawire.private.disks import DISCARD_DAMAGE, DiscardDamage, ReplicaName
 from kafkawire.private.table import PRIVATE_CALLS
 from kraft.server.broker.access.declarations import EachItem, OpenToAll
 from kraft.server.broker.access.gate import PermissionGate, UndeclaredPermissionError
@@ -193,6 +194,21 @@ def test_each_private_call_needs_describe_and_each_that_changes_needs_more(node:
     assert refused(describer) == {name for name, call in PRIVATE_CALLS.items() if call.changes} - {
         "iceberg.drop"  # needs DELETE on its topic: see tests/iceberg/test_catalog.py
     }
+
+
+def test_a_discard_of_damaged_records_needs_delete_on_the_topic_too(node: GuardedNode) -> None:
+    argument = msgspec.json.encode(DiscardDamage(ReplicaName("paid", bytes(16), 0), 0, 1))
+
+    def outcome(*rights: tuple[str, ...]) -> int:
+        _, wire = node.user(*rights)
+        return wire.call(ApiKey.PRIVATE_CALL, 0, name=DISCARD_DAMAGE.name, argument=argument).error_code
+
+    alter, delete = ("ALTER", "CLUSTER"), ("DELETE", "TOPIC", "paid")
+    assert [outcome(delete), outcome(alter), outcome(alter, delete)] == [
+        CLUSTER_DENIED,
+        ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+        ErrorCode.REPLICA_NOT_AVAILABLE,
+    ]
 
 
 def test_the_verification_of_a_backup_needs_alter_on_the_cluster(node: GuardedNode) -> None:

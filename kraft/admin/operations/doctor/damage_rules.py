@@ -3,77 +3,87 @@
 from __future__ import annotations
 
 import shlex
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Sequence
 
-from kafkawire.private.disks import DamagedLog
 from kraft.admin.operations.doctor.findings import Evidence, Finding, partly_covered, topic_flags
 from kraft.admin.operations.safe_text import counted
-from kraft.admin.operations.topics.lookup import STATE_TOPICS
+from kraft.admin.operations.topics.damage import PartitionDamage
 from kraft.admin.operations.units import format_size
-
-_Damage = Mapping[tuple[str, int], Mapping[int, DamagedLog]]
-"""By partition, and then by broker."""
-_RESTORE = (
-    "Replicas that are damaged at different offsets repair each other. If this persists, stop the broker and "
-    "restore the segment's file from a backup."
-)
-_WITHOUT_LEADER = (
-    "The other replicas end before the damage. To discard the records past their ends instead, stop the "
-    "damaged broker, and start it once another replica leads. If none does, run `kraft elect --unclean`."
-)
 
 
 def damaged_replicas(evidence: Evidence) -> Iterator[Finding]:
-    """Finds damaged replicas. A partition heals by itself while one of its replicas is intact."""
-    damage: dict[tuple[str, int], dict[int, DamagedLog]] = defaultdict(dict)
-    for directory in evidence.directories:
-        for log in directory.damaged:
-            damage[log.topic, log.partition][directory.broker] = log
-    replicas = {
-        (topic.name, each.index): each.replicas for topic in evidence.topics for each in topic.partitions
-    }
-    up = {directory.broker for directory in evidence.directories}
+    """Finds damaged replicas. A record is repaired automatically while any replica has an intact copy."""
+    barred_leaders = _barred_leaders(evidence)
     lost = {
-        key: logs for key, logs in damage.items() if key in replicas and _is_lost(replicas[key], logs, up)
+        (each.topic, each.partition): each for each in evidence.damage if each.lost and not each.unanswered
     }
-    if of_users := {key: logs for key, logs in lost.items() if key[0] not in STATE_TOPICS}:
-        yield _without_intact_replica(of_users)
-    if of_coordinators := {key: logs for key, logs in lost.items() if key[0] in STATE_TOPICS}:
-        yield _without_intact_state(of_coordinators)
-    if healing := {key: logs for key, logs in damage.items() if key not in lost}:
-        subjects = _subjects(healing)
-        summary = f"{counted(len(subjects), 'replica')} with damaged records, which another replica may have."
-        advice = (
-            "Brokers repair a replica automatically, or copy it again in full. If this persists, start the "
-            "brokers of the other replicas. A new copy also needs min.insync.replicas others in sync: add a "
-            "replica, or lower that setting meanwhile."
-        )
-        command = f"kraft topics describe {shlex.quote(min(healing)[0])}"
-        yield Finding("replica-damaged", "warning", summary, subjects, advice, command)
-
-
-def _is_lost(replicas: Iterable[int], logs: Mapping[int, DamagedLog], up: set[int]) -> bool:
-    """Whether each replica is damaged, or ends before the damage. A stopped follower may have copied more."""
-    lacking = {broker for log in logs.values() for broker in log.lacking}
-    return set(replicas) <= set(logs) | (lacking & up)
-
-
-def _first_steps(lost: _Damage) -> str:
-    """A truncation cannot pass the high watermark, which stands while no follower gets past the damage."""
-    has_shorter_logs = any(log.lacking for log in lost[min(lost)].values())
-    return f"{_RESTORE} {_WITHOUT_LEADER}" if has_shorter_logs else _RESTORE
-
-
-def _without_intact_state(lost: _Damage) -> Finding:
-    """A coordinator loads its whole partition or nothing, and no client may truncate that partition."""
-    summary = f"{counted(len(lost), 'partition')} of coordinators without an intact replica."
-    advice = (
-        f"{_first_steps(lost)} Or discard the partition's groups, offsets, transactions or schemas: stop "
-        "the brokers of all its replicas, move the partition's directories away, and start the brokers."
+    if lost:
+        yield _without_intact_copy([lost[key] for key in sorted(lost)], barred_leaders)
+    healing = sorted(
+        (log.topic, log.partition, directory.broker, log.offset)
+        for directory in evidence.directories
+        for log in directory.damaged
+        if (log.topic, log.partition) not in lost
     )
-    command = f"kraft topics describe {min(lost)[0]}"
-    return Finding("records-damaged", "critical", summary, _subjects(lost), advice, command)
+    if healing:
+        subjects = tuple(
+            f"{topic}-{partition} on broker {broker} at offset {offset}"
+            for topic, partition, broker, offset in healing
+        )
+        leaders = [each for each in barred_leaders if (each[0], each[1]) not in lost]
+        summary = f"{counted(len(subjects), 'replica')} with damaged records.{_unavailable(leaders)}"
+        advice = (
+            "Brokers repair a replica from the other replicas, or copy it again in full. If this persists, "
+            "start the brokers of the other replicas. A new copy also needs min.insync.replicas others in "
+            "sync: add a replica, or lower that setting meanwhile."
+        )
+        waiting = [each for each in evidence.damage if each.lost and each.unanswered]
+        command = _preview(waiting[0]) if waiting else f"kraft topics describe {shlex.quote(healing[0][0])}"
+        yield Finding(
+            "replica-damaged", "critical" if leaders else "warning", summary, subjects, advice, command
+        )
+
+
+def _barred_leaders(evidence: Evidence) -> list[tuple[str, int, int]]:
+    """The topic, partition and broker of each elected leader that cannot lead."""
+    barred = {(each.topic, each.partition, broker) for each in evidence.damage for broker in each.barred}
+    leaders = (
+        (topic.name, each.index, each.leader) for topic in evidence.topics for each in topic.partitions
+    )
+    return sorted(barred.intersection(leaders))
+
+
+def _unavailable(leaders: Sequence[tuple[str, int, int]]) -> str:
+    if not leaders:
+        return ""
+    topic, partition, broker = leaders[0]
+    others = f" The same holds for {counted(len(leaders) - 1, 'more partition')}." if leaders[1:] else ""
+    return f" {topic}-{partition} is unavailable: the damage keeps broker {broker} from leading.{others}"
+
+
+def _without_intact_copy(
+    lost: Sequence[PartitionDamage], barred_leaders: Sequence[tuple[str, int, int]]
+) -> Finding:
+    keys = {(each.topic, each.partition) for each in lost}
+    summary = (
+        f"{counted(len(lost), 'partition')} with damaged records of which no replica has an intact copy."
+    )
+    summary += _unavailable([each for each in barred_leaders if (each[0], each[1]) in keys])
+    subjects = tuple(
+        f"{each.topic}-{each.partition}: {counted(sum(it.offsets for it in each.lost), 'offset')}, "
+        f"from offset {each.lost[0].start_offset}"
+        for each in lost
+    )
+    advice = (
+        "Restore the topic from a backup, or stop the broker and put back a copy of the segment's file. "
+        "Or give up only the damaged records, with this command and `--execute`."
+    )
+    advice = partly_covered(advice, 1, len(lost), "partition")
+    return Finding("records-damaged", "critical", summary, subjects, advice, _preview(lost[0]))
+
+
+def _preview(damage: PartitionDamage) -> str:
+    return f"kraft topics discard-damaged {shlex.quote(damage.topic)} --partition {damage.partition}"
 
 
 def truncated_records(evidence: Evidence) -> Iterator[Finding]:
@@ -96,24 +106,3 @@ def truncated_records(evidence: Evidence) -> Iterator[Finding]:
         )
         command = f"kraft log-dirs remove-strays {topic_flags(copy.topic for _, copy in copies)}"
         yield Finding("records-cut", "warning", summary, subjects, advice, command)
-
-
-def _without_intact_replica(lost: _Damage) -> Finding:
-    topic, partition = min(lost)
-    offset = min(each.readable_from for each in lost[topic, partition].values())
-    summary = f"{counted(len(lost), 'partition')} with damaged records, and without an intact replica."
-    advice = (
-        f"{_first_steps(lost)} Or discard the damaged records and all before them, with this command and "
-        "`--execute`. A compacted topic needs cleanup.policy=compact,delete and retention.ms=-1 for that."
-    )
-    command = f"kraft topics truncate {shlex.quote(topic)} --partition {partition} --before-offset {offset}"
-    advice = partly_covered(advice, 1, len(lost), "partition")
-    return Finding("records-damaged", "critical", summary, _subjects(lost), advice, command)
-
-
-def _subjects(damage: _Damage) -> tuple[str, ...]:
-    return tuple(
-        f"{log.topic}-{log.partition} on broker {broker} at offset {log.offset}"
-        for key in sorted(damage)
-        for broker, log in sorted(damage[key].items())
-    )

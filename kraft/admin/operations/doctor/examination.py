@@ -52,6 +52,7 @@ from kraft.admin.operations.queues.listing import QueueReader
 from kraft.admin.operations.reassignment.status import ongoing_moves
 from kraft.admin.operations.requests import ask_knowing_brokers
 from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.damage import survey_damage
 from kraft.admin.operations.topics.mirrored import visible_mirrors
 from kraft.admin.operations.topics.offsets import list_offsets
 from kraft.admin.operations.transactions.hanging import hanging_in
@@ -174,6 +175,7 @@ async def examine_cluster(
     await target.open()
     coverage.note(Source.GROUPS, await hidden_groups(target))
     evidence = await _with_details(target, evidence, history, coverage)
+    evidence = await _with_damage(target, evidence, coverage)
     evidence = await _with_brokers_own(target, evidence, coverage)
     checked = tuple(name for name, check in RULES.items() if coverage.has_all(check.needs))
     incomplete = tuple(name for name in RULES if name not in checked)
@@ -229,6 +231,20 @@ async def _with_details(
         rebalances=rebalances or {},
         future_topics=sorted({topic for (topic, _), at in late_offsets.items() if at >= 0}),
     )
+
+
+async def _with_damage(target: Target, evidence: Evidence, coverage: Coverage) -> Evidence:
+    """Add what each replica of a damaged partition lacks."""
+    damaged = {(log.topic, log.partition) for each in evidence.directories for log in each.damaged}
+    chosen = [
+        (topic, each)
+        for topic in evidence.topics
+        for each in topic.partitions
+        if (topic.name, each.index) in damaged
+    ]
+    survey = await survey_damage(target, chosen)
+    coverage.note(Source.DISKS, [error.reason for error in survey.failures.values()])
+    return replace(evidence, damage=survey.partitions)
 
 
 async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Coverage) -> Evidence:

@@ -23,6 +23,7 @@ from kraft.admin.operations.iceberg.tables import IcebergTable
 from kraft.admin.operations.mirrors.status import MirrorStatus
 from kraft.admin.operations.queues.figures import QueueDetails
 from kraft.admin.operations.reassignment.status import PartitionMove
+from kraft.admin.operations.topics.damage import PartitionDamage
 from kraft.admin.operations.transactions.hanging import DEFAULT_AGE_MS, PartitionTransaction
 from kraft.client.cluster import CachedTopic
 from kraft.credentials.certificate_expiry import WARNING_PERIOD
@@ -100,6 +101,8 @@ class Evidence(msgspec.Struct, frozen=True):
     """Whether an empty `moves` means that nothing moves."""
     loads: Mapping[int, BrokerLoad] = {}
     connectors: ConnectorCheck = ConnectorCheck()
+    damage: Sequence[PartitionDamage] = ()
+    """The comparison of the replicas, for the partitions with damage in `directories`."""
 
     @property
     def mirrored_topics(self) -> set[str]:

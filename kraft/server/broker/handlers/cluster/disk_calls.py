@@ -1,4 +1,4 @@
-"""Answers the calls of `kafkawire.private.disks`."""
+"""Answers the calls of `kafkawire.private.disks` on disk space and stray logs."""
 
 from __future__ import annotations
 
@@ -79,12 +79,10 @@ async def _damaged_logs(context: BrokerContext) -> list[tuple[str | None, Damage
         (each for each in context.replicas if each.log.integrity.damaged), MAX_LISTED_DAMAGE
     ):
         log = replica.log
-        with contextlib.suppress(StorageError):  # the replica has left, or the scrubber reports the failure
-            if (readable_from := log.integrity.readable_from()) is not None:
-                offset = max(min(log.integrity.damaged.values()), log.local_start_offset)
-                lacking = followers_without(replica.role, offset)
-                damaged = DamagedLog(replica.topic, replica.index, offset, readable_from, lacking)
-                found.append((states.path_of(log.directory), damaged))
+        if ranges := log.integrity.ranges:
+            lacking = followers_without(replica.role, ranges[0].start)
+            damaged = DamagedLog(replica.topic, replica.index, ranges[0].start, ranges[-1].end, lacking)
+            found.append((states.path_of(log.directory), damaged))
         await asyncio.sleep(0)
     return found
 

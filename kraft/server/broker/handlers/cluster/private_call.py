@@ -24,7 +24,13 @@ from kafkawire.private.backups import (
 )
 from kafkawire.private.call import Nothing
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS, UnsupportedClient
-from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
+from kafkawire.private.disks import (
+    DESCRIBE_DAMAGE,
+    DESCRIBE_SPACE,
+    DISCARD_DAMAGE,
+    LIST_STRAYS,
+    REMOVE_STRAYS,
+)
 from kafkawire.private.iceberg import ICEBERG_CALLS
 from kafkawire.private.load import DESCRIBE_LOAD, BrokerLoad
 from kafkawire.private.mirrors import MIRROR_CALLS
@@ -35,6 +41,7 @@ from kafkawire.private.table import PRIVATE_CALLS
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest, PrivateCallResponse
 from kraft.server.broker.access.rights import caller_of
 from kraft.server.broker.context import BrokerContext
+from kraft.server.broker.handlers.cluster.damage_calls import describe_damage, discard_damage
 from kraft.server.broker.handlers.cluster.disk_calls import describe_space, list_strays, remove_strays
 from kraft.server.broker.handlers.cluster.iceberg_calls import answer_iceberg_call
 from kraft.server.broker.handlers.cluster.mirror_calls import MirrorCalls
@@ -61,6 +68,7 @@ _OWN_CALLS: Final[Mapping[str, Callable[[BrokerContext, Any], Awaitable[object]]
     DESCRIBE_SPACE.name: describe_space,
     LIST_STRAYS.name: list_strays,
     REMOVE_STRAYS.name: remove_strays,
+    DESCRIBE_DAMAGE.name: describe_damage,
 }
 """By the call's name: a function from the decoded argument to the reply. It may raise KafkaError."""
 
@@ -100,6 +108,10 @@ class PrivateCallHandler:
         if call is RESTORE_TOPIC:
             return msgspec.json.encode(
                 await restore_topic(self._context, request, call.decode_argument(argument))
+            )
+        if call is DISCARD_DAMAGE:
+            return msgspec.json.encode(
+                await discard_damage(self._context, request, call.decode_argument(argument))
             )
         if call is GLANCE_AT_BACKUPS:
             return msgspec.json.encode(
